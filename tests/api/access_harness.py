@@ -26,7 +26,7 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
-from tests.api.conftest import RunningNode
+from tests.support.api.nodes import RunningNode
 
 SCOPED = {
     "reads": "-r------",

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from httpx import Response
 
 if TYPE_CHECKING:
-    from tests.api.conftest import NodeClient
+    from tests.support.api.nodes import NodeClient
 
 _OURS = {"base": "x-aeorsync-base", "mode": "x-aeorsync-mode", "mtime": "x-aeorsync-mtime"}
 

@@ -22,7 +22,7 @@ from aeorsync.wire.framing import (
     parse_missing,
 )
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 FRAMES = {"Content-Type": FRAMES_TYPE}
 

@@ -5,7 +5,7 @@ from typing import Any
 
 import httpx
 
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put
 
 

@@ -3,7 +3,7 @@
 from itertools import count
 from typing import Any
 
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 _sequence = count(1)
 

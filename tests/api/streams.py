@@ -16,7 +16,7 @@ from aeorsync.storage.repository import Repository
 from tests.support.loops import until
 
 if TYPE_CHECKING:
-    from tests.api.conftest import RunningNode
+    from tests.support.api.nodes import RunningNode
 
 PATIENCE_S = 20.0
 NO_TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)

@@ -16,7 +16,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire import limits
-from tests.api.conftest import NodeClient, client_of
+from tests.support.api.nodes import NodeClient, client_of
 from tests.support.clock import FakeClock
 
 

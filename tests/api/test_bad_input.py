@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 PATHS = {
     "dot dot": (b"a/../b", 400),

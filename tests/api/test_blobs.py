@@ -30,7 +30,7 @@ from tests.api.blob_calls import (
     hex_ids,
     upload,
 )
-from tests.api.conftest import KEY, NodeClient
+from tests.support.api.nodes import KEY, NodeClient
 from tests.support.repositories import put
 
 IDS = {"Content-Type": IDS_TYPE}

@@ -21,7 +21,7 @@ from tests.api.blob_calls import (
     hex_ids,
     upload,
 )
-from tests.api.conftest import NodeClient, run_node_with_client
+from tests.support.api.nodes import NodeClient, run_node_with_client
 from tests.support.clock import FakeClock
 from tests.support.repositories import put, put_many
 

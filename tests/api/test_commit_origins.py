@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from tests.api.api_requests import put
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def commit(call: NodeClient, *origins: dict[str, str], token: str | None = None) -> Any:

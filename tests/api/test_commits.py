@@ -27,7 +27,7 @@ from tests.api.blob_calls import (
     hex_ids,
     upload,
 )
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
 

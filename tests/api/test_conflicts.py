@@ -21,7 +21,7 @@ from tests.api.conflict_requests import (
     get_conflict,
     resolve_conflict,
 )
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.clock import FakeClock
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import exchange, files, get, memory_repository, put, put_many

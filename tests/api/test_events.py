@@ -30,19 +30,14 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.changes import operations
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.wire.headers import HEARTBEAT_HEADER
-from tests.api.conftest import NodeClient, RunningNode, Start, run_node_with_client
-from tests.api.streams import Event, ServedNode, Stream, serve_node
+from tests.api.streams import ServedNode, serve_node
+from tests.support.api.events import EVENTS, paths, read_reported_paths, write
+from tests.support.api.nodes import NodeClient, RunningNode, Start, run_node_with_client
 from tests.support.clock import FakeClock
 from tests.support.loops import until
 from tests.support.repositories import memory_repository, pull, put, put_many
 
-EVENTS = "/system/events"
 CREATED, DELETED = "entries_created", "entries_deleted"
-
-
-def write(there: ServedNode, *paths: str, data: bytes = b"1") -> None:
-    for path in paths:
-        put(there.repository, path, data)
 
 
 def delete(there: ServedNode, path: str) -> None:
@@ -59,20 +54,6 @@ def event_id_at(there: ServedNode, seq: int | None = None) -> str:
 def key_of_a_user(there: ServedNode, glob: str) -> str:
     user = there.here.make_user(rules=(KeyRule(glob, "-r--l---"),))
     return there.here.make_key(user_id=user.user_id)[0]
-
-
-def paths(event: Event) -> list[str]:
-    return [entry["path"] for entry in event.data["payload"]["entries"]]
-
-
-async def read_reported_paths(stream: Stream, count: int) -> list[tuple[str | None, list[str]]]:
-    """Read path events until ``count`` paths have been reported."""
-    found: list[tuple[str | None, list[str]]] = []
-    while sum(len(names) for _, names in found) < count:
-        event = await stream.event()
-        if event.kind is not None and "entries" in event.data["payload"]:
-            found.append((event.kind, paths(event)))
-    return found
 
 
 # Event contents

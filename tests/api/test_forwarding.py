@@ -16,9 +16,9 @@ from aeorsync.api.web.cors import Cors
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import Invitee
-from tests.api.conftest import Start, client_of
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
 from tests.storage.stores import lose_chunks
+from tests.support.api.nodes import Start, client_of
 from tests.support.loops import until
 
 pytestmark = pytest.mark.parametrize("kept_in", ["shared"], indirect=True)

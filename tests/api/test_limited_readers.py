@@ -12,9 +12,9 @@ from aeorsync.api.web import sse
 from aeorsync.cluster import feed
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.api.blob_calls import hex_ids
-from tests.api.conftest import NodeClient
 from tests.api.diff_readers import paths_by_change
 from tests.api.streams import ServedNode, Stream
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put, put_many
 
 RULES = (KeyRule("/open/secret{,/**}", "--------"), KeyRule("/open/**", "-r--l---"))

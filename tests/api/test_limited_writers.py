@@ -2,13 +2,12 @@
 
 import io
 import zipfile
-from uuid import uuid4
 
 import pytest
 from httpx import Response
 
-from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.conftest import NodeClient
+from tests.support.api.limited_keys import key
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import files, put_many
 
 OLD = b'{"a":1}'
@@ -18,11 +17,6 @@ OLD = b'{"a":1}'
 def call(call: NodeClient) -> NodeClient:
     put_many(call.repository, ["/d/old", "/d/sub/x", "/secret"], OLD)
     return call
-
-
-def key(call: NodeClient, *rules: tuple[str, str]) -> str:
-    """Create a key with (glob, flags) rules for a new user."""
-    return call.here.make_key(user_id=uuid4(), rules=tuple(KeyRule(*rule) for rule in rules))[0]
 
 
 def move(call: NodeClient, token: str, path: str, to: str) -> int:

@@ -5,7 +5,7 @@ from unittest.mock import patch
 from aeorsync.api.files import change_groups
 from aeorsync.api.state import caller_limits
 from tests.api.api_requests import advance_clock, put_files
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def test_restore_preview_is_subject_to_the_concurrency_limit(call: NodeClient) -> None:

@@ -12,7 +12,7 @@ from aeorsync.core.private.layout import KDF_FILE
 from aeorsync.server import merging
 from aeorsync.server.merging import ConflictMerger
 from tests.api.conflict_requests import conflict_paths, get_conflict, resolve_conflict
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import entry_at, put
 
 OLD, OURS, THEIRS, MERGED = b"a\nb\nc\n", b"A\nb\nc\n", b"a\nb\nC\n", b"A\nb\nC\n"

@@ -8,7 +8,7 @@ import pytest
 
 from tests.api.blob_calls import commit, commit_framed, file_entry
 from tests.api.conflict_requests import create_conflict, get_conflict, resolve_conflict
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, memory_repository, pull, put
 

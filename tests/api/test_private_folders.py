@@ -9,28 +9,13 @@ import pytest
 from aeorsync.core.private import layout
 from aeorsync.search.formats import extractor_for
 from tests.api.api_requests import advance_clock
-from tests.api.conftest import NodeClient
-from tests.api.dav.conftest import LOCK_BODY, Dav, dav
-from tests.api.files.test_search import Searcher, _in_this_process, node
-from tests.api.public_links.conftest import CreateLink, request_as_visitor, share
+from tests.support.api.dav import LOCK_BODY, Dav, dav
+from tests.support.api.nodes import NodeClient
+from tests.support.api.private_folders import ROOT, STORE, create_private_folder, put
+from tests.support.api.public_links import CreateLink, request_as_visitor, share
+from tests.support.api.search import Searcher, _in_this_process, node
 
 __all__ = ["_in_this_process", "dav", "node", "share"]
-
-ROOT, STORE = "/home/diary", "/home/diary.private"
-
-
-def put(call: NodeClient, path: str, data: bytes, kind: str = layout.SEALED_TYPE) -> Any:
-    reply = call("PUT", f"/files{path}", content=data, headers={"content-type": kind})
-    return reply.raise_for_status()
-
-
-def create_private_folder(call: NodeClient) -> None:
-    """Lay out a private folder; a node cannot tell ciphertext from other bytes."""
-    put(call, ROOT, layout.MARKER_CONTENT, layout.MARKER_TYPE)
-    put(call, f"{STORE}/{layout.KDF_FILE}", b'{"format": 1, "salt": "pepper"}', "application/json")
-    put(call, f"{STORE}/pepperAAA", b"pepper, sealed")
-    put(call, f"{STORE}/BBB/CCC", b"sealed too")
-    put(call, "/home/plain.txt", b"pepper of monday", "text/plain")
 
 
 def change(call: NodeClient) -> None:

@@ -5,10 +5,18 @@ from httpx import Response
 from aeorsync.core.private import layout
 from tests.api.api_requests import listed_paths
 from tests.api.blob_calls import commit, commit_files, file_entry, upload
-from tests.api.conftest import NodeClient
-from tests.api.test_limited_writers import key
-from tests.api.test_private_folders import ROOT, STORE, create_private_folder, put
-from tests.api.test_private_protection import DENY, SEALED, WRITE, subtree_key_rules
+from tests.support.api.limited_keys import key
+from tests.support.api.nodes import NodeClient
+from tests.support.api.private_folders import (
+    DENY,
+    ROOT,
+    SEALED,
+    STORE,
+    WRITE,
+    create_private_folder,
+    put,
+    subtree_key_rules,
+)
 
 
 def test_a_moved_marker_file_takes_the_store_along(call: NodeClient) -> None:

@@ -8,20 +8,22 @@ import pytest
 from aeorsync.core.paths import parse
 from aeorsync.core.private import layout
 from tests.api.api_requests import put_symlink
-from tests.api.conftest import NodeClient
-from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor, share
-from tests.api.test_limited_writers import key
-from tests.api.test_private_folders import ROOT, STORE, create_private_folder, put
+from tests.support.api.limited_keys import key
+from tests.support.api.nodes import NodeClient
+from tests.support.api.private_folders import (
+    DENY,
+    READ,
+    ROOT,
+    SEALED,
+    STORE,
+    WRITE,
+    create_private_folder,
+    put,
+    subtree_key_rules,
+)
+from tests.support.api.public_links import JSON, CreateLink, request_as_visitor, share
 
 __all__ = ["share"]
-
-READ, WRITE, DENY = "-r--l---", "crudl---", "--------"
-SEALED = f"{STORE}/BBB/CCC"
-
-
-def subtree_key_rules(path: str, flags: str) -> list[tuple[str, str]]:
-    """The rules that --read, --write and --deny make."""
-    return [(path, flags), (f"{path}/**", flags)]
 
 
 # Key rules

@@ -19,7 +19,7 @@ from aeorsync.errors import TooLargeError
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing, limits
 from aeorsync.wire.sync import FRAMES_TYPE
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 READS = {"**": "-r--l---"}
 FILES = [{"path": f"/d/{at}", "chunks": []} for at in range(2 * MIN_INLINE_ROWS)]

@@ -1,6 +1,5 @@
 """Tests that need a real connection: streaming, truncated bodies, aborted responses."""
 
-import asyncio
 import os
 import resource
 from collections.abc import AsyncIterator, Iterator
@@ -14,8 +13,9 @@ from blake3 import blake3
 from aeorsync.server import http1
 from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.wire.limits import MIB
-from tests.api.conftest import NodeClient
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
+from tests.support.api.nodes import NodeClient
+from tests.support.api.sockets import connect, read_response
 
 
 @pytest.fixture
@@ -26,20 +26,9 @@ def there(call: NodeClient) -> Iterator[ServedNode]:
     call.run(context.__aexit__(None, None, None))
 
 
-async def connect(there: ServedNode) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    return await asyncio.open_connection("127.0.0.1", httpx.URL(there.url).port)
-
-
 def head(there: ServedNode, request: str, *fields: str) -> bytes:
     lines = [f"{request} HTTP/1.1", "Host: node", f"Authorization: Bearer {there.here.token}"]
     return "\r\n".join([*lines, *fields, "", ""]).encode()
-
-
-async def read_response(reader: asyncio.StreamReader) -> tuple[int, bytes]:
-    head = await reader.readuntil(b"\r\n\r\n")
-    lines = head.lower().split(b"\r\n")
-    length = next(int(line[15:]) for line in lines if line.startswith(b"content-length:"))
-    return int(head.split(b" ")[1]), await reader.readexactly(length)
 
 
 @pytest.mark.usefixtures("in_folder")

@@ -5,7 +5,7 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -14,9 +14,8 @@ import pytest
 
 from aeorsync.cli.entry import main
 from aeorsync.config.settings import Exit
+from tests.support.commands.in_process import Call
 from tests.support.networks import NO_MULTICAST
-
-Call = Callable[..., Any]
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from aeorsync import __version__
 from aeorsync.config.values import Exit
 from aeorsync.runtime.system import checking, fallbacks, files, volumes
 from aeorsync.runtime.system.linux import rename
-from tests.cli.conftest import Call
+from tests.support.commands.in_process import Call
 from tests.support.mounts import disk
 
 ALL_CHECKS = checking.find_checks()

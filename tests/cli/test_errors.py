@@ -4,19 +4,18 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
-import typer
 
-from aeorsync.cli import main
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.system import services
-from tests.cli.conftest import Call
+from tests.support.commands.catalog import (
+    COMMANDS,
+)
+from tests.support.commands.in_process import Call
 from tests.support.ports import REFUSING_URL
 
 NO_JSON = {"shell", "top", "start", "cat", "diff", "conflicts diff"}
@@ -25,31 +24,8 @@ NEED_NOTHING = {"service status", "service stop", "service remove"}
 """Commands that succeed without a server or a data folder."""
 
 
-def leaf_commands(name: str, command: Any) -> Iterator[tuple[str, Any]]:
-    """Yield all leaf commands below a command, with their full names."""
-    below = getattr(command, "commands", {})
-    if not below:
-        yield name, command
-    for word, one in below.items():
-        yield from leaf_commands(f"{name} {word}", one)
-
-
-def top_level_commands() -> Iterator[tuple[str, Any]]:
-    for name, listed in typer.main.get_group(main.app).commands.items():
-        declared = import_module(f"aeorsync.cli.{listed._module}").commands
-        yield name, typer.main.get_group(declared).commands[name]
-
-
-def all_commands() -> Iterator[tuple[str, Any]]:
-    for name, command in top_level_commands():
-        yield from leaf_commands(name, command)
-
-
 def takes_json(command: Any) -> bool:
     return any("--json" in parameter.opts for parameter in command.params)
-
-
-COMMANDS = dict(all_commands())
 
 
 def test_all_reporting_commands_accept_json() -> None:

@@ -15,7 +15,7 @@ from aeorsync.core.addresses import SrvService
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import NotFoundError, StartupError
 from aeorsync.wire.compression import Encoding
-from tests.cli.conftest import Call
+from tests.support.commands.in_process import Call
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import pytest
 from aeorsync.config.values import Exit
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.macos import fuse as unsupported
-from tests.cli.conftest import Call
+from tests.support.commands.in_process import Call
 from tests.support.ports import REFUSING_URL
 
 

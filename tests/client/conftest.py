@@ -2,13 +2,11 @@
 
 from collections.abc import Iterator
 from itertools import count
-from pathlib import Path
-from urllib.parse import quote
 
 import httpx
 import pytest
 
-from aeorsync.client import AsyncClient, Client
+from aeorsync.client import Client
 from tests.support.nodes import NodeProcess
 
 _NUMBERS = count()
@@ -37,23 +35,3 @@ def http(node: NodeProcess) -> Iterator[httpx.Client]:
     """A plain HTTP client, for checking the node independently of the library."""
     with node.client() as client:
         yield client
-
-
-def client_of(node: NodeProcess) -> AsyncClient:
-    return AsyncClient(node.url, node.key)
-
-
-def store(http: httpx.Client, path: str, data: bytes = b"x", **fields: str) -> str:
-    """Put a file; returns its ETag."""
-    answer = http.put(f"/files{quote(path)}", content=data, headers=fields).raise_for_status()
-    etag: str = answer.json()["etag"]
-    return etag
-
-
-def remove(http: httpx.Client, path: str) -> None:
-    http.delete(f"/files{quote(path)}").raise_for_status()
-
-
-def write(path: Path, data: bytes) -> Path:
-    path.write_bytes(data)
-    return path

@@ -26,7 +26,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.wire.framing import Chunk
-from tests.client.conftest import client_of, write
+from tests.support.library.clients import client_of, write
 from tests.support.nodes import NodeProcess
 
 MIDDLE = 1_100_000

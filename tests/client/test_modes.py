@@ -8,7 +8,7 @@ import msgspec
 
 from aeorsync.client import Client
 from aeorsync.client.model import Entry
-from tests.client.conftest import write
+from tests.support.library.clients import write
 
 
 def test_list_walk_query_and_watch_report_file_modes(

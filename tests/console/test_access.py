@@ -6,12 +6,6 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import (
-    choose_row_action,
-    expect_text,
-    open_and_wait_for_focus,
-    press,
-)
 from tests.support.browser import (
     PageErrors,
     audit_accessibility,
@@ -19,6 +13,12 @@ from tests.support.browser import (
     check_layout,
     navigate,
     patched_browser,
+)
+from tests.support.console import (
+    choose_row_action,
+    expect_text,
+    open_and_wait_for_focus,
+    press,
 )
 from tests.support.nodes import NodeProcess, wait_until
 

@@ -6,8 +6,8 @@ import httpx
 from playwright.sync_api import Locator, Page, expect
 
 from aeorsync.core.private import layout
-from tests.console.conftest import delete, make_key, press, put
 from tests.support.browser import audit_accessibility, check_dialog, navigate, sign_in
+from tests.support.console import delete, make_key, press, put
 from tests.support.nodes import NodeProcess
 
 

@@ -12,8 +12,8 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from aeorsync.wire.port_mapping import MAPPING_ROUTE, PortMappingStatus
-from tests.console.conftest import expect_text, press
 from tests.support.browser import PageErrors, audit_accessibility, check_dialog, navigate
+from tests.support.console import expect_text, press
 from tests.support.nodes import wait_until
 
 OFF = PortMappingStatus(enabled=False, state="off")

@@ -14,15 +14,6 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.console.conftest import (
-    choose_row_action,
-    delete,
-    expect_text,
-    open_and_wait_for_focus,
-    press,
-    put,
-    read,
-)
 from tests.support.browser import (
     PageErrors,
     Window,
@@ -30,6 +21,15 @@ from tests.support.browser import (
     check_dialog,
     check_layout,
     navigate,
+)
+from tests.support.console import (
+    choose_row_action,
+    delete,
+    expect_text,
+    open_and_wait_for_focus,
+    press,
+    put,
+    read,
 )
 from tests.support.nodes import NodeProcess, is_active, pair, wait_until
 from tests.support.ports import free_port

@@ -6,7 +6,8 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import (
+from tests.support.browser import PHONE, PageErrors, audit_accessibility, check_layout, navigate
+from tests.support.console import (
     ADAS_VERSION,
     BOBS_VERSION,
     PLAN,
@@ -18,7 +19,6 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import PHONE, PageErrors, audit_accessibility, check_layout, navigate
 from tests.support.nodes import NodeProcess
 
 pytestmark = pytest.mark.usefixtures("no_conflicts")

@@ -16,7 +16,6 @@ from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.invitations import Invitee
-from tests.console.conftest import choose_row_action, expect_text, make_key, press
 from tests.support.browser import (
     PageErrors,
     Window,
@@ -25,6 +24,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
+from tests.support.console import choose_row_action, expect_text, make_key, press
 from tests.support.nodes import NodeProcess
 
 CA_FILE = "ca.pem"

@@ -8,16 +8,6 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Dialog, Locator, Page, Route, expect
 
-from tests.console.conftest import (
-    create_conflict,
-    delete,
-    expect_text,
-    file_sizes,
-    make_key,
-    press,
-    put,
-    read,
-)
 from tests.support.browser import (
     PageErrors,
     Window,
@@ -26,6 +16,16 @@ from tests.support.browser import (
     check_layout,
     navigate,
     sign_in,
+)
+from tests.support.console import (
+    create_conflict,
+    delete,
+    expect_text,
+    file_sizes,
+    make_key,
+    press,
+    put,
+    read,
 )
 from tests.support.nodes import NodeProcess
 

@@ -9,14 +9,6 @@ import httpx
 import pytest
 from playwright.sync_api import APIResponse, Page, Route, expect
 
-from tests.console.conftest import (
-    choose_row_action,
-    delete,
-    expect_text,
-    file_sizes,
-    press,
-    put,
-)
 from tests.support.browser import (
     PageErrors,
     audit_accessibility,
@@ -24,6 +16,14 @@ from tests.support.browser import (
     check_layout,
     navigate,
     requests,
+)
+from tests.support.console import (
+    choose_row_action,
+    delete,
+    expect_text,
+    file_sizes,
+    press,
+    put,
 )
 from tests.support.nodes import NodeProcess, wait_until
 

@@ -7,8 +7,8 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import choose_row_action, delete, expect_text, file_sizes, press, put
 from tests.support.browser import PageErrors, audit_accessibility, check_layout, navigate, requests
+from tests.support.console import choose_row_action, delete, expect_text, file_sizes, press, put
 from tests.support.nodes import NodeProcess
 
 ROW_HEIGHT = 44

@@ -4,7 +4,6 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, ViewportSize, expect
 
-from tests.console.conftest import expect_text, file_sizes, make_key, press, put, read
 from tests.support.browser import (
     DESKTOP,
     PHONE,
@@ -14,6 +13,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
+from tests.support.console import expect_text, file_sizes, make_key, press, put, read
 from tests.support.nodes import NodeProcess
 
 

@@ -8,18 +8,18 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import (
-    delete,
-    expect_text,
-    press,
-    put,
-)
 from tests.support.browser import (
     audit_accessibility,
     check_layout,
     navigate,
     requests,
     sign_in,
+)
+from tests.support.console import (
+    delete,
+    expect_text,
+    press,
+    put,
 )
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.pictures import PNG_SIGNATURE, blank_png, png_part

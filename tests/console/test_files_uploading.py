@@ -8,14 +8,15 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
-from tests.console.conftest import (
+from tests.support.browser import PageErrors, check_layout, navigate, patched_browser, requests
+from tests.support.console import (
+    choose_uploads,
     expect_text,
     file_sizes,
     press,
     put,
     read,
 )
-from tests.support.browser import PageErrors, check_layout, navigate, patched_browser, requests
 from tests.support.nodes import wait_until
 
 MIB = 1024 * 1024
@@ -43,14 +44,6 @@ def local_folder(tmp_path: Path) -> Path:
     for number in range(15):
         (local_folder / "day 1" / f"{number}.txt").write_bytes(b"a picture" * number)
     return local_folder
-
-
-def choose_uploads(page: Page, what: str, *paths: Path) -> None:
-    """Select files or one folder through the file chooser."""
-    with page.expect_file_chooser() as chooser:
-        page.get_by_role("button", name="Upload", exact=True).click()
-        page.get_by_role("menuitem", name=what).click()
-    chooser.value.set_files([str(path) for path in paths] if what == "Files" else str(paths[0]))
 
 
 def drop(page: Page, *paths: Path, onto: Locator | None = None) -> None:

@@ -7,7 +7,8 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import (
+from tests.support.browser import audit_accessibility, check_layout, navigate
+from tests.support.console import (
     choose_row_action,
     create_conflict,
     delete,
@@ -16,7 +17,6 @@ from tests.console.conftest import (
     put,
     read,
 )
-from tests.support.browser import audit_accessibility, check_layout, navigate
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
 

@@ -6,8 +6,8 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import choose_row_action, create_conflict, expect_text, press, put
 from tests.support.browser import PHONE, PageErrors, check_dialog, check_layout, navigate
+from tests.support.console import choose_row_action, create_conflict, expect_text, press, put
 from tests.support.nodes import NodeProcess
 from tests.support.pictures import blank_png
 

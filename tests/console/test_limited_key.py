@@ -8,7 +8,8 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import (
+from tests.support.browser import PageErrors, Window, check_layout, navigate
+from tests.support.console import (
     choose_row_action,
     conflict_paths,
     create_conflict,
@@ -17,7 +18,6 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import PageErrors, Window, check_layout, navigate
 from tests.support.nodes import NodeProcess
 
 RULES = (

@@ -3,8 +3,8 @@
 import httpx
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import expect_text, open_and_wait_for_focus, press
 from tests.support.browser import audit_accessibility, check_dialog, check_layout, sign_in
+from tests.support.console import expect_text, open_and_wait_for_focus, press
 from tests.support.nodes import NodeProcess
 
 

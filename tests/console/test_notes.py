@@ -4,8 +4,8 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
-from tests.console.conftest import create_conflict, expect_text, press, put, read
 from tests.support.browser import PageErrors, audit_accessibility, navigate, requests
+from tests.support.console import create_conflict, expect_text, press, put, read
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
 

@@ -6,14 +6,14 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import (
-    create_conflict,
-    expect_text,
-    put,
-)
 from tests.support.browser import (
     navigate,
     sign_in,
+)
+from tests.support.console import (
+    create_conflict,
+    expect_text,
+    put,
 )
 from tests.support.nodes import NodeProcess, wait_until
 

@@ -7,8 +7,8 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect
 
-from tests.console.conftest import expect_text, file_sizes, press
 from tests.support.browser import PHONE, TIMEOUT_MS, audit_accessibility, check_layout, requests
+from tests.support.console import expect_text, file_sizes, press
 from tests.support.nodes import NodeProcess, wait_until
 
 HOST = "phone.test"

@@ -8,8 +8,10 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.console.conftest import (
+from tests.support.browser import PageErrors, audit_accessibility, check_layout, navigate
+from tests.support.console import (
     choose_row_action,
+    choose_uploads,
     create_conflict,
     delete,
     expect_text,
@@ -17,8 +19,6 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.console.test_files_uploading import choose_uploads
-from tests.support.browser import PageErrors, audit_accessibility, check_layout, navigate
 from tests.support.nodes import NodeProcess, wait_until
 
 HEADING = "Private folder: 2 files, 3.0 kB"

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import expect_text, press
 from tests.support.browser import PageErrors
+from tests.support.console import expect_text, press
 from tests.support.nodes import NodeProcess
 
 PREFIX = "/family/files"

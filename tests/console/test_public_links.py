@@ -10,8 +10,8 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.console.conftest import expect_text, file_sizes, press, put
 from tests.support.browser import PageErrors, audit_accessibility, check_dialog, navigate
+from tests.support.console import expect_text, file_sizes, press, put
 
 
 @pytest.fixture

@@ -9,14 +9,14 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.console.conftest import (
+from tests.support.browser import Window, navigate
+from tests.support.console import (
     choose_row_action,
     expect_text,
     open_and_wait_for_focus,
     press,
     put,
 )
-from tests.support.browser import Window, navigate
 from tests.support.nodes import NodeProcess, pair, wait_until
 
 

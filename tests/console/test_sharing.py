@@ -5,10 +5,9 @@ import re
 import httpx
 from playwright.sync_api import Locator, Page, expect
 
-from tests.api.accounts.test_devices import introduction
-from tests.api.accounts.test_invitations import Guest
-from tests.console.conftest import choose_row_action, expect_text, press, put
+from tests.support.api.invitations import Guest, introduction
 from tests.support.browser import audit_accessibility, check_dialog, navigate, sign_in
+from tests.support.console import choose_row_action, expect_text, press, put
 from tests.support.nodes import NodeProcess
 
 

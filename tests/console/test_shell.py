@@ -8,7 +8,6 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import expect_text, press, put
 from tests.support.browser import (
     PHONE,
     PageErrors,
@@ -17,6 +16,7 @@ from tests.support.browser import (
     navigate,
     sign_in,
 )
+from tests.support.console import expect_text, press, put
 from tests.support.nodes import NodeProcess, wait_until
 
 PAGES = [

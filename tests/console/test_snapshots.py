@@ -6,7 +6,8 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.console.conftest import (
+from tests.support.browser import audit_accessibility, check_dialog, check_layout, navigate
+from tests.support.console import (
     choose_row_action,
     delete,
     expect_text,
@@ -14,7 +15,6 @@ from tests.console.conftest import (
     press,
     put,
 )
-from tests.support.browser import audit_accessibility, check_dialog, check_layout, navigate
 
 
 @pytest.fixture(autouse=True)

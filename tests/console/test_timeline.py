@@ -3,8 +3,8 @@
 import httpx
 from playwright.sync_api import Locator, Page, expect
 
-from tests.console.conftest import choose_row_action, delete, expect_text, press, put, read
 from tests.support.browser import audit_accessibility, navigate
+from tests.support.console import choose_row_action, delete, expect_text, press, put, read
 
 
 def entries(page: Page) -> Locator:

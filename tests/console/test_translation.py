@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.console.conftest import create_conflict, expect_text, put
 from tests.support.browser import Window, navigate, sign_in
+from tests.support.console import create_conflict, expect_text, put
 from tests.support.nodes import NodeProcess
 
 ROOT = Path(__file__).parents[2]

@@ -6,19 +6,16 @@ from typing import Any
 import pytest
 
 from aeorsync.config.folder_list import FolderList, HeldDeletions, ListedFolder
-from aeorsync.config.folder_status import ClientState, FolderStatus
-from aeorsync.config.folders import RemoteLocation, SyncFolder
-from aeorsync.core.paths import TreePath
+from aeorsync.config.folder_status import ClientState
 from aeorsync.desktop import instance
 from aeorsync.desktop.alerts import DAY_MS, GRACE_S, AlertHistory, find_alerts
 from aeorsync.desktop.summary import Badge, summarize
-from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord, StoredProblem
+from aeorsync.folder.ledger.registry import FolderState, StoredProblem
 from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
 from aeorsync.folder.model.events import Conflicted, Side
+from tests.support.desktop_alerts import NOW, PAUSED, folder
 
-NOW = 1000 * DAY_MS
 METERED = Pause(PauseReason.METERED, NOW, NOW + 90_000)
-PAUSED = Pause(PauseReason.USER, NOW)
 HOLD = HeldDeletions(side=Side.REMOTE, count=60, summary="60 deleted.", restore="", release="")
 HELD_PROBLEM = StoredProblem("", "held", "")
 
@@ -26,29 +23,6 @@ HELD_PROBLEM = StoredProblem("", "held", "")
 @pytest.fixture(autouse=True)
 def _own_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-
-
-def folder(
-    state: FolderState = FolderState.SYNCED,
-    client: ClientState = ClientState.WATCHING,
-    *,
-    name: str = "notes",
-    url: str = "http://nas",
-    pause: Pause | None = None,
-    held: tuple[HeldDeletions, ...] = (),
-    is_configured: bool = True,
-    **fields: Any,
-) -> ListedFolder:
-    local = Path("/home", name)
-    stored = StatusRecord(local=str(local), url=url, path="/notes", state=state, **fields)
-    settings = SyncFolder(local, RemoteLocation(url, TreePath("/notes")))
-    return ListedFolder(
-        local=local,
-        settings=settings if is_configured else None,
-        record=FolderRecord(local),
-        status=FolderStatus(stored, client, pause=pause),
-        held=held,
-    )
 
 
 def in_conflict(*paths: str, **options: Any) -> ListedFolder:

@@ -10,8 +10,8 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.user_pauses import METERED_PAUSE_S, Pauses
-from tests.nodes.conftest import hosts
-from tests.nodes.test_devices import SYSTEMCTL, Make, machine
+from tests.support.commands.machines import SYSTEMCTL, Make, machine
+from tests.support.commands.processes import hosts
 from tests.support.desktop_session import DesktopSession
 from tests.support.namespaces import NamespacePair
 from tests.support.nodes import NodeProcess, wait_until

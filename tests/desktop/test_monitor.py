@@ -13,7 +13,7 @@ from aeorsync.desktop import entries, instance
 from aeorsync.desktop.alerts import DAY_MS, Notification
 from aeorsync.desktop.key_expiry import KeyExpiries
 from aeorsync.desktop.monitor import Command, Monitor
-from tests.desktop.test_alerts import PAUSED, folder
+from tests.support.desktop_alerts import PAUSED, folder
 from tests.support.nodes import NodeProcess, wait_until
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.errors import AeorError
 from tests.folder.scenarios import Person, are_equal
-from tests.nodes.test_device_grants import accept
+from tests.support.commands.machines import accept
 
 
 @pytest.mark.parametrize("other", [None, "/elsewhere", "{remote}/inner"])

@@ -13,8 +13,8 @@ from aeorsync.errors import InvalidFieldError
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.upload import push
-from tests.api.public_links.conftest import CURL
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person, create_and_sync, sync
+from tests.support.api.public_links import CURL
 from tests.support.nodes import await_same_tree, pair, pause
 
 Visit = Callable[..., str | None]

@@ -28,19 +28,14 @@ from tests.folder.scenarios import (
     paths_and_reasons,
     sync,
 )
-from tests.folder.test_git import commit, commit_subjects, git
+from tests.support.git import commit, commit_subjects, git
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
 from tests.support.private import PrivateFolderSetup
-from tests.support.synced_folders import SyncedFolder
+from tests.support.synced_folders import SyncedFolder, delete_ledger
 
 DEFAULT = Options()
 NO_LOCAL_DELETES = Options(delete_local=False)
-
-
-def delete_ledger(who: SyncedFolder) -> None:
-    for file in who.ledger.parent.glob("ledger.sqlite3*"):
-        file.unlink()
 
 
 def notices(who: SyncedFolder) -> list[Noted]:

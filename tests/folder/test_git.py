@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -10,21 +9,8 @@ import pytest
 from aeorsync.folder.model.events import Noted
 from aeorsync.folder.model.options import Options
 from tests.folder.scenarios import PULL, Person, PersonFactory, create_and_sync, sync
+from tests.support.git import commit, commit_subjects, git
 from tests.support.synced_folders import tree
-
-GIT_IDENTITY = {"GIT_AUTHOR_NAME": "a", "GIT_AUTHOR_EMAIL": "a@example.org"}
-GIT_IDENTITY |= {"GIT_COMMITTER_NAME": "a", "GIT_COMMITTER_EMAIL": "a@example.org"}
-
-
-def git(place: Path, line: str, *more: str | Path) -> str:
-    command = ["git", "-C", place, *line.split(), *more]
-    return subprocess.check_output(command, env=os.environ | GIT_IDENTITY, text=True)
-
-
-def commit(who: Person, name: str) -> None:
-    who.create_files(name)
-    git(who.path, "add -A")
-    git(who.path, "commit -qm", name)
 
 
 def init_repository(who: Person) -> None:
@@ -36,10 +22,6 @@ def refresh_git_index(who: Person) -> None:
     """Run ``git status`` so that git rewrites its index, as editors often do."""
     os.utime(who.path / "one")
     git(who.path, "status")
-
-
-def commit_subjects(place: Path, branch: str = "HEAD") -> list[str]:
-    return git(place, "log --format=%s", branch).split()
 
 
 def branches(place: Path) -> list[str]:

@@ -21,7 +21,6 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
-from tests.api.conftest import StandaloneMember
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     PULL,
@@ -33,6 +32,7 @@ from tests.folder.scenarios import (
     create_and_sync,
     sync,
 )
+from tests.support.api.nodes import StandaloneMember
 from tests.support.hosts import Host, KilledError, pull
 from tests.support.repositories import get
 from tests.support.synced_folders import tree

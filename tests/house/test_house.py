@@ -2,17 +2,14 @@
 
 import pkgutil
 import re
-import subprocess
-from pathlib import Path
 
 import pytest
 
 from aeorsync import __version__
 from aeorsync.config.settings import SETTINGS, Exit, Setting
 from aeorsync.config.switches import DEBUG_VARIABLE
+from tests.support.checkout import PACKAGE, ROOT, repository_files
 
-ROOT = Path(__file__).parents[2]
-PACKAGE = sorted((ROOT / "aeorsync").rglob("*.py"))
 SETTINGS_PAGE = ROOT / "docs/settings.md"
 
 # Written in parts, so that this file passes its own test.
@@ -30,18 +27,6 @@ REGISTRY_HOSTS = tuple(
         ("anaconda", "org"),
     )
 )
-
-
-def repository_files() -> list[Path]:
-    """Return every file that is, or could be, committed."""
-    listed = subprocess.run(
-        ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
-        cwd=ROOT,
-        capture_output=True,
-        check=True,
-    )
-    paths = [ROOT / name for name in listed.stdout.decode().split("\0") if name]
-    return [path for path in paths if path.is_file()]
 
 
 def test_no_module_has_outgrown_one_idea() -> None:

@@ -11,7 +11,7 @@ from collections import Counter
 import pytest
 from packaging.requirements import Requirement
 
-from tests.house.test_house import ROOT, repository_files
+from tests.support.checkout import ROOT, repository_files
 
 INVALID_ON_WINDOWS = re.compile(
     r'[<>:"|?*\\\x00-\x1f]|[. ]$|^(con|prn|aux|nul|com\d|lpt\d)(\.|$)', re.IGNORECASE

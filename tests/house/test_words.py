@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.house.test_house import PACKAGE, ROOT
+from tests.support.checkout import PACKAGE, ROOT
 
 OTHERWISE = {"on_demand"}
 """Exceptions: a name where the word has another meaning."""

@@ -2,8 +2,6 @@
 
 import json
 import os
-import re
-import shlex
 import shutil
 import signal
 import stat
@@ -18,6 +16,7 @@ from aeorsync import Client
 from aeorsync.config.values import Exit
 from aeorsync.runtime.clock import SystemClock, format_exact_time
 from tests.support.advice import find_recommended_command
+from tests.support.commands.recommended import advised
 from tests.support.mounted import MountFailedError, MountProcess
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL
@@ -72,13 +71,6 @@ def start_fails(mount: MountProcess) -> MountFailedError:
     with pytest.raises(MountFailedError) as caught:
         mount.start()
     return caught.value
-
-
-def advised(text: str, start: str) -> list[str]:
-    """Return the arguments of a command that a text shows on its own line or in backticks."""
-    found = re.search(rf"(?:^ +|`)aeorsync ({start}[^`\n]*)", text, re.MULTILINE)
-    assert found, text
-    return shlex.split(found[1])
 
 
 def assert_no_backing_folder(mount: MountProcess) -> None:

@@ -17,6 +17,7 @@ from aeorsync.folder.model import remote
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.wire.limits import MIB
 from tests.mount.places import PASSPHRASE, Place, files_in, names_in, place_on
+from tests.support.mounted import copy_data
 from tests.support.nodes import NodeProcess, await_same_tree, pair, pause, wait_until
 
 
@@ -30,14 +31,6 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
 def place(node: NodeProcess, tmp_path: Path) -> Iterator[Place]:
     with place_on(node, tmp_path) as made:
         yield made
-
-
-def copy_data(node: NodeProcess, source: Path, target: Path) -> None:
-    """Back up or restore a node while it is stopped."""
-    node.stop()
-    shutil.rmtree(target, ignore_errors=True)
-    shutil.copytree(source, target)
-    node.start()
 
 
 def await_marker(place: Place, name: str) -> None:

@@ -14,9 +14,8 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.mount import past
 from aeorsync.mount.past import PastEntry, list_past
-from tests.client.private.conftest import chunks_of, plant
-from tests.client.private.test_folder import moment
 from tests.support.fast_kdf import quick_stretch
+from tests.support.library.private_folders import chunks_of, moment, plant
 from tests.support.nodes import NodeProcess
 
 __all__ = ["quick_stretch"]

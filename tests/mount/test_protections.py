@@ -15,10 +15,9 @@ from aeorsync.config.values import Exit
 from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.runtime import private_marker
 from tests.mount.places import Place, error_of, files_in, place_on
-from tests.mount.test_commands import advised
-from tests.mount.test_interactions import copy_data
+from tests.support.commands.recommended import advised
 from tests.support.desktop_page import computer_with_page
-from tests.support.mounted import MountProcess
+from tests.support.mounted import MountProcess, copy_data
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 

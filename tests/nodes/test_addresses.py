@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import Run
+from tests.support.commands.processes import Run
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.ports import free_port
 

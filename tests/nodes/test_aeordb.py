@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.nodes.conftest import SOON
 from tests.support.aeordb import AeorDB, serving
+from tests.support.commands.processes import SOON
 from tests.support.cycles import random_bytes
 from tests.support.nodes import NodeProcess, await_peer_connections, is_active, wait_until
 

@@ -3,16 +3,20 @@
 import os
 import shutil
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from tests.nodes.conftest import SOON, absence, aeorsync, backup, put_back
+from tests.support.commands.processes import (
+    SHORT,
+    absence,
+    aeorsync,
+    backup,
+    put_back,
+    put_back_late,
+)
 from tests.support.nodes import (
     NodeProcess,
-    Pair,
     await_peer_connections,
     await_same_tree,
     is_active,
@@ -44,32 +48,6 @@ def test_restored_node_catches_up_and_replicates_its_new_writes(tmp_path: Path) 
 
 
 # Backups that are older than the tombstone retention
-
-SHORT = (*SOON, "--grave-retention", "3s")
-
-
-@contextmanager
-def put_back_late(folder: Path) -> Iterator[Pair]:
-    """Start two nodes, and restore the second from a backup with long-deleted files.
-
-    Both nodes deleted these files after the backup, and their tombstones have expired.
-    """
-    with pair(folder, *SHORT) as (a, b):
-        for path in ("/gone", "/docs/gone", "/kept"):
-            a.put(path)
-        await_same_tree(a, b)
-        copy = backup(b)
-        await_peer_connections(a, b)
-        for path in ("/gone", "/docs/gone"):
-            a.delete(path)
-        wait_until(lambda: b.paths() == {"/kept"} and b.get("/files/deleted")["items"])
-        wait_until(
-            lambda: not (a.get("/files/deleted")["items"] or b.get("/files/deleted")["items"])
-        )
-        b.stop()
-        a.put("/since")
-        put_back(b, copy)
-        yield a, b
 
 
 def test_backup_older_than_the_tombstone_retention_waits_for_a_decision(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import Run, told
+from tests.support.commands.processes import Run, told
 from tests.support.nodes import NodeProcess, Pair, await_peer_connections
 from tests.support.ports import free_port
 

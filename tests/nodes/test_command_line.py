@@ -11,7 +11,7 @@ from select import select
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import COMMAND, Run, aeorsync, told
+from tests.support.commands.processes import COMMAND, Run, aeorsync, told
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import httpx
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import aeorsync, start_command
 from tests.support.certificates import CertificateAuthority
+from tests.support.commands.processes import aeorsync, start_command
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 

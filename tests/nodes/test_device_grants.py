@@ -1,30 +1,12 @@
 """The grants of a device in real clusters: replication, search and joining."""
 
 from pathlib import Path
-from typing import Any, cast
 from urllib.parse import urlsplit
 
-import httpx
-import msgspec
-
-from aeorsync.wire.invitations import InvitationGrant, Invitee
-from tests.api.accounts.test_invitations import Guest
-from tests.api.conftest import NodeClient
-from tests.nodes.conftest import SOON
-from tests.nodes.test_search import find, paths
+from tests.support.commands.machines import accept
+from tests.support.commands.processes import SOON
+from tests.support.commands.search import find, paths
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, pair, wait_until
-
-
-def accept(node: NodeProcess, path: str, *keys: str, name: str = "laptop") -> InvitationGrant:
-    """Redeem an invitation by the protocol, since the client presents its keys only over TLS."""
-
-    def call(method: str, url: str, token: str, **fields: Any) -> httpx.Response:
-        with node.client(token) as client:
-            return client.request(method, url, **fields)
-
-    guest = Guest(cast("NodeClient", call), node.post("/invitations", path=path)["code"])
-    said = msgspec.json.encode(Invitee(name, is_device=True, device_keys=keys))
-    return msgspec.convert(guest.accept_invitation(said), InvitationGrant)
 
 
 def status(node: NodeProcess, url: str, key: str | None = None) -> int:

@@ -2,51 +2,20 @@
 
 import json
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import pytest
 
 from aeorsync import Client
-from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import COMMAND
-from tests.nodes.test_devices import Machine, Make, machine
 from tests.support.advice import find_recommended_command
+from tests.support.commands.device_keys import accept, add_folders, admin, nas, profile_names
+from tests.support.commands.machines import Machine, Make, machine
+from tests.support.commands.processes import COMMAND
 from tests.support.nodes import NodeProcess
 from tests.support.terminal import Terminal
 
-__all__ = ["machine"]
-
-
-def add_folders(node: NodeProcess) -> NodeProcess:
-    for name in ("notes", "photos"):
-        node.put(f"/{name}/a.txt", b"a")
-    return node
-
-
-@pytest.fixture
-def nas(tmp_path: Path) -> Iterator[NodeProcess]:
-    with NodeProcess(tmp_path / "data", "--tls", "auto") as node:
-        yield add_folders(node)
-
-
-@pytest.fixture
-def admin(machine: Make, nas: NodeProcess) -> Machine:
-    """A computer with the root key."""
-    found = machine("admin")
-    found.log_in(nas)
-    return found
-
-
-def accept(laptop: Machine, node: NodeProcess, name: str, url: str = "", **terms: Any) -> Any:
-    code = node.post("/invitations", path=f"/{name}", **terms)["code"]
-    return laptop.ask("accept", url or node.url, code, f"~/{name}")
-
-
-def profile_names(computer: Machine) -> list[str]:
-    return [one.name for one in Profiles.for_current_user(computer.environment).all()]
+__all__ = ["admin", "machine", "nas"]
 
 
 def all_output(computer: Machine, *words: str) -> str:

@@ -10,7 +10,7 @@ import pytest
 from aeorsync import __version__
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRegistry
-from tests.nodes.conftest import hidden_pair
+from tests.support.commands.processes import hidden_pair
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, wait_until
 from tests.tools.folders.clients import FolderProcess
 

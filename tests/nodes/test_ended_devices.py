@@ -3,10 +3,10 @@
 import subprocess
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import COMMAND
-from tests.nodes.test_device_keys import accept, admin, nas, profile_names
-from tests.nodes.test_devices import Machine, Make, machine
 from tests.support.advice import find_recommended_command
+from tests.support.commands.device_keys import accept, admin, nas, profile_names
+from tests.support.commands.machines import Machine, Make, machine
+from tests.support.commands.processes import COMMAND
 from tests.support.nodes import NodeProcess
 
 __all__ = ["admin", "machine", "nas"]

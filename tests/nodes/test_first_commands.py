@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import Run, told
 from tests.support.advice import find_recommended_command
+from tests.support.commands.processes import Run, told
 from tests.support.nodes import NodeProcess
 from tests.support.ports import REFUSING_URL
 

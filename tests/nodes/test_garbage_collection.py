@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import aeorsync
+from tests.support.commands.processes import aeorsync
 from tests.support.nodes import NodeProcess, wait_until
 
 BODIES = [Random(seed).randbytes(30_000 + seed * 40_000) for seed in range(6)]

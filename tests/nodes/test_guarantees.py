@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.nodes.conftest import backup, put_back
+from tests.support.commands.processes import backup, put_back
 from tests.support.network import on_a_network
 from tests.support.nodes import mesh, pair, wait_until
 from tests.tools.registers.clients import Client, Notes, read_everywhere, working

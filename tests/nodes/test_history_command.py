@@ -13,8 +13,8 @@ from aeorsync.cli.files import get, target_folder
 from aeorsync.client import Client
 from aeorsync.config.settings import Exit
 from aeorsync.errors import BadRequestError, NotFoundError
-from tests.nodes.conftest import Done, Run, aeorsync, told
 from tests.support.clock import skewed
+from tests.support.commands.processes import Done, Run, aeorsync, told
 from tests.support.nodes import NodeProcess
 
 DAY_S = 24 * 3600

@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.hashing import content_hash
-from tests.nodes.conftest import SOON, Run, told
 from tests.support.clock import skewed
+from tests.support.commands.processes import SOON, Run, told
 from tests.support.nodes import (
     NodeProcess,
     await_peer_connections,

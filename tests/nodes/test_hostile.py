@@ -17,7 +17,7 @@ import pytest
 from aeorsync.core.auth.tokens import ROOT, SigningKey, mint
 from aeorsync.wire.limits import MAX_CHUNK_HASHES, MAX_CHUNKS_BODY, MIB
 from aeorsync.wire.sync import IDS_TYPE
-from tests.nodes.conftest import peer_token
+from tests.support.commands.processes import peer_token
 from tests.support.nodes import NodeProcess, root_of, wait_until
 from tests.support.raw_http import request_head, resident_bytes, send_raw
 

@@ -9,7 +9,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
-from tests.nodes.conftest import Run, aeorsync, refused_start, told
+from tests.support.commands.processes import Run, aeorsync, refused_start, told
 from tests.support.nodes import (
     NO_TLS,
     NodeProcess,

@@ -8,9 +8,17 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import COMMAND
-from tests.nodes.test_devices import CRONTAB, SYSTEMCTL, Machine, Make, invited, machine, nas
 from tests.support.certificates import CertificateAuthority
+from tests.support.commands.machines import (
+    CRONTAB,
+    SYSTEMCTL,
+    Machine,
+    Make,
+    invited,
+    machine,
+    nas,
+)
+from tests.support.commands.processes import COMMAND
 from tests.support.forward_proxy import ForwardProxy
 from tests.support.nodes import NodeProcess, wait_until
 

@@ -16,8 +16,8 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import SOON, start_command
 from tests.support.aeordb import AeorDB, serving
+from tests.support.commands.processes import SOON, start_command
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,

@@ -8,7 +8,7 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import Run, aeorsync, told
+from tests.support.commands.processes import Run, aeorsync, told
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, wait_until
 
 READ = [{"/docs/**": "-r--l---"}]

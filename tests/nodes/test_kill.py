@@ -17,8 +17,8 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import NotFoundError, PreconditionError
 from aeorsync.wire.blobs import CommitRequest
 from tests.api.blob_calls import FRAMES, file_entry, framed_body
-from tests.nodes.conftest import aeorsync
 from tests.support.balancer import Balancer
+from tests.support.commands.processes import aeorsync
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, pair, wait_until
 
 KILLS = 6

@@ -12,8 +12,8 @@ import httpx
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import SOON, Run, absence, aeorsync, backup, peer_token, told
 from tests.support.advice import find_recommended_command
+from tests.support.commands.processes import SOON, Run, absence, aeorsync, backup, peer_token, told
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,

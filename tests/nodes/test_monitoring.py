@@ -12,7 +12,7 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from tests.nodes.conftest import hidden_pair
+from tests.support.commands.processes import hidden_pair
 from tests.support.nodes import (
     NodeProcess,
     Pair,

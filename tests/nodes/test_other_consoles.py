@@ -6,7 +6,7 @@ from typing import Any
 
 import httpx
 
-from tests.nodes.conftest import SOON
+from tests.support.commands.processes import SOON
 from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, wait_until
 
 CLUSTER = "/api/console/cluster"

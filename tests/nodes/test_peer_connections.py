@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.nodes.conftest import SOON, pull_twice, seconds_until
+from tests.support.commands.processes import SOON, pull_twice, seconds_until
 from tests.support.nodes import (
     NodeProcess,
     Pair,

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from tests.nodes.conftest import SOON
+from tests.support.commands.processes import SOON
 from tests.support.name_server import NAME, NameServer
 from tests.support.nodes import (
     NodeProcess,

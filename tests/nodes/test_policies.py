@@ -10,7 +10,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
-from tests.nodes.conftest import SOON, Run, backup, pull_twice, put_back, told
+from tests.support.commands.processes import SOON, Run, backup, pull_twice, put_back, told
 from tests.support.nodes import NodeProcess, await_same_tree, mesh, pair, wait_until
 from tests.support.synced_folders import SyncedFolder
 

@@ -5,7 +5,7 @@ import sys
 
 from aeorsync.config.settings import Exit
 from aeorsync.runtime import private_marker
-from tests.nodes.test_private_sync import NAME, TEXT, home, is_on_the_node
+from tests.support.commands.private_folders import NAME, TEXT, home, is_on_the_node
 from tests.support.nodes import wait_until
 
 

@@ -14,27 +14,12 @@ from pathlib import Path
 
 from aeorsync import Client
 from aeorsync.folder.ledger.private_key import FILE
-from tests.nodes.conftest import COMMAND, aeorsync
 from tests.support import second_reader
+from tests.support.commands.private_folders import NAME, TEXT, home, is_on_the_node
+from tests.support.commands.processes import COMMAND, aeorsync
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.terminal import Terminal
-from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
-
-NAME, TEXT = "a-telling-name", "what nobody else may read"
-
-
-def home(node, tmp_path, name, passphrase=None):
-    folder = FolderProcess(tmp_path, name, f"{node.url}/{tmp_path.name}", node.key)
-    folder.environment.pop("AEORSYNC_PASSPHRASE", None)
-    if passphrase is not None:
-        folder.environment["AEORSYNC_PASSPHRASE"] = passphrase
-    return folder
-
-
-def is_on_the_node(node, text):
-    files = [*node.data.rglob("*"), node.log_file]
-    return any(text.encode() in file.read_bytes() for file in files if file.is_file())
 
 
 def test_two_devices_sync_a_private_folder_that_the_node_cannot_read(node, tmp_path):

@@ -17,8 +17,8 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import aeorsync
 from tests.support.certificates import CertificateAuthority
+from tests.support.commands.processes import aeorsync
 from tests.support.forward_proxy import ForwardProxy
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.proxies import KINDS, documented_config, running_proxy

@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import Run, told
+from tests.support.commands.processes import Run, told
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cluster.connections import loops
-from tests.nodes.conftest import hidden_pair, seconds_until
+from tests.support.commands.processes import hidden_pair, seconds_until
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, wait_until
 
 

@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import COMMAND, Run, told
+from tests.support.commands.processes import COMMAND, Run, told
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 from tests.tools.folders.trees import look

@@ -13,9 +13,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import COMMAND
-from tests.nodes.test_devices import SYSTEMCTL, Machine
-from tests.nodes.test_protocol_examples import NAME, Shell, examples, joined
+from tests.support.commands.machines import SYSTEMCTL, Machine
+from tests.support.commands.processes import COMMAND
+from tests.support.commands.protocol_examples import NAME, Shell, examples, joined
 from tests.support.nodes import wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal

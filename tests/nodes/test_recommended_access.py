@@ -12,10 +12,9 @@ import pytest
 from aeorsync.client.private.conversion import Conversion
 from aeorsync.config.settings import Exit
 from aeorsync.errors import UnavailableError
-from tests.nodes.conftest import COMMAND, Run, aeorsync, told
-from tests.nodes.test_recommended_commands import advice, diary, there
-from tests.nodes.test_recommended_repairs import plain
 from tests.support.advice import find_recommended_command
+from tests.support.commands.processes import COMMAND, Run, aeorsync, told
+from tests.support.commands.recommended import advice, diary, plain, there
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
 

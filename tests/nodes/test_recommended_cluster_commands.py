@@ -12,9 +12,9 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER
 from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from tests.nodes.conftest import SOON, Run, absence, told
-from tests.nodes.test_recommended_commands import advice, make_conflict
 from tests.support.advice import find_recommended_command
+from tests.support.commands.processes import SOON, Run, absence, told
+from tests.support.commands.recommended import advice, make_conflict
 from tests.support.nodes import (
     NodeProcess,
     Pair,

@@ -9,52 +9,12 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import Done, Run, absence, told
-from tests.nodes.test_backup_restore import put_back_late
-from tests.support.advice import find_recommended_command
+from tests.support.commands.processes import Run, absence, put_back_late, told
+from tests.support.commands.recommended import advice, diary, make_conflict, there
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
-from tests.support.ports import REFUSING_URL
 
-__all__ = ["quick_stretch"]
-
-
-def advice(done: Done, name: str, **values: object) -> list[str]:
-    """Return the arguments of the printed command ``name``, with its placeholders filled in."""
-    return find_recommended_command((done.stdout + done.stderr).decode(), name, **values)
-
-
-@pytest.fixture
-def there(run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch) -> tuple[str, str]:
-    """The option that selects the node. A command without it targets another server."""
-    assert run
-    monkeypatch.setenv("AEORSYNC_URL", REFUSING_URL)
-    return "--url", node.url
-
-
-@pytest.fixture
-def diary(run: Run, node: NodeProcess, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
-    """A private folder with one file, and with a space in its name."""
-    path = f"/{tmp_path.name}/my diary"
-    with Client(node.url, node.key) as client:
-        client.make_private(path, passphrase="sesame")
-    monkeypatch.setenv("AEORSYNC_PASSPHRASE", "sesame")
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    run("put", "-", f"{path}/monday", give=b"rain")
-    return path
-
-
-def make_conflict(node: NodeProcess, path: str, *, deletes: bool = False) -> str:
-    """Change a path in a fork and outside it; return the fork, whose promotion conflicts."""
-    fork = path.strip("/").replace("/", "-")
-    node.put(path, b"base")
-    node.post("/versions/forks", name=fork)
-    if deletes:
-        node.request_json("DELETE", f"/files{path}?fork={fork}")
-    else:
-        node.request_json("PUT", f"/files{path}?fork={fork}", content=b"in the fork")
-    node.put(path, b"outside")
-    return fork
+__all__ = ["diary", "quick_stretch", "there"]
 
 
 def test_a_deleted_private_folder_is_restored_by_the_recommended_command(

@@ -8,10 +8,9 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.runtime.clock import format_exact_time
-from tests.cli.test_errors import COMMANDS
-from tests.house.test_recommended_commands import all_recommended
-from tests.nodes.conftest import Run
-from tests.nodes.test_recommended_commands import make_conflict
+from tests.support.commands.catalog import COMMANDS, all_recommended
+from tests.support.commands.processes import Run
+from tests.support.commands.recommended import make_conflict
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess, wait_until
 

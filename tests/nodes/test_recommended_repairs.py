@@ -12,14 +12,14 @@ from aeorsync.client.private.renewal import _OLD_STORE_SUFFIX
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger import private_key
 from aeorsync.storage.data_folder import DataFolder
-from tests.nodes.conftest import Run, told
-from tests.nodes.test_recommended_commands import advice, diary, there
 from tests.support.advice import find_recommended_command
+from tests.support.commands.processes import Run, told
+from tests.support.commands.recommended import advice, diary, plain, refusal, there
 from tests.support.fast_kdf import quick_stretch
 from tests.support.mounts import mounted
-from tests.support.nodes import NodeFailedError, NodeProcess, await_peer_connections, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 
-__all__ = ["diary", "quick_stretch", "there"]
+__all__ = ["diary", "plain", "quick_stretch", "there"]
 
 
 @pytest.fixture
@@ -28,14 +28,6 @@ def synced(run: Run, node: NodeProcess, diary: str) -> tuple[str, ...]:
     words = "sync", "my diary", node.url + quote(diary), "--private"
     run(*words)
     return words
-
-
-@pytest.fixture
-def plain(node: NodeProcess, diary: str) -> str:
-    """An unencrypted folder with one file."""
-    path = diary.replace("diary", "taxes")
-    node.put(f"{path}/return", path.encode())
-    return path
 
 
 def test_the_copy_of_a_conversion_with_a_forgotten_passphrase_is_discarded(
@@ -145,14 +137,6 @@ def test_encrypted_files_that_the_server_dropped_are_put_back(
     run(*advice(run(*synced, code=Exit.PROBLEMS), "sync release", FOLDER="my diary"))
     run(*synced)
     assert run("cat", f"{diary}/monday").stdout == b"rain"
-
-
-def refusal(node: NodeProcess) -> str:
-    """Return the error of a node that refuses to start."""
-    node.log_file.unlink()
-    with pytest.raises(NodeFailedError) as caught:
-        node.start()
-    return caught.value.output
 
 
 def test_a_node_with_a_lost_or_replaced_signing_key_or_identity_file_starts_again(

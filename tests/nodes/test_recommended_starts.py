@@ -16,11 +16,10 @@ from aeorsync.cli.output import hints
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError
 from aeorsync.storage.transfer.moving import StoreMove
-from tests.nodes.conftest import COMMAND, Run, refused_start, told
-from tests.nodes.test_recommended_commands import advice
-from tests.nodes.test_recommended_repairs import refusal
-from tests.nodes.test_shared_store import KEYS, Site, database, site
 from tests.support.advice import find_recommended_command
+from tests.support.commands.processes import COMMAND, Run, refused_start, told
+from tests.support.commands.recommended import advice, refusal
+from tests.support.commands.shared_sites import KEYS, Site, database, site
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 

@@ -13,8 +13,8 @@ import httpx
 import pytest
 
 from aeorsync.remote.trust import load_trust
-from tests.nodes.conftest import start_command
 from tests.support.certificates import CertificateAuthority
+from tests.support.commands.processes import start_command
 from tests.support.nodes import NO_TLS, NodeProcess, wait_until
 from tests.support.ports import free_port
 

@@ -13,7 +13,7 @@ from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.tree.views import NodeCache
-from tests.nodes.conftest import SOON
+from tests.support.commands.processes import SOON
 from tests.support.nodes import (
     NodeProcess,
     Pair,

@@ -9,8 +9,8 @@ from aeorsync import Client
 from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
 from aeorsync.errors import UnavailableError
-from tests.nodes.conftest import Run, told
-from tests.nodes.test_recommended_commands import make_conflict
+from tests.support.commands.processes import Run, told
+from tests.support.commands.recommended import make_conflict
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, pair, pause
 

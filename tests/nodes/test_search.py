@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -14,16 +13,9 @@ from aeorsync.client import Client
 from aeorsync.client.model import Change
 from aeorsync.errors import AeorError
 from tests.search import samples
+from tests.support.commands.search import find, paths
 from tests.support.nodes import NodeProcess, Pair, await_peer_connections, mesh, wait_until
 from tests.support.relay import Relay
-
-
-def find(node: NodeProcess, words: str, key: str | None = None, **query: str) -> Any:
-    return node.request_json("GET", "/search", key=key, params={"q": words, **query})
-
-
-def paths(found: dict[str, Any]) -> list[str]:
-    return [item["entry"]["path"] for item in found["items"]]
 
 
 def test_cluster_search_returns_only_files_that_the_caller_may_read(nodes: Pair) -> None:

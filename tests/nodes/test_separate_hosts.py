@@ -8,7 +8,7 @@ import httpx
 import uvloop
 
 from aeorsync import AsyncClient
-from tests.nodes.conftest import seconds_until
+from tests.support.commands.processes import seconds_until
 from tests.support.namespaces import SERVER, SERVER_LINK_LOCAL, NamespacePair
 from tests.support.nodes import NodeProcess, await_peer_connections, is_active, wait_until
 from tests.support.relay import Relay

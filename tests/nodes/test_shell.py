@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.nodes.conftest import COMMAND, Run
+from tests.support.commands.processes import COMMAND, Run
 from tests.support.ports import REFUSING_URL
 from tests.support.terminal import Terminal
 

@@ -16,7 +16,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.storage.store.database import Database
-from tests.nodes.conftest import aeorsync, refused_start, start_command
+from tests.support.commands.processes import aeorsync, refused_start, start_command
 from tests.support.nodes import NodeProcess, await_peer_connections, service, wait_until
 from tests.support.ports import free_port
 

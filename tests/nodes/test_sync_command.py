@@ -15,7 +15,7 @@ import pytest
 
 from aeorsync.cli.sync import runner
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import Run, aeorsync
+from tests.support.commands.processes import Run, aeorsync
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 from tests.support.relay import Relay

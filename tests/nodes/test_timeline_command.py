@@ -14,8 +14,8 @@ from aeorsync import BadRequestError, Client, NotFoundError
 from aeorsync.client.calls import timelines
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import Done, Run, aeorsync, told
 from tests.support.clock import skewed
+from tests.support.commands.processes import Done, Run, aeorsync, told
 from tests.support.nodes import NodeProcess, await_same_tree
 from tests.support.private import OPTIONS, PrivateFolderSetup
 from tests.support.synced_folders import SyncedFolder

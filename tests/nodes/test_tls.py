@@ -11,8 +11,8 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.remote.trust import load_trust
-from tests.nodes.conftest import peer_token, refused_start
 from tests.support.certificates import CertificateAuthority
+from tests.support.commands.processes import peer_token, refused_start
 from tests.support.nodes import (
     NodeProcess,
     await_peer_connections,

@@ -10,7 +10,7 @@ from textual.widgets import DataTable, RichLog, Static
 
 from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog, ConflictList
 from aeorsync.config.settings import TargetNode
-from tests.nodes.conftest import COMMAND, SOON, Run
+from tests.support.commands.processes import COMMAND, SOON, Run
 from tests.support.nodes import NodeProcess, Pair, await_peer_connections
 from tests.support.terminal import Terminal
 

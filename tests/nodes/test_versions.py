@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.core.hashing import chunk_id, content_hash
-from tests.nodes.conftest import Run, aeorsync
+from tests.support.commands.processes import Run, aeorsync
 from tests.support.cycles import random_bytes
 from tests.support.nodes import (
     NodeProcess,

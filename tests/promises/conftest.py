@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.runtime.concurrency import threads
-from tests.api.conftest import NodeClient, loop, run_node_with_client
+from tests.support.api.nodes import NodeClient, loop, run_node_with_client
 from tests.support.repositories import memory_repository
 from tests.tools.crashes.stories import scratch
 from tests.tools.simulation.crew import InlineCrew

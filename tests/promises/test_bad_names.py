@@ -19,7 +19,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.transfer.archive import ArchiveEncoder, Header
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.wire.sync import KeyedEntry
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.cycles import cycle
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository

@@ -12,7 +12,7 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.wire import limits
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 BODY: Final = b"x"
 HEX: Final = chunk_id(BODY).hex()

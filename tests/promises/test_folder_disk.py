@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.promises.test_failing_disk import SmallDisk
+from tests.support.failing_disk import SmallDisk
 from tests.support.nodes import NodeProcess, wait_until
 from tests.tools.folders.clients import FolderProcess
 

@@ -25,7 +25,7 @@ from hypothesis import strategies as st
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import parse
 from aeorsync.core.versions import encode_entry
-from tests.api.conftest import NodeClient, run_node_with_client
+from tests.support.api.nodes import NodeClient, run_node_with_client
 from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository
 from tests.tools.length import TIMES

@@ -7,9 +7,9 @@ import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.local_writer import OpenDirectories
+from tests.support.crash_recordings import left
 from tests.tools.crashes.folder import STORIES, FolderStory
 from tests.tools.crashes.stories import cut_everywhere, cut_here_and_there, record
-from tests.tools.crashes.test_recorder import left
 from tests.tools.disk.disk import RecordedDisk
 from tests.tools.disk.model import Sync, Way
 

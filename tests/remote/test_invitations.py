@@ -11,8 +11,8 @@ from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.errors import UnauthorizedError, UnavailableError
 from aeorsync.remote import invitations
 from aeorsync.wire.invitations import Invitee
-from tests.api.conftest import RunningNode, running
 from tests.api.streams import ServedNode, serve_node
+from tests.support.api.nodes import RunningNode, running
 
 LAPTOP = Invitee("laptop")
 

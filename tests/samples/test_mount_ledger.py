@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from aeorsync import Client
 from aeorsync.config.mounts import MountPoint, mount_states
-from tests.samples.conftest import Sample, of_kind
 from tests.support.mounted import MountProcess
 from tests.support.nodes import NodeProcess
+from tests.support.samples import Sample, of_kind
 
 pytestmark = of_kind("mounts")
 

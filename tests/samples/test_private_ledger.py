@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.samples.conftest import Sample, of_kind
 from tests.samples.opening import FILES, differences, run, seen_on, settle_in
 from tests.support import second_reader
 from tests.support.nodes import NodeProcess
+from tests.support.samples import Sample, of_kind
 from tests.support.synced_folders import tree
 from tests.tools.folders.clients import FolderProcess
 

@@ -9,7 +9,6 @@ from blake3 import blake3
 from aeorsync.config.profiles import Profiles
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.storage.data_folder import DataFolder
-from tests.samples.conftest import Sample
 from tests.samples.opening import (
     FILES,
     assert_same_answers,
@@ -21,6 +20,7 @@ from tests.samples.opening import (
 )
 from tests.support.aeordb import serving
 from tests.support.nodes import NodeFailedError, NodeProcess, wait_until
+from tests.support.samples import Sample
 from tests.support.synced_folders import tree
 
 

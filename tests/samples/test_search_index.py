@@ -4,9 +4,9 @@ import sqlite3
 from contextlib import closing
 from typing import Any
 
-from tests.samples.conftest import Sample, of_kind
 from tests.samples.opening import differences
 from tests.support.nodes import NodeProcess, wait_until
+from tests.support.samples import Sample, of_kind
 
 pytestmark = of_kind("search")
 

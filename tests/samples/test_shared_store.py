@@ -8,11 +8,11 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from tests.samples.conftest import Sample, of_kind
 from tests.samples.opening import assert_same_answers, hash_of
 from tests.support.buckets import S3Server
 from tests.support.nodes import NodeProcess
 from tests.support.postgres import running_postgres
+from tests.support.samples import Sample, of_kind
 
 pytestmark = of_kind("shared")
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.test_errors import COMMANDS
+from tests.support.commands.catalog import COMMANDS
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = ROOT / "tests/tools/release/man_pages.py"

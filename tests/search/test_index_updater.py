@@ -11,8 +11,8 @@ from aeorsync.search.index_updater import RETRY_DELAY_MS
 from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.changes.operations import delete, rename
 from tests.search import samples
-from tests.search.conftest import IndexedRepository
 from tests.support.repositories import exchange, memory_repository, put
+from tests.support.search import IndexedRepository
 
 
 def change(kept: IndexedRepository, operation: object) -> None:

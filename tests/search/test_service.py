@@ -18,8 +18,8 @@ from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.commit.writer import Committed
-from tests.search.conftest import IndexedRepository, InProcessIndexer
 from tests.support.repositories import put
+from tests.support.search import IndexedRepository, InProcessIndexer
 
 
 @pytest.fixture

@@ -16,9 +16,9 @@ from aeorsync.api.direct_reads import DirectRead
 from aeorsync.api.files import downloads
 from aeorsync.api.files.downloads import SMALL_FILE_BYTES
 from aeorsync.server.direct_reads import NodeProtocol
-from tests.api.conftest import NodeClient, run_node_with_client
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
-from tests.api.test_socket import connect, read_response
+from tests.support.api.nodes import NodeClient, run_node_with_client
+from tests.support.api.sockets import connect, read_response
 
 GENERAL = {"X-Unknown": "forces the general path"}
 FILES = {

@@ -20,7 +20,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.repository import Repository
-from tests.api.conftest import RunningNode, running
+from tests.support.api.nodes import RunningNode, running
 from tests.support.repositories import open_repository
 from tests.tools.simulation import cluster
 

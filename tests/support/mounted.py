@@ -10,6 +10,7 @@ Leaving the block kills the process, and removes its mount.
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -22,7 +23,7 @@ from aeorsync.config.mounts import MountState, mount_states
 from aeorsync.folder.on_demand.status import find_unsent
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
-from tests.support.nodes import wait_until
+from tests.support.nodes import NodeProcess, wait_until
 
 TIMEOUT_S = 120
 
@@ -209,3 +210,11 @@ class MountProcess:
         if self.is_running:
             self.kill()
         fuse.clear_stale_mount(self.path)
+
+
+def copy_data(node: NodeProcess, source: Path, target: Path) -> None:
+    """Back up or restore a node while it is stopped."""
+    node.stop()
+    shutil.rmtree(target, ignore_errors=True)
+    shutil.copytree(source, target)
+    node.start()

@@ -8,7 +8,10 @@ from pathlib import Path
 
 from aeorsync import AsyncClient
 from aeorsync.client.call import RETRY_TIMEOUT_S
-from aeorsync.folder.model.events import Event, Outcome
+from aeorsync.folder.model.events import (
+    Event,
+    Outcome,
+)
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync, Status
@@ -263,3 +266,8 @@ class RandomEditModel:
 
     def _log_action(self, who: SyncedFolder, text: str) -> None:
         self.log.append(f"{self.people.index(who)} {text}")
+
+
+def delete_ledger(who: SyncedFolder) -> None:
+    for file in who.ledger.parent.glob("ledger.sqlite3*"):
+        file.unlink()

@@ -13,7 +13,7 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.settings import Exit
-from tests.cli.test_errors import COMMANDS
+from tests.support.commands.catalog import COMMANDS
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL
 from tests.support.wine import WindowsUser

@@ -1,6 +1,6 @@
 """The package loads on Windows."""
 
-from tests.house.test_house import PACKAGE, ROOT
+from tests.support.checkout import PACKAGE, ROOT
 from tests.support.wine import WindowsUser
 
 UNIX_ONLY = (

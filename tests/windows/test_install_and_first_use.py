@@ -16,7 +16,7 @@ from typing import Any
 import pytest
 
 from aeorsync import Client, __version__
-from tests.house.test_house import ROOT, repository_files
+from tests.support.checkout import ROOT, repository_files
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.wine import WindowsProcess, WindowsUser, windows_path, wine_folder
 

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.nodes.conftest import aeorsync
+from tests.support.commands.processes import aeorsync
 from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, wait_until
 from tests.support.windows_node import WindowsNode
 from tests.support.wine import WindowsUser, windows_path

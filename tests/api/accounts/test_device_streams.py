@@ -3,7 +3,7 @@
 import asyncio
 
 from tests.api.streams import ServedNode
-from tests.api.test_events import EVENTS, read_reported_paths, write
+from tests.support.api.events import EVENTS, read_reported_paths, write
 from tests.support.devices import add_device
 
 

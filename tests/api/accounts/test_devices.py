@@ -1,6 +1,5 @@
 """Devices: one key, a grant for each folder, and a revocation that ends what they made."""
 
-import json
 from typing import Any
 from urllib.parse import urlsplit
 from uuid import UUID
@@ -15,12 +14,18 @@ from aeorsync.core.auth import api_keys, devices
 from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.storage.records.accounts import DAY_MS, KEY_RETENTION_MS, new_key
-from tests.api.accounts.test_invitations import Guest, invite, invite_and_accept
-from tests.api.conftest import NodeClient
+from tests.support.api.invitations import (
+    Guest,
+    Json,
+    accept,
+    introduction,
+    invite,
+    invite_and_accept,
+)
+from tests.support.api.nodes import NodeClient
 from tests.support.devices import new_grant
 from tests.support.repositories import put_many
 
-Json = dict[str, Any]
 READ = "-r--l---"
 FILES = ("/notes/a", "/notes/sub/a", "/photos/a", "/music/a", "/taxes/a")
 
@@ -28,24 +33,6 @@ FILES = ("/notes/a", "/notes/sub/a", "/photos/a", "/music/a", "/taxes/a")
 @pytest.fixture(autouse=True)
 def _files(call: NodeClient) -> None:
     put_many(call.repository, FILES)
-
-
-def introduction(*held: Json, name: str = "laptop") -> bytes:
-    keys = [one["key"] for one in held]
-    return json.dumps({"name": name, "is_device": True, "device_keys": keys}).encode()
-
-
-def accept(
-    call: NodeClient,
-    path: str,
-    *held: Json,
-    by: str | None = None,
-    name: str = "laptop",
-    **body: Any,
-) -> Json:
-    """Invite with the key ``by``, and accept as a machine that holds some keys."""
-    code = invite(call, by, path=path, **body)["code"]
-    return Guest(call, code).accept_invitation(introduction(*held, name=name))
 
 
 @pytest.fixture

@@ -1,13 +1,8 @@
 """Invitations: one-time codes that are exchanged for an API key."""
 
-import base64
-import json
-import os
-from typing import Any
 from unittest.mock import patch
 from uuid import uuid4
 
-import httpx
 import pytest
 
 from aeorsync.api.accounts import invitations
@@ -18,55 +13,18 @@ from aeorsync.api.state.invitations import (
     RETRY_WINDOW_S,
 )
 from aeorsync.core.auth.api_keys import KeyRule
-from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
-from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime import blocking
-from tests.api.conftest import NodeClient, Start
+from tests.support.api.invitations import Guest, invite, invite_and_accept
+from tests.support.api.nodes import NodeClient, Start
 from tests.support.repositories import put, put_many
 
 NODE = b'{"name": "attic", "is_node": true}'
 
 
-def invite(call: NodeClient, token: str | None = None, **body: Any) -> dict[str, Any]:
-    reply = call("POST", "/invitations", json=body, token=token, headers={"Host": "nas:6830"})
-    assert reply.status_code == 201, reply.text
-    assert reply.headers["cache-control"] == "no-store"
-    return reply.json()
-
-
 def wrong_code(text: str) -> str:
     """Return a different code with the same number."""
     return f"{text.partition('-')[0]}-{'zoo-zoo' if not text.endswith('zoo-zoo') else 'zoo-zone'}"
-
-
-class Guest:
-    """A machine with a code, in the middle of an exchange."""
-
-    def __init__(self, call: NodeClient, text: str) -> None:
-        code = InvitationCode.parse(text)
-        self.call, self.place = call, f"/invitations/{code.number}"
-        ours = KeyExchange(code, is_host=False, random=os.urandom)
-        greeting = {"message": base64.b64encode(ours.message).decode()}
-        self.hello = call("POST", f"{self.place}/hello", json=greeting, token="")
-        if self.hello.status_code == 200:
-            self.secret: SharedSecret = ours.derive_secret(
-                base64.b64decode(self.hello.json()["message"])
-            )
-
-    def redeem(self, said: bytes = b'{"name": "laptop"}') -> httpx.Response:
-        sealed = base64.b64encode(self.secret.encrypt(said)).decode()
-        body = {"exchange": self.hello.json()["exchange"], "sealed": sealed}
-        return self.call("POST", f"{self.place}/take", json=body, token="")
-
-    def accept_invitation(self, *said: bytes) -> dict[str, Any]:
-        sealed = self.redeem(*said).raise_for_status().json()["sealed"]
-        return json.loads(self.secret.decrypt(base64.b64decode(sealed)))
-
-
-def invite_and_accept(call: NodeClient, token: str | None = None, **body: Any) -> dict[str, Any]:
-    """Create and accept an invitation, and return what the invited machine receives."""
-    return Guest(call, invite(call, token, **body)["code"]).accept_invitation()
 
 
 def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: NodeClient) -> None:

@@ -10,7 +10,7 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.storage.records import accounts
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from tests.api.api_requests import advance_clock, assert_no_commits
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
 
 DAY_MS = 86_400_000

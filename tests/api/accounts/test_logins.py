@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.core.auth import refresh_tokens, tokens
 from aeorsync.wire import limits
-from tests.api.conftest import JWT_EXPIRY, KEY, NodeClient
+from tests.support.api.nodes import JWT_EXPIRY, KEY, NodeClient
 from tests.support.repositories import put_many
 
 DAY_MS = 86_400_000

@@ -6,9 +6,8 @@ from urllib.parse import quote
 import pytest
 
 from aeorsync.storage.records.accounts import DAY_MS
-from tests.api.accounts.test_devices import accept
-from tests.api.accounts.test_invitations import invite, invite_and_accept
-from tests.api.conftest import NodeClient
+from tests.support.api.invitations import accept, invite, invite_and_accept
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
 
 ODD = "/[a]* {b,c}?"

@@ -6,7 +6,7 @@ from uuid import uuid4
 import msgspec
 
 from aeorsync.core.auth.tokens import ROOT
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
 
 READ = [{"/docs/**": "-r--l---"}]

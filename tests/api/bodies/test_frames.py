@@ -8,8 +8,8 @@ from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, Frame, Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from tests.api.blob_calls import frames_of
-from tests.api.conftest import NodeClient
 from tests.api.diff_readers import read_frames
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put
 
 BODY = b"shrinks " * 10_000

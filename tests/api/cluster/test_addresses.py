@@ -13,7 +13,7 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NODES
 from aeorsync.storage.records.record_cache import put_record
 from aeorsync.wire.addresses import MAX_ADDRESSES
-from tests.api.conftest import NodeClient, Start, client_of
+from tests.support.api.nodes import NodeClient, Start, client_of
 
 LAN, MAPPED = "https://192.168.1.10:6830", "https://11.0.0.2:40000"
 PEER, PEER_URL = 42, "https://peer.example:6830"

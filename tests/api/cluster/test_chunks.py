@@ -31,7 +31,7 @@ from tests.api.blob_calls import (
     frames_of,
     hex_ids,
 )
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
 from tests.support.loops import run

@@ -16,7 +16,7 @@ from aeorsync.wire.framing import Kind
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
 from aeorsync.wire.tree_nodes import MAX_TREE_NODES, NodesHeader
 from tests.api.blob_calls import frames_of
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put, put_many
 
 IDS = {"Content-Type": IDS_TYPE}

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.core.hashing import content_hash
 from tests.api.api_requests import put
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def look_up(call: NodeClient, *paths: str, token: str | None = None) -> dict[str, Any]:

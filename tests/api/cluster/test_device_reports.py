@@ -14,8 +14,8 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.wire import limits
 from aeorsync.wire.device_reports import MAX_PAGE_REPORTS, REPORT_LIFETIME_S
 from tests.api.api_requests import assert_no_commits
-from tests.api.conftest import NodeClient, Start
 from tests.api.report_requests import hex_id, listed_clients, send_report, shown_states
+from tests.support.api.nodes import NodeClient, Start
 from tests.support.clock import FakeClock
 
 POLL_MS = 10_000

@@ -36,8 +36,8 @@ from aeorsync.wire.sync import (
     KeyedEntry,
 )
 from tests.api.blob_calls import commit_framed, file_entry, frames_of, hex_ids
-from tests.api.conftest import NodeClient
 from tests.api.diff_readers import paths_by_change, read_frames
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 KINDS = {

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.api.conftest import NodeClient
 from tests.api.diff_readers import read_frames
-from tests.api.test_peer_sync_paths import EDGE, OTHER, PeerClient
-from tests.api.test_peer_sync_paths import call as call  # noqa: PLC0414  # a node with a filtered link
+from tests.support.api.nodes import NodeClient
+from tests.support.api.peers import EDGE, OTHER, PeerClient
+from tests.support.api.peers import call as call  # noqa: PLC0414  # a node with a filtered link
 from tests.support.repositories import put_many
 
 

@@ -9,8 +9,8 @@ from aeorsync.core.auth.serials import Serial, format_serial, parse_serial
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
 from aeorsync.wire.sync import FRAMES_TYPE
-from tests.api.conftest import NodeClient, StandaloneMember
 from tests.api.diff_readers import read_frames
+from tests.support.api.nodes import NodeClient, StandaloneMember
 
 
 @pytest.fixture

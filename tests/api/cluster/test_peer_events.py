@@ -11,8 +11,8 @@ from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.base import Change, Head
 from aeorsync.wire.peers import SyncAcknowledgement
-from tests.api.conftest import NodeClient
 from tests.api.streams import ServedNode
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import memory_repository, pull, put
 
 HEAD = Head(b"", b"", 2, 0, 1, 0, 7)

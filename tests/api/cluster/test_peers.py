@@ -26,7 +26,7 @@ from aeorsync.wire.brief import BriefClock
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.headers import CALLER_URL_HEADER
 from aeorsync.wire.peers import PeerSettings
-from tests.api.conftest import KEY, NodeClient, StandaloneMember, Start, client_of
+from tests.support.api.nodes import KEY, NodeClient, StandaloneMember, Start, client_of
 from tests.support.repositories import put
 
 

@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.storage.records.node_metadata import NodeMetadata
-from tests.api.conftest import NodeClient, Start
+from tests.support.api.nodes import NodeClient, Start
 
 GONE = 6
 

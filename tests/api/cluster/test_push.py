@@ -19,7 +19,7 @@ from aeorsync.wire.push import OfferHeader
 from aeorsync.wire.sync import KeyedEntry, pack
 from tests.api.api_requests import status_and_code
 from tests.api.blob_calls import hex_ids
-from tests.api.conftest import NodeClient, StandaloneMember
+from tests.support.api.nodes import NodeClient, StandaloneMember
 from tests.support.repositories import files
 
 SENDER = 77

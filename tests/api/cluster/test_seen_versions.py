@@ -9,7 +9,7 @@ from aeorsync.api.cluster.seen_versions import VersionStatus, version_status
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Entry
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import entry_at, memory_repository, put
 
 

@@ -12,7 +12,7 @@ from aeorsync.api.state.download_selections import (
     DownloadSelections,
 )
 from aeorsync.errors import OverloadedError
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
 
 LARGE_SELECTION = ["/" + "x" * (MAX_BYTES_PER_CALLER * 9 // 10)]

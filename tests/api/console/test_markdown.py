@@ -9,7 +9,7 @@ from aeorsync.api.console import markdown_parser
 from aeorsync.api.state.caller_limits import MemoryBudget
 from aeorsync.errors import OverloadedError, TooLargeError
 from aeorsync.wire.markdown import MarkdownElement
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 PIECES = [*"[]()!*_`>|-#<&\\\n\t a", "\n\n", "    ", "[^a]", "[^b]: ", "[^a]: ", "- [x] ", "---\n"]
 

@@ -10,7 +10,7 @@ from aeorsync.api.app import App
 from aeorsync.api.console import pages
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS, endpoints
-from tests.api.conftest import PAGES, NodeClient, client_of
+from tests.support.api.nodes import PAGES, NodeClient, client_of
 from tests.support.clock import FakeClock
 
 STATIC = Path(str(files("aeorsync"))) / "console/static"

@@ -10,7 +10,7 @@ import pytest
 from aeorsync import __version__
 from aeorsync.core.auth import refresh_tokens
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
 
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.api.state.sign_in_links import LIFETIME_S, MAX_LINKS_PER_KEY, SignInLinks
 from aeorsync.core.auth.api_keys import KeyRule
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def make(call: NodeClient, key: str) -> str:

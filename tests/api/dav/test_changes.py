@@ -7,8 +7,8 @@ import pytest
 from aeorsync.core.versions import Kind
 from tests.api.api_requests import listed_paths, put, put_files, put_symlink
 from tests.api.conflict_requests import conflict_paths
-from tests.api.conftest import NodeClient
-from tests.api.dav.conftest import LOCK_BODY, Dav, create_as_other_node, properties_by_path
+from tests.support.api.dav import LOCK_BODY, Dav, create_as_other_node, properties_by_path
+from tests.support.api.nodes import NodeClient
 
 
 def test_put_creates_or_replaces_a_file_without_a_prior_read(call: NodeClient, dav: Dav) -> None:

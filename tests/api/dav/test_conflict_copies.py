@@ -6,8 +6,8 @@ import pytest
 
 from tests.api.api_requests import listed_paths, put
 from tests.api.conflict_requests import conflict_paths
-from tests.api.conftest import NodeClient
-from tests.api.dav.conftest import LOCK_BODY, Dav, properties_by_path
+from tests.support.api.dav import LOCK_BODY, Dav, properties_by_path
+from tests.support.api.nodes import NodeClient
 
 
 def make_conflict(call: NodeClient, dav: Dav, path: str = "/safe.kdbx") -> str:

@@ -18,9 +18,17 @@ from aeorsync.api.state import caller_limits
 from aeorsync.core.paths import TreePath
 from aeorsync.wire.limits import KIB, MIB
 from tests.api.api_requests import put, put_files
-from tests.api.conftest import EACH_STORE, NodeClient, run_node_with_client
-from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
-from tests.api.dav.test_proppatch import COLOR, COLOR_PROPFIND, proppatch_body, read_color
+from tests.support.api.dav import (
+    COLOR,
+    COLOR_PROPFIND,
+    DAV,
+    LOCK_BODY,
+    Dav,
+    properties_by_path,
+    proppatch_body,
+    read_color,
+)
+from tests.support.api.nodes import EACH_STORE, NodeClient, run_node_with_client
 
 WRITER_RULE = ("**", "crudl---")
 SET_COLOR_RED = proppatch_body("<x:color>red</x:color>")

@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync.api.dav import locks
 from tests.api.api_requests import advance_clock, put, put_files
-from tests.api.conftest import EACH_STORE, NodeClient, run_node_with_client
-from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
+from tests.support.api.dav import DAV, LOCK_BODY, Dav, properties_by_path
+from tests.support.api.nodes import EACH_STORE, NodeClient, run_node_with_client
 
 SHARED_LOCK_BODY = LOCK_BODY.replace("exclusive", "shared")
 

@@ -12,8 +12,8 @@ import pytest
 
 from tests.api.api_requests import listed_paths, put
 from tests.api.conflict_requests import conflict_paths
-from tests.api.conftest import NodeClient
-from tests.api.dav.conftest import DAV, LOCK_BODY, Dav, properties_by_path
+from tests.support.api.dav import DAV, LOCK_BODY, Dav, properties_by_path
+from tests.support.api.nodes import NodeClient
 
 EXPLORER = "Microsoft-WebDAV-MiniRedir/10.0.19045"
 FINDER = "WebDAVFS/3.0.0 (03008000) Darwin/23.1.0 (x86_64)"

@@ -9,24 +9,18 @@ from aeorsync.api.dav import changes, dead_properties
 from aeorsync.core.versions import Kind
 from tests.api.api_requests import put
 from tests.api.conflict_requests import conflict_paths
-from tests.api.conftest import NodeClient
-from tests.api.dav.conftest import DAV, Dav, create_as_other_node, properties_by_path
+from tests.support.api.dav import (
+    COLOR,
+    DAV,
+    Dav,
+    create_as_other_node,
+    properties_by_path,
+    proppatch_body,
+    read_color,
+)
+from tests.support.api.nodes import NodeClient
 
-COLOR_PROPFIND = '<propfind xmlns="DAV:"><prop><x:color xmlns:x="urn:x"/></prop></propfind>'
-COLOR = "{urn:x}color"
 DATE = "Tue, 14 Nov 2023 22:13:20 GMT"
-
-
-def proppatch_body(inner: str, *, remove: str = "") -> str:
-    removed = f"<remove><prop>{remove}</prop></remove>" if remove else ""
-    return f"""<propertyupdate xmlns="DAV:" xmlns:x="urn:x" xmlns:w="urn:schemas-microsoft-com:">
-        <set><prop>{inner}</prop></set>{removed}</propertyupdate>"""
-
-
-def read_color(dav: Dav, path: str) -> str | None:
-    found = properties_by_path(dav("PROPFIND", path, COLOR_PROPFIND, depth=0))
-    [properties] = found.values()
-    return properties[COLOR].text if COLOR in properties else None
 
 
 def test_dead_properties_follow_a_file_through_put_copy_and_move(dav: Dav) -> None:

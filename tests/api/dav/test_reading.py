@@ -9,9 +9,9 @@ from aeorsync.api.dav import propfind
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.runtime.clock import SystemClock
 from tests.api.api_requests import basic_auth_header, put, put_files, put_symlink
-from tests.api.conftest import NodeClient
-from tests.api.dav.conftest import DAV, Dav, properties_by_path
 from tests.server.site import serving, statuses
+from tests.support.api.dav import DAV, Dav, properties_by_path
+from tests.support.api.nodes import NodeClient
 
 
 def test_the_root_and_a_missing_slash_are_the_same_folder(call: NodeClient, dav: Dav) -> None:

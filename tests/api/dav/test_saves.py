@@ -13,8 +13,8 @@ from aeorsync.storage.records.dav_reads import digest, parse_slot
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from tests.api.api_requests import listed_paths, put
 from tests.api.conflict_requests import conflict_paths
-from tests.api.conftest import NodeClient, client_of
-from tests.api.dav.conftest import LOCK_BODY, Dav
+from tests.support.api.dav import LOCK_BODY, Dav
+from tests.support.api.nodes import NodeClient, client_of
 
 Step = tuple[str, ...]
 WRITE_TEMP_FILE: Step = ("PUT", "/~WRD1.tmp", "bob")

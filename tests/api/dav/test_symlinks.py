@@ -3,8 +3,8 @@
 import pytest
 
 from tests.api.api_requests import put_files, put_symlink
-from tests.api.conftest import NodeClient
-from tests.api.dav.conftest import Dav, properties_by_path
+from tests.support.api.dav import Dav, properties_by_path
+from tests.support.api.nodes import NodeClient
 
 
 @pytest.mark.parametrize(

@@ -6,12 +6,8 @@ import pytest
 
 from aeorsync.wire import limits
 from tests.api.api_requests import listed_paths, put_files
-from tests.api.conftest import NodeClient
-
-
-def statuses(call: NodeClient, *changes: dict[str, Any]) -> list[int]:
-    reply = call("POST", "/files/batch", json={"changes": changes})
-    return [one["status"] for one in reply.raise_for_status().json()["results"]]
+from tests.support.api.batches import statuses
+from tests.support.api.nodes import NodeClient
 
 
 def test_failed_change_does_not_block_the_others(call: NodeClient) -> None:

@@ -13,8 +13,8 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.wire.limits import MIB
-from tests.api.conftest import NodeClient
-from tests.api.files.test_batch import statuses
+from tests.support.api.batches import statuses
+from tests.support.api.nodes import NodeClient
 
 LARGE = 1100
 

@@ -10,7 +10,7 @@ from tests.api.api_requests import (
     put_files,
     put_symlink,
 )
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def test_delete_removes_a_file_or_a_symlink_but_not_its_target(call: NodeClient) -> None:

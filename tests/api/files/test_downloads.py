@@ -17,7 +17,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.packs import Location, Packs
 from tests.api.api_requests import listed_paths, put, put_symlink, status_and_code
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def test_a_file_is_served_with_all_its_headers(call: NodeClient) -> None:

@@ -9,7 +9,7 @@ from httpx import Response
 
 from aeorsync.wire import limits
 from tests.api.api_requests import put, put_symlink, snapshot
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 TEXT = "one\ntwo\nthré\nfour"
 

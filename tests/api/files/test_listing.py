@@ -24,8 +24,8 @@ from tests.api.api_requests import (
     snapshot,
     status_and_code,
 )
-from tests.api.conftest import NodeClient
 from tests.support import repositories
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import memory_repository, put_many
 
 

@@ -6,7 +6,7 @@ import zipfile
 import pytest
 
 from tests.api.api_requests import put, put_symlink
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 MODES = {
     "/m/plain": "644",

@@ -6,7 +6,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import PurgeWorker
 from tests.api.api_requests import put, snapshot
-from tests.api.conftest import EACH_STORE, NodeClient
+from tests.support.api.nodes import EACH_STORE, NodeClient
 
 
 def test_dry_run_reports_the_effect_and_changes_nothing(call: NodeClient) -> None:

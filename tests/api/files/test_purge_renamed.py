@@ -4,8 +4,8 @@ from typing import Any
 
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from aeorsync.storage.maintenance.purging import PurgeWorker
-from tests.api.conftest import NodeClient
-from tests.api.snapshots.test_renamed import move, read_earlier_versions, write
+from tests.support.api.nodes import NodeClient
+from tests.support.api.versions import move, read_earlier_versions, write
 
 
 def purge(call: NodeClient, path: str, *, dry_run: bool = True) -> Any:

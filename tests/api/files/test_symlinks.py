@@ -3,7 +3,7 @@
 import pytest
 
 from aeorsync.core.hashing import symlink_identity
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def test_a_target_is_kept_verbatim(call: NodeClient) -> None:

@@ -18,8 +18,8 @@ from tests.api.api_requests import (
     put_files,
     status_and_code,
 )
-from tests.api.conftest import NodeClient
 from tests.storage.stores import lose_chunks
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import files, put
 
 

@@ -17,7 +17,7 @@ from aeorsync.core import etags
 from aeorsync.core.hashing import chunk_id, file_identity
 from aeorsync.wire import limits
 from tests.api.api_requests import assert_no_commits, listed_paths, put, status_and_code
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import entry_at
 
 

@@ -17,7 +17,7 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.wire import limits
 from aeorsync.wire.headers import format_attachment
 from tests.api.api_requests import corrupt_pack, put, put_files, put_symlink, snapshot
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
 
 

@@ -3,7 +3,7 @@
 import time
 
 from aeorsync.storage.maintenance.collector import GRACE_MS
-from tests.api.conftest import EACH_STORE, NodeClient
+from tests.support.api.nodes import EACH_STORE, NodeClient
 from tests.support.no_history import keep_no_versions
 
 pytestmark = EACH_STORE

@@ -21,8 +21,8 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.storage.records.sync_history import SyncHistory
 from aeorsync.storage.store.base import StoreSizes
-from tests.api.conftest import NodeClient, Start
 from tests.api.streams import ServedNode
+from tests.support.api.nodes import NodeClient, Start
 from tests.support.clock import FakeClock
 from tests.support.repositories import put
 

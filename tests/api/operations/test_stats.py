@@ -11,7 +11,7 @@ import pytest
 
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.storage.store.base import BEFORE_ALL
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.loops import until
 
 

@@ -23,7 +23,7 @@ from aeorsync.server.background import (
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.storage.records import tasks
 from aeorsync.storage.records.tasks import CronItem, TaskStore
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.loops import until
 from tests.support.no_history import keep_no_versions
 

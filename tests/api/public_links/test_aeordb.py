@@ -4,8 +4,8 @@ from typing import Any
 from uuid import uuid4
 
 from tests.api.api_requests import put
-from tests.api.conftest import NodeClient
-from tests.api.public_links.conftest import CreateLink, request_as_visitor
+from tests.support.api.nodes import NodeClient
+from tests.support.api.public_links import CreateLink, request_as_visitor
 
 
 def create_share_link(call: NodeClient, **fields: Any) -> Any:

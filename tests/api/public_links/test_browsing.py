@@ -21,8 +21,8 @@ from tests.api.api_requests import (
     put_symlink,
     status_and_code,
 )
-from tests.api.conftest import NodeClient, Start
-from tests.api.public_links.conftest import (
+from tests.support.api.nodes import NodeClient, Start
+from tests.support.api.public_links import (
     BROWSER_HEADERS,
     CURL,
     JSON,

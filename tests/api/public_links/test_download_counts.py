@@ -13,15 +13,15 @@ from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.errors import DiskFullError
 from aeorsync.storage.records.public_links import LinkUsage, PublicLinks
 from tests.api.api_requests import advance_clock, put
-from tests.api.conftest import NodeClient
-from tests.api.public_links.conftest import (
+from tests.api.streams import NO_TRUST, serve_node
+from tests.support.api.nodes import NodeClient
+from tests.support.api.public_links import (
     BROWSER_HEADERS,
     JSON,
     CreateLink,
     newest_link,
     request_as_visitor,
 )
-from tests.api.streams import NO_TRUST, serve_node
 from tests.support.loops import run
 
 

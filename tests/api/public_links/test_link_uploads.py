@@ -9,8 +9,8 @@ from aeorsync.core.paths import TreePath
 from aeorsync.storage.changes.operations import delete
 from aeorsync.storage.records.public_links import LinkUsage
 from tests.api.api_requests import put
-from tests.api.conftest import NodeClient
-from tests.api.public_links.conftest import (
+from tests.support.api.nodes import NodeClient
+from tests.support.api.public_links import (
     BROWSER_HEADERS,
     CURL,
     JSON,

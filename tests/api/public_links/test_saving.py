@@ -3,8 +3,8 @@
 import pytest
 
 from tests.api.api_requests import advance_clock, put
-from tests.api.conftest import NodeClient
-from tests.api.public_links.conftest import CreateLink, newest_link, request_as_visitor
+from tests.support.api.nodes import NodeClient
+from tests.support.api.public_links import CreateLink, newest_link, request_as_visitor
 from tests.support.repositories import put_many
 
 EACH_ROUTE = pytest.mark.parametrize("route", ["webdav", "api", "batch"])

@@ -6,8 +6,8 @@ from zipfile import ZipFile
 import pytest
 
 from tests.api.api_requests import put
-from tests.api.conftest import NodeClient
-from tests.api.public_links.conftest import JSON, CreateLink, request_as_visitor
+from tests.support.api.nodes import NodeClient
+from tests.support.api.public_links import JSON, CreateLink, request_as_visitor
 
 
 @pytest.mark.parametrize("trash", [".Trash-0", "deep/.trash", "deep/$RECYCLE.BIN"])

@@ -9,8 +9,8 @@ import pytest
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.maintenance.collector import GRACE_MS
 from aeorsync.wire.limits import MIB
-from tests.api.conftest import NodeClient
-from tests.api.public_links.conftest import CreateLink, request_as_visitor
+from tests.support.api.nodes import NodeClient
+from tests.support.api.public_links import CreateLink, request_as_visitor
 from tests.support.repositories import files
 
 SPACE = 10 * MIB

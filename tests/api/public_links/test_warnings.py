@@ -1,8 +1,8 @@
 """The creator of a public link is warned about who else can read the uploaded files."""
 
 from tests.api.api_requests import put_files
-from tests.api.conftest import NodeClient
-from tests.api.public_links.conftest import CreateLink
+from tests.support.api.nodes import NodeClient
+from tests.support.api.public_links import CreateLink
 
 READ, DENY = "-r--l---", "--------"
 

@@ -20,8 +20,8 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.paths import TreePath, parse
 from aeorsync.errors import AeorError
 from aeorsync.storage.changes import operations
-from tests.api.conftest import NodeClient, RunningNode, running
 from tests.api.streams import Event, ServedNode, Stream, serve_node
+from tests.support.api.nodes import NodeClient, RunningNode, running
 from tests.support.repositories import memory_repository, pull, put, put_many
 
 EventSummaries = list[tuple[str | None, str | None]]

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.api.queries import queries
 from aeorsync.storage.tree.views import View
 from tests.api.api_requests import pages, put, put_symlink, snapshot
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 FILES = {
     "/a.txt": 5,

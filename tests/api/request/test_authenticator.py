@@ -9,7 +9,7 @@ from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from tests.api.api_requests import advance_clock, put, status_and_code
-from tests.api.conftest import NodeClient, Start
+from tests.support.api.nodes import NodeClient, Start
 
 
 def status(call: NodeClient, token: str, url: str = "/files") -> int:

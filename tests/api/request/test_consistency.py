@@ -17,7 +17,7 @@ from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.records.members import Members
 from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 from tests.api.api_requests import assert_no_commits, put, status_and_code
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 QUORUM, READ = {"X-Consistency": "quorum"}, {"X-Read": "quorum"}
 TOO_FEW = (503, "QUORUM_UNAVAILABLE")

@@ -6,7 +6,7 @@ from aeorsync.api.request.credentials import MAX_HOSTS, record_host
 from aeorsync.runtime.redact import redact
 from aeorsync.wire import limits
 from tests.api.api_requests import basic_auth_header
-from tests.api.conftest import NodeClient, Start
+from tests.support.api.nodes import NodeClient, Start
 
 PAGE = {"Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"}
 

@@ -1,7 +1,7 @@
 """Last-Modified, and conditional reads and writes by date."""
 
 from tests.api.api_requests import advance_clock, put
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 OLD = "Sun, 06 Nov 1994 08:49:37 GMT"
 

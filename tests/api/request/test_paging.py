@@ -11,7 +11,7 @@ from aeorsync.api.files import listing
 from aeorsync.core.auth.api_keys import read_rules
 from tests.api.api_requests import listed_paths, pages, snapshot
 from tests.api.conflict_requests import create_conflict
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
 
 ODD = ["a", "a b", "a&limit=1", "a+b", "a-b", "a.txt", "A", "Z", "100%", "%41", "..x", "ss", "~"]

@@ -16,8 +16,8 @@ from aeorsync.errors import BadRequestError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import FROM_HEADER
 from tests.api.access_harness import AccessHarness
-from tests.api.conftest import NodeClient, run_node_with_client
-from tests.promises.test_matrix import ROWS, fill
+from tests.support.api.access_matrix import ROWS, fill
+from tests.support.api.nodes import NodeClient, run_node_with_client
 
 
 def test_a_parameter_is_decoded_once() -> None:

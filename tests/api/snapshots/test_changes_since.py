@@ -3,7 +3,7 @@
 import pytest
 
 from tests.api.api_requests import pages, put, put_files
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 @pytest.mark.parametrize(("kind", "here"), [("forks", "?fork=x"), ("snapshots", "")])

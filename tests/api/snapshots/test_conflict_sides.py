@@ -2,7 +2,7 @@
 
 from tests.api.api_requests import advance_clock
 from tests.api.conflict_requests import conflict_paths, create_conflict, resolve_conflict
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def test_history_lists_the_other_side_of_a_conflict_and_it_can_be_restored(

@@ -13,8 +13,8 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.snapshots.revisions import ForkRevision, Revision
 from aeorsync.storage.snapshots.snapshots import forks
 from tests.api.api_requests import listed_paths, put, snapshot
-from tests.api.conftest import NodeClient
 from tests.support import repositories
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import files
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.storage.transfer.archive import MAGIC
 from tests.api.api_requests import put, snapshot
-from tests.api.conftest import NodeClient, Start
+from tests.support.api.nodes import NodeClient, Start
 
 FULL = Path("/dev/full")
 

@@ -4,8 +4,8 @@ from typing import Any
 
 from aeorsync.core.hashing import chunk_id
 from tests.api.api_requests import advance_clock, put
-from tests.api.conftest import NodeClient
 from tests.storage.stores import lose_chunks
+from tests.support.api.nodes import NodeClient
 
 URL = "/versions/restore/d"
 

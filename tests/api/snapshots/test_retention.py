@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from tests.api.api_requests import advance_clock, put, snapshot, status_and_code
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.loops import until
 
 

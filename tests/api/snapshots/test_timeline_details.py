@@ -7,8 +7,8 @@ import pytest
 
 from aeorsync.core.timeline.changes import FileChange
 from aeorsync.core.timeline.details import MAX_PARTS, split_entry
-from tests.api.accounts.test_devices import accept
-from tests.api.conftest import NodeClient
+from tests.support.api.invitations import accept
+from tests.support.api.nodes import NodeClient
 
 HOUR_MS = 3_600_000
 

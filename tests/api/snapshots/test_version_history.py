@@ -8,8 +8,8 @@ from aeorsync.api.snapshots import restores
 from aeorsync.cli.files.history import history_lines
 from aeorsync.core.hashing import chunk_id
 from tests.api.api_requests import advance_clock, listed_paths, pages, put, snapshot
-from tests.api.conftest import NodeClient
 from tests.storage.stores import lose_chunks
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import files
 
 HOUR = 3600

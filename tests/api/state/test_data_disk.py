@@ -7,7 +7,7 @@ import pytest
 
 from aeorsync.api.cluster import status
 from aeorsync.api.state.data_disk import disk_status, disk_used_fraction
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.mounts import mounted
 
 

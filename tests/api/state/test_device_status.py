@@ -20,7 +20,6 @@ from aeorsync.wire.device_reports import (
     SyncState,
 )
 from tests.api.api_requests import assert_no_commits, put_files
-from tests.api.conftest import NodeClient, Start, run_node_with_client
 from tests.api.report_requests import (
     hex_id,
     listed_clients,
@@ -28,6 +27,7 @@ from tests.api.report_requests import (
     send_report,
     shown_states,
 )
+from tests.support.api.nodes import NodeClient, Start, run_node_with_client
 from tests.support.clock import AdjustableClock, FakeClock
 from tests.support.devices import add_device
 

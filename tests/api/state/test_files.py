@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from aeorsync.storage.records.accounts import Accounts
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 from tests.support.repositories import entry_at
 
 

@@ -1,7 +1,7 @@
 """A node's resources are created once, whichever revisions of its tree are requested."""
 
 from tests.api.api_requests import put, snapshot
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 def test_reading_a_snapshot_or_fork_leaks_no_listeners(call: NodeClient) -> None:

@@ -11,7 +11,7 @@ from aeorsync.api.web.cors import Cors
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.api_requests import basic_auth_header, status_and_code
-from tests.api.conftest import NodeClient, run_node_with_client
+from tests.support.api.nodes import NodeClient, run_node_with_client
 
 APP = "https://app.example"
 

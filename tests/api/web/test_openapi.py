@@ -12,7 +12,7 @@ from aeorsync.api.web import cors
 from aeorsync.api.web.endpoint import Access, Call, Endpoint, Parameter, json_response
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.api.conftest import NodeClient
+from tests.support.api.nodes import NodeClient
 
 
 @pytest.fixture(scope="module")

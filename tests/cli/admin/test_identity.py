@@ -13,7 +13,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.storage.data_folder import DataFolder, GrantedJoin
 from aeorsync.storage.signing_key import load_or_create_key
-from tests.cli.conftest import Call
+from tests.support.commands.in_process import Call
 from tests.support.repositories import open_repository, put
 
 OLD, NEW = SigningKey(bytes(range(32))), SigningKey(bytes(range(1, 33)))

@@ -14,8 +14,8 @@ from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, resolve_target
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import UnauthorizedError
-from tests.cli.conftest import Call
 from tests.support.certificates import CertificateAuthority
+from tests.support.commands.in_process import Call
 
 A, B = "http://a.example:1", "http://b.example:1"
 

@@ -13,8 +13,8 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.snapshots.snapshots import SNAPSHOTS
 from aeorsync.storage.store.lock import FolderLock
-from tests.cli.conftest import Call
 from tests.support.advice import find_recommended_command
+from tests.support.commands.in_process import Call
 from tests.support.cycles import remove
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, files, open_repository, put, take_snapshot

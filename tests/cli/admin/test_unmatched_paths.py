@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client
-from tests.nodes.conftest import Run, environment, node, run
+from tests.support.commands.processes import Run, environment, node, run
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
 

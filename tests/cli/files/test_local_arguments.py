@@ -13,7 +13,7 @@ from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import Exit
 from aeorsync.config.target import resolve_folder_target
 from aeorsync.runtime.clock import format_exact_time
-from tests.nodes.conftest import environment, node, run
+from tests.support.commands.processes import environment, node, run
 
 __all__ = ["environment", "node", "run"]
 

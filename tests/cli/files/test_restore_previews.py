@@ -10,8 +10,8 @@ import pytest
 from aeorsync import Client
 from aeorsync.client.base import BaseClient
 from aeorsync.config.settings import Exit
-from tests.cli.conftest import Call
-from tests.cli.files.test_restore_folder import checkpoint_time, node
+from tests.support.commands.in_process import Call
+from tests.support.commands.laptops import checkpoint_time, node
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
 

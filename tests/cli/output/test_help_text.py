@@ -8,7 +8,7 @@ from typer.testing import CliRunner
 
 from aeorsync.cli.files.events import EVENT_KINDS
 from aeorsync.cli.main import app
-from tests.cli.test_errors import COMMANDS
+from tests.support.commands.catalog import COMMANDS
 
 GROUPS = sorted({name.partition(" ")[0] for name in COMMANDS if " " in name})
 

@@ -7,8 +7,8 @@ import zipfile
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.cli.private.test_opening import fill
-from tests.nodes.conftest import told
+from tests.support.commands.private_folders import fill
+from tests.support.commands.processes import told
 from tests.support.ports import REFUSING_URL
 from tests.tools.folders.trees import look
 

@@ -9,8 +9,8 @@ from aeorsync import Client
 from aeorsync.client.private.conversion import Conversion
 from aeorsync.config.settings import Exit
 from aeorsync.errors import ConflictError
-from tests.client.private.conftest import contents
-from tests.nodes.conftest import pull_twice, told
+from tests.support.commands.processes import pull_twice, told
+from tests.support.library.private_folders import contents
 from tests.support.nodes import await_peer_connections, pair
 from tests.tools.folders.trees import look
 

@@ -10,7 +10,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.disk import temp_names
 from aeorsync.runtime import private_marker
-from tests.nodes.conftest import told
+from tests.support.commands.processes import told
 from tests.support.relay import Relay
 
 PAGE = "SECRET dir/SECRET page"

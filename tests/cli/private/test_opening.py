@@ -1,7 +1,6 @@
 """File commands open a private folder automatically and send no plaintext to nodes."""
 
 import shutil
-from random import Random
 from unittest.mock import patch
 
 import pytest
@@ -11,8 +10,9 @@ from aeorsync.cli.files import target_folder
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.config.settings import Exit
 from aeorsync.core.private.layout import MARKER_CONTENT
-from tests.client.private.conftest import chunks_of, contents, hidden, plant
-from tests.nodes.conftest import told
+from tests.support.commands.private_folders import fill
+from tests.support.commands.processes import told
+from tests.support.library.private_folders import chunks_of, contents, hidden, plant
 from tests.support.relay import Relay
 from tests.tools.folders.trees import look
 
@@ -24,14 +24,6 @@ def wire(node, run, monkeypatch):
         relay.captured = bytearray()
         monkeypatch.setenv("AEORSYNC_URL", relay.url)
         yield relay
-
-
-def fill(folder, size=300_000):
-    (folder / "SECRET dir/SECRET empty").mkdir(parents=True)
-    (folder / "SECRET dir/SECRET.txt").write_text("SECRET text")
-    (folder / "SECRET dir/SECRET long").write_bytes(b"SECRET" + Random(1).randbytes(size))
-    (folder / ("SECRET" + "n" * 249)).write_bytes(b"")
-    (folder / "SECRET link").symlink_to("SECRET dir/SECRET.txt")
 
 
 def test_no_name_and_no_content_reaches_a_node(run, node, root, diary, here, wire):

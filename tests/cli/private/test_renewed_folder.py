@@ -6,7 +6,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.cli.files.test_restore_folder import Laptop, Make, laptop, node
+from tests.support.commands.laptops import Laptop, Make, laptop, node
 from tests.support.fast_kdf import quick_stretch
 from tests.support.nodes import NodeProcess
 

@@ -45,7 +45,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch import retry
-from tests.cli.conftest import Call
+from tests.support.commands.in_process import Call
 
 URL = "http://files.example:6830/docs"
 TROUBLE = events.Problem(

@@ -8,7 +8,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, FolderState, StatusRecord
-from tests.cli.conftest import Call
+from tests.support.commands.in_process import Call
 
 GOOD, WRONG = "http://files.example:6830", "http://flies.example:6830"
 

@@ -13,7 +13,7 @@ from aeorsync.folder.ledger.registry import (
     StatusRecord,
     StoredProblem,
 )
-from tests.cli.conftest import Call
+from tests.support.commands.in_process import Call
 
 URL = "http://files.example:6830"
 PATHS = ["shop/.env", "shop/build", "shopping"]

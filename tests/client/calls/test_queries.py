@@ -8,7 +8,7 @@ import pytest
 from aeorsync.client import Client
 from aeorsync.client.calls import queries
 from aeorsync.errors import BadRequestError, NotFoundError
-from tests.client.conftest import remove, store
+from tests.support.library.clients import remove, store
 
 
 @pytest.fixture

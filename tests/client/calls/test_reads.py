@@ -17,8 +17,8 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.connection import Connection
-from tests.client.conftest import client_of
 from tests.remote.servers import Server, listening
+from tests.support.library.clients import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 from tests.support.peer import Body

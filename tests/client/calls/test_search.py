@@ -5,7 +5,7 @@ import pytest
 
 from aeorsync.client import Client
 from aeorsync.errors import BadRequestError, NotFoundError
-from tests.client.conftest import store
+from tests.support.library.clients import store
 from tests.support.nodes import wait_until
 
 

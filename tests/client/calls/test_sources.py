@@ -12,7 +12,7 @@ import anyio
 import pytest
 
 from aeorsync.client import AsyncClient, Client
-from tests.client.conftest import client_of
+from tests.support.library.clients import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 

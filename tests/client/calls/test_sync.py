@@ -16,7 +16,7 @@ from aeorsync.remote.messages import Answer, Request
 from aeorsync.wire.blobs import CommitFile, CommitRequest
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import MAX_CHUNK
-from tests.client.conftest import client_of
+from tests.support.library.clients import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 

@@ -14,7 +14,7 @@ from aeorsync.errors import (
     NotFoundError,
     UnauthorizedError,
 )
-from tests.client.conftest import remove, store
+from tests.support.library.clients import remove, store
 from tests.support.nodes import NodeProcess
 
 

@@ -2,7 +2,6 @@
 
 import io
 import pickle
-import time
 import zipfile
 from random import Random
 
@@ -25,24 +24,13 @@ from aeorsync import (
     RestoreResult,
 )
 from aeorsync.client.private import reads, writes
-from tests.client.conftest import client_of
-from tests.client.private.conftest import chunks_of, contents, hidden, plant
+from tests.support.library.clients import client_of
+from tests.support.library.private_folders import chunks_of, contents, hidden, moment, plant
 from tests.support.loops import run
-from tests.support.nodes import wait_until
 from tests.support.relay import Relay
 
 LONG = Random(1).randbytes(4_500_000)
 """Content that is larger than one read batch."""
-
-
-def moment():
-    """Return a timestamp after all earlier changes and before all later ones.
-
-    This function waits over a second, because nodes do not keep versions that are replaced sooner.
-    """
-    now = time.time_ns() // 10**6 + 1
-    wait_until(lambda: time.time_ns() // 10**6 > now + 1100)
-    return now
 
 
 def test_only_its_passphrases_open_a_folder(client, folder):

@@ -2,8 +2,7 @@
 
 import pytest
 
-from tests.client.private.conftest import contents
-from tests.client.private.test_folder import moment
+from tests.support.library.private_folders import contents, moment
 
 
 @pytest.fixture

@@ -8,9 +8,8 @@ from aeorsync import Client, CommitFile, CommitRequest
 from aeorsync.client.private import store, vault
 from aeorsync.client.private.piece_cache import PieceCache
 from aeorsync.core.private.seals import PieceOffsets
-from tests.client.conftest import client_of
-from tests.client.private.test_folder import moment
-from tests.client.private.test_renewal import renew
+from tests.support.library.clients import client_of
+from tests.support.library.private_folders import moment, renew
 from tests.support.relay import Relay
 
 DATA = Random(1).randbytes(12_000_000)

@@ -7,39 +7,12 @@ from random import Random
 import pytest
 
 from aeorsync import AsyncClient, ConflictError, FolderMismatchError, ForgedError, PassphraseError
-from aeorsync.client.private import renewal
 from aeorsync.client.private.deletion_records import DeletionRecords
-from tests.client.conftest import client_of
-from tests.client.private.conftest import chunks_of, contents, plant
-from tests.support.loops import run
-
-WRITES = ("commit", "move", "delete")
+from tests.support.library.private_folders import chunks_of, contents, plant, renew
 
 
 class CrashError(Exception):
     """A simulated crash of the process."""
-
-
-def renew(node, root, before=None):
-    """Renew a folder; ``before`` is awaited before each write, with its name and arguments."""
-    told = []
-
-    def hooked(name, call):
-        async def writing(*args, **kwargs):
-            await before(name, *args)
-            return await call(*args, **kwargs)
-
-        return writing
-
-    async def work():
-        async with client_of(node) as client:
-            for name in WRITES if before else ():
-                setattr(client, name, hooked(name, getattr(client, name)))
-            begun = await renewal.unlock_for_renewal(client, root, "sesame")
-            await renewal.renew_key(client, begun, "barley", lambda *_: None, told.append)
-
-    run(work(), 120)
-    return told[0]
 
 
 def beside(client, root):

@@ -22,8 +22,8 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.tree.views import NodeCache
 from aeorsync.wire.holdings import HeldFile
 from tests.cluster.pairs import put_each
-from tests.cluster.placement.conftest import Story
 from tests.support.clock import FakeClock
+from tests.support.placement import Story
 from tests.support.repositories import put
 from tests.tools.simulation.placed import FOLDER, PLACED, ZONES, Placed, PlacedNode
 from tests.tools.simulation.running import act

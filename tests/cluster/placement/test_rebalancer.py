@@ -19,8 +19,8 @@ from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
-from tests.cluster.placement.conftest import Story
 from tests.support.clock import FakeClock
+from tests.support.placement import Story
 from tests.support.repositories import memory_repository, put
 from tests.tools.simulation.placed import FOLDER, PlacedNode
 

@@ -15,9 +15,9 @@ from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.point_in_time import restore_to_time
 from aeorsync.storage.snapshots.restore import restore_version
-from tests.storage.maintenance.test_thinning import SIZE, FakeDisk
 from tests.storage.shortcuts import commit_alone, stored_chunk_ids, winner
 from tests.support.clock import FakeClock
+from tests.support.maintenance import SIZE, FakeDisk
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import commit_operation, put
 

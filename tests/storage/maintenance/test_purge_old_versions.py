@@ -14,16 +14,16 @@ from aeorsync.storage.records.purges import purge_and_record
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.purge import preview_purge
 from aeorsync.storage.tree.snapshot_records import PURGES, path_in_purge
-from tests.storage.maintenance.test_purging import (
+from tests.storage.shortcuts import snapshot
+from tests.support.clock import FakeClock
+from tests.support.cycles import random_bytes, remove
+from tests.support.maintenance import (
     end_reasons,
     remaining_purge_work,
     run_purge_worker,
     snapshot_files,
     sync_with_snapshot_trees,
 )
-from tests.storage.shortcuts import snapshot
-from tests.support.clock import FakeClock
-from tests.support.cycles import random_bytes, remove
 from tests.support.repositories import exchange, files, memory_repository, put
 
 OLD, DELETED, CURRENT = (random_bytes(5000, seed) for seed in range(3))

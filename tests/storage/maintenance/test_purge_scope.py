@@ -15,15 +15,15 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from aeorsync.storage.tree.snapshot_records import HISTORY_PREFIXES
-from tests.storage.maintenance.test_purging import (
+from tests.storage.shortcuts import snapshot
+from tests.support.clock import FakeClock
+from tests.support.cycles import remove
+from tests.support.maintenance import (
     end_reasons,
     purge,
     run_purge_worker,
     snapshot_files,
 )
-from tests.storage.shortcuts import snapshot
-from tests.support.clock import FakeClock
-from tests.support.cycles import remove
 from tests.support.repositories import get, memory_repository, put
 
 OWN, SHARED = "/d/own/x", "/d/shared"

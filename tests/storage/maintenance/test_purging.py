@@ -16,15 +16,14 @@ from aeorsync.core.paths import parse, to_key
 from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.purge import has_purged_version
-from aeorsync.storage.commit.replaced_versions import past_versions, replaced_version_key
+from aeorsync.storage.commit.replaced_versions import replaced_version_key
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.purging import TAKEOVER_DELAY_MS, PurgeWorker
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.records.purges import purge_and_record, read_purges
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.snapshots.purge import preview_purge
-from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
+from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.store.base import CompactionResult
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
@@ -32,6 +31,15 @@ from aeorsync.storage.tree.snapshot_records import PURGES
 from tests.storage.shortcuts import commit_alone, snapshot, stored_chunk_ids, tree_nodes
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes, remove
+from tests.support.maintenance import (
+    PATH,
+    end_reasons,
+    purge,
+    remaining_purge_work,
+    run_purge_worker,
+    snapshot_files,
+    sync_with_snapshot_trees,
+)
 from tests.support.repositories import (
     commit_operation,
     entry_at,
@@ -46,7 +54,6 @@ from tests.support.repositories import (
 )
 
 SECRET, OLDER = random_bytes(5000, 1), random_bytes(5000, 2)
-PATH = "/docs/secret"
 
 
 @pytest.fixture
@@ -68,44 +75,6 @@ def fill(node: Repository, clock: FakeClock) -> None:
     clock.now += 5000
     put(node, PATH, SECRET)
     put_many(node, [f"/docs/{number}" for number in range(50, 100)], b"y")
-
-
-def purge(node: Repository, path: str = PATH) -> None:
-    operation = partial(
-        purge_and_record, node, purge_id="0" * 16, path=path, seen=preview_purge(node, path).seen
-    )
-    node.commit(operation, alone=True).result(30)
-
-
-def snapshot_files(node: Repository) -> dict[str, bytes]:
-    """The files of the only snapshot."""
-    [kept] = snapshots.snapshots(node)
-    assert node.has_trees(kept.trees)
-    return files(PastRevision(node, kept.trees))
-
-
-def run_purge_worker(node: Repository, clock: FakeClock) -> bool:
-    """Run a node's purge work, as its background task does."""
-    purging = PurgeWorker(node, GarbageCollector(node, clock), clock, lambda: None)
-    return any(purging.process_purges() for _ in range(4))
-
-
-def sync_with_snapshot_trees(target: Repository, source: Repository) -> None:
-    """Exchange everything, and give ``target`` the trees of snapshots, as its task does."""
-    exchange(target, source)
-    names = source.store.node_names(b"", 10**6)
-    target.trees.put(source.trees.read_encoded_nodes(names, 1 << 30).found)
-    target.recheck_trees().result(30)
-
-
-def end_reasons(node: Repository, path: str) -> list[str]:
-    with node.view() as view:
-        return [one.end for one in past_versions(view, parse(path))]
-
-
-def remaining_purge_work(node: Repository) -> list[dict[int, str]]:
-    with node.view() as view:
-        return [dict(one.remaining_work) for one in read_purges(node, view)]
 
 
 def files_containing_secret(folder: Path, *secrets: bytes) -> list[str]:

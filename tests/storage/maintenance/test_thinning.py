@@ -12,20 +12,10 @@ from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import snapshot, stored_chunk_ids
 from tests.support.clock import FakeClock
+from tests.support.maintenance import SIZE, FakeDisk
 from tests.support.repositories import get, put
-from tests.support.small_disk import FakeStorageSpace
 
-SIZE = 10_000
 TEXTS = [Random(n).randbytes(SIZE) for n in range(6)]
-
-
-class FakeDisk(FakeStorageSpace):
-    def __init__(self, size: int, free: int) -> None:
-        super().__init__(free)
-        self.size = size
-
-    def total(self) -> int:
-        return self.size
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.snapshots import change_reader
 from aeorsync.storage.snapshots.change_reader import ChangeReader
 from aeorsync.storage.snapshots.directory_timeline import timeline_page
-from tests.storage.snapshots.test_point_in_time import restore_path_to_time
+from tests.support.maintenance import restore_path_to_time
 from tests.support.repositories import commit_operation, exchange, memory_repository, put
 
 

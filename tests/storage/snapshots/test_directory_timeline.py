@@ -19,9 +19,8 @@ from aeorsync.storage.snapshots.directory_timeline import timeline_page
 from aeorsync.storage.snapshots.path_changes import PathHistoryReader
 from aeorsync.storage.tree import recent_entries
 from aeorsync.storage.tree.views import NodeCache
-from tests.storage.maintenance.test_purging import purge
-from tests.storage.snapshots.test_point_in_time import restore_path_to_time
 from tests.support.clock import FakeClock
+from tests.support.maintenance import purge, restore_path_to_time
 from tests.support.repositories import commit_operation, files, memory_repository, pull, put
 
 NAMES = [f"/d/{'sub/' * (n % 2)}f{n:02d}.txt" for n in range(12)]

@@ -13,15 +13,14 @@ from aeorsync.storage.commit.replaced_versions import find_past_version, past_ve
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.point_in_time import (
-    PathDifference,
     differences_since,
     restore_to_time,
     snapshots_around,
 )
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
-from tests.storage.maintenance.test_purging import purge, run_purge_worker
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock
+from tests.support.maintenance import purge, restore_path_to_time, run_purge_worker
 from tests.support.repositories import (
     commit_operation,
     exchange,
@@ -49,18 +48,6 @@ def advance_two_hours(clock: FakeClock) -> int:
     """Let two hours go by; return the moment in the middle."""
     clock.now += 2 * HOUR_MS
     return clock.now - HOUR_MS
-
-
-def restore_path_to_time(
-    node: Repository, when_ms: int, path: str = "/", access: Access = EVERYTHING
-) -> tuple[list[PathDifference], int]:
-    """Restore a path. Return the differences and the time just before the restore."""
-
-    def operation(draft):
-        before = draft.start_new_millisecond() - 1
-        return restore_to_time(draft, parse(path), when_ms, access), before
-
-    return node.commit(operation, alone=True).result(30)
 
 
 def test_restore_reverts_edits_and_renames(node, clock) -> None:

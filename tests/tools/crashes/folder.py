@@ -40,7 +40,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.storage.changes import operations
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
-from tests.api.conftest import running
+from tests.support.api.nodes import running
 from tests.support.clock import FakeClock
 from tests.support.cycles import random_bytes
 from tests.support.folders import AheadClock

@@ -3,16 +3,15 @@
 import os
 import sqlite3
 from pathlib import Path
-from random import Random
 
 import pytest
 
 from aeorsync.runtime import durable
 from aeorsync.runtime.system import files, volumes
+from tests.support.crash_recordings import left
 from tests.tools.crashes.stories import require_complete, scratch
 from tests.tools.disk.disk import RecordedDisk
-from tests.tools.disk.model import Cutter, State, Way
-from tests.tools.disk.recording import walk
+from tests.tools.disk.model import Way
 
 
 def databases(folder: Path) -> None:
@@ -105,21 +104,6 @@ def contents(folder: Path) -> dict[str, object]:
         else:
             found[name] = "folder"
     return found
-
-
-def left(disk: RecordedDisk, way: Way, seed: int = 0) -> dict[str, bytes]:
-    """What a cut at the end leaves."""
-    cutter = Cutter(disk.recording.base, disk.recording.operations)
-    cutter.go_on(len(disk.recording.operations))
-    return shown(cutter.state(way, Random(seed)))
-
-
-def shown(state: State) -> dict[str, bytes]:
-    return {
-        name[1]: bytes(state.bodies[state.names[name]].data)
-        for name in walk(state)
-        if state.names[name] in state.bodies
-    }
 
 
 def written(folder: Path, *, syncs_file: bool, syncs_folder: bool) -> RecordedDisk:

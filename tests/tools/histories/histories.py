@@ -51,7 +51,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions
 from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
-from tests.api.conftest import StandaloneMember
+from tests.support.api.nodes import StandaloneMember
 from tests.support.hosts import HookedTransport, Host, KilledError, pull
 from tests.tools.folders.trees import Seen, digest, exchange, leaf_at, look, move_new, original_of
 from tests.tools.histories.steps import FOLDERS, SERVERS, Step

@@ -30,7 +30,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.wire.framing import Codec, Kind, encode, encode_chunk
 from aeorsync.wire.limits import MAX_CHUNK
 from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE
-from tests.promises.test_matrix import ADMIN, ANYBODY, ROOT, ROWS
+from tests.support.api.access_matrix import ADMIN, ANYBODY, ROOT, ROWS
 
 Json = dict[str, Any]
 KEPT: Final = 40

@@ -30,8 +30,8 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import PinnedViews
 from tests.api.access_harness import STRANGERS, AccessHarness, Caller, callers
-from tests.api.conftest import RunningNode, running
-from tests.promises.test_matrix import DAV, ROWS, fill
+from tests.support.api.access_matrix import DAV, ROWS, fill
+from tests.support.api.nodes import RunningNode, running
 from tests.support.versionless import versionless_peers
 from tests.tools.requests.strangers import Judge, Maker, Request, may_succeed
 
