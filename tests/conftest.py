@@ -2,10 +2,12 @@
 
 import logging
 import os
+import shutil
 import signal
 from collections.abc import Iterator
 from functools import cache, partial
 from pathlib import Path
+from random import Random
 from typing import Final
 
 import pytest
@@ -13,8 +15,13 @@ import structlog
 from hypothesis import settings
 
 from aeorsync.runtime import log, resources
-from tests.support import loops, processes, quick
+from tests.support import loops, processes, quick, seeded
 from tests.support.networks import NO_MULTICAST
+
+# Failed assertions in shared code show their values, as those in tests do.
+pytest.register_assert_rewrite(
+    *(f"tests.support.{name}" for name in ("api", "commands", "console", "library"))
+)
 
 # How long one example takes says more about what else the machine does than about the code.
 # Examples are the same in each run; only a longer one draws others.
@@ -59,6 +66,17 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     return None
 
 
+def pytest_collectstart(collector: pytest.Collector) -> None:
+    """Seed the random data in the constants of a test module."""
+    seeded.GENERATOR.seed(collector.nodeid)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Seed the random data of a test and its fixtures."""
+    seeded.GENERATOR.seed(item.nodeid)
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Begin with what takes longest, so that no worker is left alone with it in the end."""
     items.sort(key=lambda item: _rank(item.path))
@@ -86,6 +104,22 @@ def _rank(path: Path) -> tuple[bool, int, int]:
         _LONGEST.index(name) if is_longest else 0,
         _LONG.index(folder) if folder in _LONG else len(_LONG),
     )
+
+
+@pytest.fixture
+def tmp_path(
+    request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Path]:
+    """A directory with a name that no other test uses. It is kept if the test fails.
+
+    pytest's own fixture puts the test's name into the path. A check for a word in a command's
+    output could then match that path.
+    """
+    letters = Random(request.node.nodeid).choices("bcdfghjklmnpqrstvwxz", k=10)
+    path, failures = tmp_path_factory.mktemp("".join(letters)), request.session.testsfailed
+    yield path
+    if request.session.testsfailed == failures:
+        shutil.rmtree(path, ignore_errors=True)
 
 
 @pytest.fixture(scope="session", autouse=True)

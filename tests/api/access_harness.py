@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
-from uuid import uuid4
 
 import httpx
 import msgspec
@@ -27,6 +26,7 @@ from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
 from tests.support.api.nodes import RunningNode
+from tests.support.seeded import seeded_uuid
 
 SCOPED = {
     "reads": "-r------",
@@ -63,15 +63,15 @@ def callers(here: RunningNode) -> Iterator[Caller]:
     yield Caller("foreign", foreign)
     yield Caller("peer", here.mint(scope=SYNC_SCOPE))
     yield Caller("root", here.token)
-    yield Caller("has no key", here.mint(subject=uuid4()), "--------", has_grant=False)
-    ungranted = here.make_key(user_id=uuid4())[0]
+    yield Caller("has no key", here.mint(subject=seeded_uuid()), "--------", has_grant=False)
+    ungranted = here.make_key(user_id=seeded_uuid())[0]
     yield Caller("was granted nothing", ungranted, "--------", has_grant=False)
     for name, flags in SCOPED.items():
         rules = (KeyRule("/open/**", flags), KeyRule("**", "--------"))
         key, record = here.make_key(rules=rules)
         yield Caller(f"root's key {name}", key, flags)
         yield Caller(f"root's token {name}", here.mint(key_id=record.key_id), flags)
-        yield Caller(f"key {name}", here.make_key(user_id=uuid4(), rules=rules)[0], flags)
+        yield Caller(f"key {name}", here.make_key(user_id=seeded_uuid(), rules=rules)[0], flags)
         bound = here.make_key(rules=(KeyRule("**", "crudlify"),), bounds=(rules,))[0]
         yield Caller(f"bounded key {name}", bound, flags)
 

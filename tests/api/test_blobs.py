@@ -1,7 +1,6 @@
 """`/blobs/*` as clients see it: uploading, checking, patching and reading chunks."""
 
 import base64
-import os
 from collections.abc import AsyncIterator
 from random import Random
 from unittest.mock import patch
@@ -32,6 +31,7 @@ from tests.api.blob_calls import (
 )
 from tests.support.api.nodes import KEY, NodeClient
 from tests.support.repositories import put
+from tests.support.seeded import seeded_bytes
 
 IDS = {"Content-Type": IDS_TYPE}
 HEADER, END = encode(Kind.HEADER, b"\x80"), encode(Kind.END, b"\x80")
@@ -107,7 +107,7 @@ def test_raw_chunk_ids_are_accepted_unless_truncated_or_mixed_with_hashes(
 
 # Batches
 def test_batch_upload_accepts_many_chunks_and_compressed_chunks(call: NodeClient) -> None:
-    chunks = [os.urandom(100) for _ in range(50)]
+    chunks = [seeded_bytes(100) for _ in range(50)]
     assert upload(call, *chunks, chunks[0]) == {"created": 50, "exists": 1}
     assert upload(call, *chunks) == {"created": 0, "exists": 50}
     assert check(call, *chunks)[1] == []

@@ -3,7 +3,6 @@
 import asyncio
 from pathlib import Path
 from unittest.mock import patch
-from uuid import uuid4
 
 import pytest
 
@@ -24,6 +23,7 @@ from tests.api.blob_calls import (
 from tests.support.api.nodes import NodeClient, run_node_with_client
 from tests.support.clock import FakeClock
 from tests.support.repositories import put, put_many
+from tests.support.seeded import seeded_uuid
 
 READER = ("/open/**", "-r--l---")
 WRITER = ("/open/**", "crudl---")
@@ -184,7 +184,7 @@ def test_uploader_may_commit_a_chunk_and_learns_nothing_of_other_uploaders(
 def test_commit_enforces_key_rules_without_revealing_hidden_paths(
     common: NodeClient, flags: str, kind: str, path: str, status: int
 ) -> None:
-    top = f"/{uuid4().hex}"
+    top = f"/{seeded_uuid().hex}"
     put_many(common.repository, [f"{top}/open/old", f"{top}/hidden/b"])
     token, path = common.here.key((f"{top}/open/**", flags + "-")), top + path
     change = {"path": path, **({"target": "x"} if kind == "links" else {})}

@@ -4,7 +4,6 @@ import asyncio
 import threading
 from typing import Any
 from unittest.mock import patch
-from uuid import uuid4
 
 import pytest
 from msgspec.structs import replace
@@ -30,6 +29,7 @@ from tests.api.blob_calls import (
 from tests.support.api.nodes import NodeClient
 from tests.support.loops import until
 from tests.support.repositories import entry_at, put
+from tests.support.seeded import seeded_uuid
 
 PARTS = [b"%04d" % number * 1000 for number in range(40)]
 """More chunks than an entry stores inline."""
@@ -241,7 +241,7 @@ def sender(request: pytest.FixtureRequest, call: NodeClient) -> Sender:
     if request.param == "root":
         return Sender(call, None)
     rules = (KeyRule("/d/**", "crudl---"),)
-    return Sender(call, call.here.make_key(user_id=uuid4(), rules=rules)[0])
+    return Sender(call, call.here.make_key(user_id=seeded_uuid(), rules=rules)[0])
 
 
 def test_commit_returns_the_new_cursor_and_implicitly_created_folders(sender: Sender) -> None:

@@ -1,6 +1,5 @@
 """Tests that need a real connection: streaming, truncated bodies, aborted responses."""
 
-import os
 import resource
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
@@ -16,6 +15,7 @@ from aeorsync.wire.limits import MIB
 from tests.api.streams import NO_TRUST, ServedNode, serve_node
 from tests.support.api.nodes import NodeClient
 from tests.support.api.sockets import connect, read_response
+from tests.support.seeded import seeded_bytes
 
 
 @pytest.fixture
@@ -33,7 +33,7 @@ def head(there: ServedNode, request: str, *fields: str) -> bytes:
 
 @pytest.mark.usefixtures("in_folder")
 async def test_a_large_file_streams_in_and_out_in_bounded_memory(there: ServedNode) -> None:
-    block, count, whole, back = os.urandom(MIB), 160, blake3(), blake3()
+    block, count, whole, back = seeded_bytes(MIB), 160, blake3(), blake3()
 
     async def blocks() -> AsyncIterator[bytes]:
         for at in range(count):
@@ -73,7 +73,7 @@ async def test_connection_is_reusable_after_an_error_and_after_head(there: Serve
 
 @pytest.mark.usefixtures("in_folder")
 async def test_damaged_file_aborts_the_connection(there: ServedNode, tmp_path: Path) -> None:
-    data = os.urandom(6 * MIB)
+    data = seeded_bytes(6 * MIB)
     await there.call("PUT", "/files/a", content=data)
     with next((tmp_path / "packs").glob("*.pack")).open("r+b") as file:
         file.seek(5 * MIB)

@@ -17,6 +17,7 @@ import aeorsync
 from aeorsync.client import AsyncClient, Client
 from aeorsync.errors import BadRequestError, PreconditionError
 from tests.support.nodes import NodeProcess
+from tests.support.seeded import seeded_bytes
 
 
 def public(kind: type) -> set[str]:
@@ -77,7 +78,7 @@ def test_forked_process_can_keep_using_the_client(client: Client, folder: str) -
 def test_a_progress_callback_may_use_the_client(
     client: Client, folder: str, tmp_path: Path
 ) -> None:
-    body = os.urandom(1_500_000)
+    body = seeded_bytes(1_500_000)
     told: list[int] = []
 
     def note(done: int, _of: int | None) -> None:
@@ -93,11 +94,11 @@ def test_a_progress_callback_may_use_the_client(
         raise ZeroDivisionError
 
     with pytest.raises(ZeroDivisionError):
-        client.put(f"{folder}/big2", os.urandom(1_500_000), progress=fail)
+        client.put(f"{folder}/big2", seeded_bytes(1_500_000), progress=fail)
 
 
 def test_open_files_and_streams_do_not_block_other_calls(client: Client, folder: str) -> None:
-    client.put(f"{folder}/big", os.urandom(8_000_000))
+    client.put(f"{folder}/big", seeded_bytes(8_000_000))
     with ExitStack() as held:
         for _ in range(20):
             file = held.enter_context(client.open(f"{folder}/big"))

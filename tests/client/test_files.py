@@ -28,6 +28,7 @@ from aeorsync.errors import (
 from aeorsync.wire.framing import Chunk
 from tests.support.library.clients import client_of, write
 from tests.support.nodes import NodeProcess
+from tests.support.seeded import seeded_bytes
 
 MIDDLE = 1_100_000
 """A size that is too large for a single request."""
@@ -37,7 +38,7 @@ LONG = 9_000_000
 
 @pytest.mark.parametrize("size", [0, 1, 1 << 20, (1 << 20) + 1, LONG])
 def test_content_round_trips_unchanged(client: Client, folder: str, size: int) -> None:
-    body = os.urandom(size)
+    body = seeded_bytes(size)
     written = client.put(f"{folder}/a", body)
     assert (written.path, written.size, written.conflict) == (f"{folder}/a", size, False)
     assert client.read(f"{folder}/a") == body
@@ -59,7 +60,7 @@ def test_range_beyond_the_end_of_a_short_file_returns_the_whole_file(
 def test_a_file_keeps_its_mtime_and_executable_bit(
     client: Client, folder: str, tmp_path: Path, size: int
 ) -> None:
-    file = write(tmp_path / "a", os.urandom(size))
+    file = write(tmp_path / "a", seeded_bytes(size))
     file.chmod(0o755)
     os.utime(file, ns=(1, 1_700_000_000_123_456_789))
     client.put(f"{folder}/a", file)
@@ -73,7 +74,7 @@ def test_a_file_keeps_its_mtime_and_executable_bit(
 
 
 def test_named_pipe_can_be_uploaded(client: Client, folder: str, tmp_path: Path) -> None:
-    body, pipe = os.urandom(LONG), tmp_path / "pipe"
+    body, pipe = seeded_bytes(LONG), tmp_path / "pipe"
     os.mkfifo(pipe)
     writer = threading.Thread(target=pipe.write_bytes, args=(body,))
     writer.start()
@@ -139,7 +140,7 @@ def test_only_chunks_missing_on_the_server_are_uploaded(
 def test_an_interrupted_upload_resumes(
     client: Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    body = os.urandom(40_000_000)
+    body = seeded_bytes(40_000_000)
     sent: list[Chunk] = []
     send = AsyncClient.send_chunks
     calls = 0
@@ -184,7 +185,7 @@ def test_a_file_that_changes_while_it_is_read_is_not_stored(
 def test_progress_is_reported(client: Client, folder: str, tmp_path: Path) -> None:
     put: list[tuple[int, int | None]] = []
     got: list[tuple[int, int | None]] = []
-    file = write(tmp_path / "a", os.urandom(LONG))
+    file = write(tmp_path / "a", seeded_bytes(LONG))
     client.put(f"{folder}/a", file, progress=lambda done, of: put.append((done, of)))
     client.get(f"{folder}/a", tmp_path / "b", progress=lambda done, of: got.append((done, of)))
     for told in (put, got):
@@ -200,7 +201,7 @@ def temps(folder: Path) -> list[Path]:
 def test_an_interrupted_download_resumes_and_a_corrupt_part_is_discarded(
     client: Client, folder: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    body = os.urandom(LONG)
+    body = seeded_bytes(LONG)
     client.put(f"{folder}/a", body)
 
     def stop(done: int, _: int | None) -> None:

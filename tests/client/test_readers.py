@@ -2,7 +2,6 @@
 
 import csv
 import io
-import os
 import shutil
 import tarfile
 import threading
@@ -15,6 +14,7 @@ import pytest
 from aeorsync.client import Client
 from aeorsync.client.calls.reads import Download
 from aeorsync.errors import NotFoundError, PreconditionError, UnavailableError
+from tests.support.seeded import seeded_bytes
 
 
 def test_files_are_read_piece_by_piece(client: Client, folder: str) -> None:
@@ -43,7 +43,7 @@ def test_reader_supports_text_wrappers_and_line_iteration(client: Client, folder
 
 
 def test_zip_and_tar_archives_can_be_read_remotely(client: Client, folder: str) -> None:
-    parts = {f"{n}.bin": os.urandom(400_000) for n in range(4)}
+    parts = {f"{n}.bin": seeded_bytes(400_000) for n in range(4)}
     zipped, tarred = io.BytesIO(), io.BytesIO()
     with zipfile.ZipFile(zipped, "w") as archive, tarfile.open(fileobj=tarred, mode="w") as tar:
         for name, body in parts.items():
@@ -63,7 +63,7 @@ def test_zip_and_tar_archives_can_be_read_remotely(client: Client, folder: str) 
 def test_reader_can_seek_to_any_offset_in_any_order(
     client: Client, folder: str, tmp_path: Path
 ) -> None:
-    body = os.urandom(3_000_000)
+    body = seeded_bytes(3_000_000)
     client.put(f"{folder}/a", body)
     file = client.open(f"{folder}/a")
     plain = io.BytesIO(body)
@@ -88,10 +88,10 @@ def test_reader_can_seek_to_any_offset_in_any_order(
 
 
 def test_seeking_never_reads_from_another_version(client: Client, folder: str) -> None:
-    client.put(f"{folder}/a", os.urandom(3_000_000))
+    client.put(f"{folder}/a", seeded_bytes(3_000_000))
     with client.open(f"{folder}/a") as file:
         assert file.read(10)
-        client.put(f"{folder}/a", os.urandom(3_000_000))
+        client.put(f"{folder}/a", seeded_bytes(3_000_000))
         file.seek(2_900_000)
         for _ in range(2):
             with pytest.raises(PreconditionError):
@@ -101,7 +101,7 @@ def test_seeking_never_reads_from_another_version(client: Client, folder: str) -
 def test_failed_read_consumes_no_bytes(
     client: Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    body = os.urandom(3_000_000)
+    body = seeded_bytes(3_000_000)
     client.put(f"{folder}/a", body)
     with client.open(f"{folder}/a") as file:
         assert file.read(1) == body[:1]

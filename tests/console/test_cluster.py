@@ -33,6 +33,7 @@ from tests.support.console import (
 )
 from tests.support.nodes import NodeProcess, is_active, pair, wait_until
 from tests.support.ports import free_port
+from tests.support.seeded import seeded_bytes
 
 
 @pytest.fixture(scope="module")
@@ -263,7 +264,7 @@ def test_running_sync_can_be_stopped_and_paused(
 ) -> None:
     client.patch(peer, json={"bandwidth_limit": 50}).raise_for_status()
     with second.client() as other:
-        put(other, "/film.mp4", os.urandom(5_000_000))
+        put(other, "/film.mp4", seeded_bytes(5_000_000))
         expect(cluster.get_by_role("progressbar", name="Receiving")).to_be_visible()
         press(cluster, "Stop syncing with Workshop")
         expect_text(cluster, "Stopped. Syncing will resume automatically")

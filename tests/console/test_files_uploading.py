@@ -18,6 +18,7 @@ from tests.support.console import (
     read,
 )
 from tests.support.nodes import wait_until
+from tests.support.seeded import seeded_bytes
 
 MIB = 1024 * 1024
 MTIME_MS = 1_700_000_000_500
@@ -68,7 +69,7 @@ def uploaded_heading(page: Page, count: int) -> Locator:
 
 
 def write_random_file(path: Path, size: int) -> Path:
-    path.write_bytes(os.urandom(size))
+    path.write_bytes(seeded_bytes(size))
     os.utime(path, ns=(0, MTIME_MS * 1_000_000))
     return path
 
@@ -360,7 +361,7 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
         write_random_file(local_file, 100)
         route.continue_()
 
-    local_file.write_bytes(os.urandom(50))
+    local_file.write_bytes(seeded_bytes(50))
     folder_page.route("**/blobs/check", save, times=1)
     choose_uploads(folder_page, "Files", local_file)
     expect_text(upload_panel(folder_page), "it was modified or removed")

@@ -2,7 +2,6 @@
 
 import errno
 import json
-import os
 import shutil
 import signal
 import subprocess
@@ -20,6 +19,7 @@ from tests.support.desktop_page import computer_with_page
 from tests.support.mounted import MountProcess, copy_data
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
+from tests.support.seeded import seeded_bytes
 
 
 @pytest.fixture(scope="module")
@@ -266,7 +266,7 @@ def test_the_advice_after_a_server_is_reinstalled_keeps_all_local_files(tmp_path
 def test_cached_files_that_a_restored_server_has_lost_are_uploaded_again(
     node: NodeProcess, tmp_path: Path, *, is_private: bool
 ) -> None:
-    cached = {"edited": b"second", "new/large": os.urandom(300_000), "new/empty": b""}
+    cached = {"edited": b"second", "new/large": seeded_bytes(300_000), "new/empty": b""}
     with place_on(node, tmp_path, is_private=is_private) as place:
         place.put("edited", b"first")
         copy_data(node, node.data, tmp_path / "backup")

@@ -1,6 +1,5 @@
 """Nodes whose data folder, or part of it, is restored from a backup while peers continue."""
 
-import os
 import shutil
 import time
 from pathlib import Path
@@ -23,6 +22,7 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
+from tests.support.seeded import seeded_bytes
 
 
 def test_restored_node_catches_up_and_replicates_its_new_writes(tmp_path: Path) -> None:
@@ -187,7 +187,7 @@ def test_node_rejects_writes_after_its_data_folder_is_moved_or_replaced(
 # Packs and a database from different points in time
 
 
-FILES = {f"/data/{number}": os.urandom(30_000) for number in range(8)}
+FILES = {f"/data/{number}": seeded_bytes(30_000) for number in range(8)}
 
 
 def is_ready(node: NodeProcess) -> bool:

@@ -1,7 +1,6 @@
 """The file commands of the real program, run against a node as a user would."""
 
 import json
-import os
 import signal
 import subprocess
 from contextlib import ExitStack
@@ -14,6 +13,7 @@ from aeorsync.config.settings import Exit
 from tests.support.commands.processes import COMMAND, Run, aeorsync, told
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL
+from tests.support.seeded import seeded_bytes
 
 
 def test_a_login_is_stored_once_it_works_and_used_from_then_on(
@@ -258,7 +258,7 @@ def test_events_are_shown_as_they_happen(node: NodeProcess, environment: dict[st
     # The commands do not report events from before they connected.
     heard = [process.stdout, plain.stdout]
     wait_until(
-        lambda: node.put("/live/a", os.urandom(8)) or select(heard, [], [], 0.1)[0] == heard
+        lambda: node.put("/live/a", seeded_bytes(8)) or select(heard, [], [], 0.1)[0] == heard
     )
     event = json.loads(process.stdout.readline())
     assert event["kind"] == "entries_created"

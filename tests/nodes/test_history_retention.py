@@ -1,6 +1,5 @@
 """History survives a full disk and a node that leaves, or the commands say that it does not."""
 
-import os
 from functools import partial
 from pathlib import Path
 
@@ -16,10 +15,11 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
+from tests.support.seeded import seeded_bytes
 from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
-OLD = os.urandom(3_000_000)
-DELETED = os.urandom(50_000)
+OLD = seeded_bytes(3_000_000)
+DELETED = seeded_bytes(50_000)
 
 
 def write_history(node: NodeProcess) -> None:
@@ -92,9 +92,9 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
     paths = [f"/photos/{number}" for number in range(12)]
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(disk / "node") as node:
         for path in paths:
-            node.put(path, os.urandom(2_200_000))
+            node.put(path, seeded_bytes(2_200_000))
         replies = [
-            node.request("PUT", f"/files{at}", content=os.urandom(2_200_000)) for at in paths
+            node.request("PUT", f"/files{at}", content=seeded_bytes(2_200_000)) for at in paths
         ]
         assert replies[-1].status_code == 507
         assert "last good versions" in replies[-1].json()["error"]
@@ -106,7 +106,7 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
         node.stop()
         run("gc", "-D", str(node.data), "--deleted")
         node.start()
-        node.put(paths[-1], os.urandom(2_200_000))
+        node.put(paths[-1], seeded_bytes(2_200_000))
         assert node.get("/sync/status")["old_versions"] is None
 
 
@@ -117,7 +117,7 @@ def test_node_filled_by_backups_still_allows_restore_delete_and_the_advised_poli
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(disk / "node") as node:
 
         def upload(path: str) -> bool:
-            return node.request("PUT", f"/files{path}", content=os.urandom(2_200_000)).is_success
+            return node.request("PUT", f"/files{path}", content=seeded_bytes(2_200_000)).is_success
 
         assert all(map(upload, paths))
         first = node.read(paths[0])

@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from urllib.parse import quote
-from uuid import uuid4
 
 import httpx
 import pytest
@@ -20,6 +19,7 @@ from aeorsync.wire.sync import IDS_TYPE
 from tests.support.commands.processes import peer_token
 from tests.support.nodes import NodeProcess, root_of, wait_until
 from tests.support.raw_http import request_head, resident_bytes, send_raw
+from tests.support.seeded import seeded_uuid
 
 CRLF = b"\r\n"
 
@@ -208,7 +208,7 @@ def status(node: NodeProcess, token: str, request: str) -> int:
 
 @pytest.mark.usefixtures("unchanged")
 def test_sync_token_grants_access_only_to_sync_routes(node: NodeProcess) -> None:
-    peer, user = peer_token(node), peer_token(node, uuid4())
+    peer, user = peer_token(node), peer_token(node, seeded_uuid())
     assert status(node, peer, "POST /sync/diff") == 200
     for request in ("GET /files/f", "PUT /files/n", "GET /system/events", "POST /sync/join"):
         assert status(node, peer, request) == 403, request

@@ -1,6 +1,5 @@
 """Acknowledged writes are applied exactly once despite kill -9 at any point of a request."""
 
-import os
 import random
 import threading
 import time
@@ -20,6 +19,7 @@ from tests.api.blob_calls import FRAMES, file_entry, framed_body
 from tests.support.balancer import Balancer
 from tests.support.commands.processes import aeorsync
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, pair, wait_until
+from tests.support.seeded import seeded_bytes
 
 KILLS = 6
 WRITERS = 4
@@ -227,10 +227,10 @@ def scoped(node: NodeProcess) -> str:
 
 
 def test_upload_resumes_after_the_node_is_killed(node: NodeProcess) -> None:
-    chunks = cut(os.urandom(6_000_000))
+    chunks = cut(seeded_bytes(6_000_000))
     key = scoped(node)
     for bearer, path in ((None, "/free/big"), (key, "/team/big")):
-        own = [*chunks, os.urandom(1000)]
+        own = [*chunks, seeded_bytes(1000)]
         with node.client(bearer) as client:
             assert set(own) >= set(needed(client, own)) >= {own[-1]}
             reply = client.post("/blobs/chunks", content=framed_body(*own[:20]), headers=FRAMES)

@@ -1,6 +1,5 @@
 """Removing, leaving and rejoining a cluster loses no file and resurrects no deleted one."""
 
-import os
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -26,6 +25,7 @@ from tests.support.nodes import (
     root_of,
     wait_until,
 )
+from tests.support.seeded import seeded_bytes
 
 SHORT = (*SOON, "--grave-retention", "3s")
 
@@ -312,7 +312,7 @@ def test_deletions_made_while_separated_are_applied_only_after_confirmation(
 # A leaving node hands over the data that only it has
 
 
-FILES = {f"/files/data/{number}": os.urandom(20_000) for number in range(10)}
+FILES = {f"/files/data/{number}": seeded_bytes(20_000) for number in range(10)}
 _LEAVING = "/sync/leaving"
 
 

@@ -1,7 +1,6 @@
 """Monitoring of real nodes: sync cycles, their progress, metrics and health."""
 
 import json
-import os
 import signal
 import time
 from collections.abc import Iterator
@@ -22,6 +21,7 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
+from tests.support.seeded import seeded_bytes
 
 """Cycles that the node ran itself. Cycles run by its peer are reported slightly later."""
 
@@ -193,7 +193,7 @@ def changes(node: NodeProcess, direction: str) -> list[dict[str, Any]]:
 def test_sender_and_receiver_record_matching_history_rows(tmp_path: Path) -> None:
     with pair(tmp_path, "--auto-sync", "off") as (a, b):
         for number in range(5):
-            a.put(f"/{number}", os.urandom(10_000))
+            a.put(f"/{number}", seeded_bytes(10_000))
         assert b.post("/sync/trigger")["peers_synced"] == 1
         wait_until(lambda: changes(a, "push"))
         [taken], [given] = changes(b, "pull"), changes(a, "push")
@@ -207,7 +207,7 @@ def test_sender_and_receiver_record_matching_history_rows(tmp_path: Path) -> Non
         events = a.get(f"{CONSOLE}/history", direction="push")["events"]
         assert taken["bytes"] in {event["bytes_transferred"] for event in events}
 
-        b.put("/pushed", os.urandom(10_000))
+        b.put("/pushed", seeded_bytes(10_000))
         assert b.post("/sync/trigger?direction=push")["peers_synced"] == 1
         wait_until(lambda: changes(a, "pull"))
         [given], [taken] = changes(b, "push"), changes(a, "pull")
@@ -235,7 +235,7 @@ def stop(node: NodeProcess) -> Any:
 def test_pull_is_monitored_stopped_and_resumed(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         b.change(a, enabled=False)
-        bodies = {f"/d/{number}": os.urandom(SIZE) for number in range(FILES)}
+        bodies = {f"/d/{number}": seeded_bytes(SIZE) for number in range(FILES)}
         for path, body in bodies.items():
             a.put(path, body)
         b.change(a, enabled=True, bandwidth_limit=500)
@@ -269,14 +269,14 @@ def test_pull_is_monitored_stopped_and_resumed(tmp_path: Path) -> None:
 def test_push_is_listed_once_on_each_side_monitored_and_stopped(tmp_path: Path) -> None:
     with hidden_pair(tmp_path) as (a, b):
         for number in range(3):
-            b.put(f"/{number}", os.urandom(10_000))
+            b.put(f"/{number}", seeded_bytes(10_000))
         wait_until(lambda: sum(row["bytes"] for row in changes(a, "pull")) >= 30_000)
         given, taken = changes(b, "push"), changes(a, "pull")
         assert [row["bytes"] for row in given] == [row["bytes"] for row in taken]
         assert (changes(a, "push"), changes(b, "pull")) == ([], [])
 
         b.change(a, bandwidth_limit=500)
-        body = os.urandom(4 * SIZE)
+        body = seeded_bytes(4 * SIZE)
         b.put("/out", body)
         wait_until(lambda: (underway(b) or {}).get("path") == "/out")
         assert (underway(b) or {})["direction"] == "push"

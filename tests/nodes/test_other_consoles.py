@@ -1,6 +1,5 @@
 """Consoles and programs written for other servers can monitor and control real nodes."""
 
-import os
 from pathlib import Path
 from typing import Any
 
@@ -8,6 +7,7 @@ import httpx
 
 from tests.support.commands.processes import SOON
 from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, wait_until
+from tests.support.seeded import seeded_bytes
 
 CLUSTER = "/api/console/cluster"
 
@@ -25,7 +25,7 @@ def test_replication_is_monitored_stopped_and_restarted_through_the_console_api(
 ) -> None:
     a, b = nodes
     b.change(a, label="west", bandwidth_limit=500)
-    body = os.urandom(4_000_000)
+    body = seeded_bytes(4_000_000)
     a.put("/slow", body)
     wait_until(lambda: ask(b, "status")["replication"]["progress"] > 0)
     status = ask(b, "status")

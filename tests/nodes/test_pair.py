@@ -1,7 +1,6 @@
 """Two real nodes stay in sync, preserve conflicts, and record the author of each version."""
 
 import json
-import os
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -15,6 +14,7 @@ from tests.support.nodes import (
     wait_until,
 )
 from tests.support.relay import Relay
+from tests.support.seeded import seeded_bytes
 
 
 def conflict_types(node: NodeProcess) -> dict[str, str]:
@@ -23,7 +23,7 @@ def conflict_types(node: NodeProcess) -> dict[str, str]:
 
 def test_file_content_and_metadata_replicate(nodes: Pair) -> None:
     a, b = nodes
-    body = os.urandom(1_000_000)
+    body = seeded_bytes(1_000_000)
     headers = {"X-AeorSync-Mtime": "1234567890123.5", "X-AeorSync-Mode": "755"}
     a.request_json("PUT", "/files/kept/tool.bin", content=body, headers=headers)
     wait_until(lambda: b.read("/kept/tool.bin") == body)

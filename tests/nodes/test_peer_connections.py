@@ -1,6 +1,5 @@
 """Peer connections between real nodes: limits, filters, removal, chains and manual sync."""
 
-import os
 import signal
 import time
 from collections.abc import Iterator
@@ -20,6 +19,7 @@ from tests.support.nodes import (
 )
 from tests.support.ports import free_port
 from tests.support.relay import Relay
+from tests.support.seeded import seeded_bytes
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
 
@@ -48,7 +48,7 @@ def test_a_write_is_on_the_other_node_in_a_few_milliseconds(nodes: Pair) -> None
     a, b = nodes
 
     def seconds_on_the_way() -> float:
-        body = os.urandom(8)
+        body = seeded_bytes(8)
         a.put("/latency", body)
         return seconds_until(lambda: b.read("/latency") == body)
 
@@ -59,7 +59,7 @@ def test_a_write_is_on_the_other_node_in_a_few_milliseconds(nodes: Pair) -> None
 
 def test_data_received_uncompressed_is_still_stored_compressed(nodes: Pair) -> None:
     a, b = nodes
-    body = b"text" * 200_000 + os.urandom(300_000)
+    body = b"text" * 200_000 + seeded_bytes(300_000)
     b.change(a, compression="none")
     a.put("/plain", body)
     wait_until(lambda: b.read("/plain") == body)
@@ -70,7 +70,7 @@ def test_data_received_uncompressed_is_still_stored_compressed(nodes: Pair) -> N
 
 def test_lifting_a_bandwidth_limit_applies_to_transfers_in_progress(nodes: Pair) -> None:
     a, b = nodes
-    body = os.urandom(3_000_000)
+    body = seeded_bytes(3_000_000)
     b.change(a, bandwidth_limit=50)
     a.put("/crawling", body)
     wait_until(lambda: b.get("/sync/status")["peers"][0]["progress"])
@@ -98,7 +98,7 @@ def test_removing_a_peer_removes_the_connection_on_both_nodes(tmp_path: Path) ->
 
 
 def test_a_change_goes_through_a_chain_and_no_chunk_comes_back(tmp_path: Path) -> None:
-    body = os.urandom(500_000)
+    body = seeded_bytes(500_000)
     with ExitStack() as stack:
         # Whatever A fetches from B comes through here.
         port = free_port()

@@ -1,6 +1,5 @@
 """Folder policies and node roles are enforced between real nodes."""
 
-import os
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -12,6 +11,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from tests.support.commands.processes import SOON, Run, backup, pull_twice, put_back, told
 from tests.support.nodes import NodeProcess, await_same_tree, mesh, pair, wait_until
+from tests.support.seeded import seeded_bytes
 from tests.support.synced_folders import SyncedFolder
 
 
@@ -175,7 +175,7 @@ def spread(nodes: Nodes, copies: int, bodies: dict[str, bytes]) -> None:
 
 
 def some_files(count: int) -> dict[str, bytes]:
-    return {f"/data/{number}": os.urandom(SIZE) for number in range(count)}
+    return {f"/data/{number}": seeded_bytes(SIZE) for number in range(count)}
 
 
 def bytes_after_collection(nodes: Nodes) -> int:
@@ -189,7 +189,7 @@ def serves(node: NodeProcess, bodies: dict[str, bytes]) -> bool:
 
 
 def test_two_of_three_nodes_store_each_file_and_all_can_read_it(nodes: Nodes) -> None:
-    large = os.urandom(2_500_000)
+    large = seeded_bytes(2_500_000)
     bodies = some_files(20) | {"/data/large": large}
     spread(nodes, 2, bodies)
     wait_until(lambda: bytes_after_collection(nodes) < 2.02 * sum(map(len, bodies.values())))

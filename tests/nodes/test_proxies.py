@@ -3,7 +3,6 @@
 import http.client
 import http.server
 import json
-import os
 import ssl
 import subprocess
 import threading
@@ -22,6 +21,7 @@ from tests.support.commands.processes import aeorsync
 from tests.support.forward_proxy import ForwardProxy
 from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
 from tests.support.proxies import KINDS, documented_config, running_proxy
+from tests.support.seeded import seeded_bytes
 from tests.tools.folders.clients import FolderProcess
 
 COMPRESSING = {
@@ -120,7 +120,7 @@ def test_every_name_arrives_as_it_was_sent(place: Place) -> None:
 
 
 def test_large_file_uploads_and_downloads_through_the_proxy(place: Place) -> None:
-    data = os.urandom(5_000_000)
+    data = seeded_bytes(5_000_000)
     with place.client() as client:
         assert client.put("/files/large", content=data).status_code == 201
         assert client.get("/files/large").content == data
@@ -155,13 +155,13 @@ def test_events_are_not_buffered_by_the_proxy(place: Place) -> None:
     with place.client() as client, client.stream("GET", "/system/events") as stream:
         lines = stream.iter_lines()
         assert "server_ready" in next(line for line in lines if line.startswith("event:"))
-        place.node.put("/news", os.urandom(9))
+        place.node.put("/news", seeded_bytes(9))
         assert "entries_created" in next(line for line in lines if line.startswith("event:"))
 
 
 def test_wrong_keys_are_rate_limited_per_client_address(place: Place) -> None:
     def guess(client: httpx.Client) -> int:
-        key = f"aeor_k_{os.urandom(8).hex()}_{'0' * 64}"
+        key = f"aeor_k_{seeded_bytes(8).hex()}_{'0' * 64}"
         return client.post("/auth/token", json={"api_key": key}).status_code
 
     port = place.url.rpartition(":")[2]
@@ -187,7 +187,7 @@ def test_nodes_are_peers_through_a_proxy(place: Place, tmp_path: Path) -> None:
 
 
 def test_folder_syncs_through_a_proxy(place: Place, tmp_path: Path) -> None:
-    (tmp_path / "large").write_bytes(os.urandom(3_000_000))
+    (tmp_path / "large").write_bytes(seeded_bytes(3_000_000))
     name = f"{place.url}/{tmp_path.name}"
     place.run("sync", str(tmp_path), name)
     place.node.put(f"/{tmp_path.name}/note", b"hello")
@@ -234,7 +234,7 @@ def test_error_pages_and_redirects_from_a_proxy_are_explained_in_plain_text(
     node: NodeProcess, folder: Path, tmp_path: Path
 ) -> None:
     authority = CertificateAuthority(folder, "bare-ca")
-    (tmp_path / "large").write_bytes(os.urandom(2_000_000))
+    (tmp_path / "large").write_bytes(seeded_bytes(2_000_000))
     with running_proxy("nginx", AS_IT_COMES, folder / "bare", node.port, authority) as url:
         place = Place(node, url, authority)
         refused = place.run("put", str(tmp_path / "large"), "/large", code=Exit.FAILED)

@@ -1,6 +1,5 @@
 """A node that accepts no connections is still a full peer: it pushes and pulls changes."""
 
-import os
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -10,6 +9,7 @@ import pytest
 from aeorsync.cluster.connections import loops
 from tests.support.commands.processes import hidden_pair, seconds_until
 from tests.support.nodes import NodeProcess, Pair, await_same_tree, wait_until
+from tests.support.seeded import seeded_bytes
 
 
 @pytest.fixture(scope="module")
@@ -24,7 +24,7 @@ def state_of(node: NodeProcess) -> dict[str, object]:
 
 def test_changes_replicate_in_both_directions_through_a_firewall(nodes: Pair) -> None:
     a, b = nodes
-    body = os.urandom(1_000_000)
+    body = seeded_bytes(1_000_000)
     b.put("/from/b.bin", body)
     a.put("/from/a.txt", b"a")
     wait_until(lambda: a.read("/from/b.bin") == body)
@@ -38,7 +38,7 @@ def test_changes_replicate_in_both_directions_through_a_firewall(nodes: Pair) ->
     assert state_of(a)["behind_since"] is None
 
     def is_pushed_without_grace_period() -> bool:
-        news = os.urandom(8)
+        news = seeded_bytes(8)
         b.put("/from/b.txt", news)
         return seconds_until(lambda: a.read("/from/b.txt") == news) < loops.FIRST_PUSH_DELAY_S
 
@@ -62,7 +62,7 @@ def test_manually_triggered_push_finishes_before_the_response(nodes: Pair) -> No
 def test_kills_during_a_push_leave_no_partial_file_and_the_next_push_resumes(
     tmp_path: Path,
 ) -> None:
-    body = os.urandom(24_000_000)
+    body = seeded_bytes(24_000_000)
     with hidden_pair(tmp_path) as (a, b):
         wait_until(lambda: state_of(b)["last_push_at"] is not None)
         b.change(a, bandwidth_limit=4000)

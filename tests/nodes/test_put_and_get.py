@@ -13,6 +13,7 @@ from aeorsync.config.settings import Exit
 from tests.support.commands.processes import COMMAND, Run, told
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
+from tests.support.seeded import seeded_bytes
 from tests.tools.folders.trees import look
 
 FILM = 32_000_000
@@ -274,7 +275,7 @@ def test_existing_local_file_is_left_alone_unless_forced(run: Run, tmp_path: Pat
 
 
 def test_pipes_carry_bytes_both_ways(run: Run) -> None:
-    body = os.urandom(3_000_000)
+    body = seeded_bytes(3_000_000)
     run("put", "-", "/pipe/a", give=body)
     assert run("cat", "/pipe/a").stdout == body
     assert run("get", "/pipe/a", "-o", "-").stdout == body
@@ -305,7 +306,7 @@ def test_closed_output_pipe_ends_cat_quietly(run: Run, environment: dict[str, st
 def test_killed_download_resumes(
     run: Run, node: NodeProcess, environment: dict[str, str], tmp_path: Path
 ) -> None:
-    body = os.urandom(20_000_000)
+    body = seeded_bytes(20_000_000)
     run("put", "-", "/killed", give=body)
     here = tmp_path / "here"
 

@@ -1,6 +1,5 @@
 """Two real nodes converge after either loses data, and repair each other's chunks."""
 
-import os
 from collections.abc import Iterator
 from typing import Any
 
@@ -24,6 +23,7 @@ from tests.support.nodes import (
     root_of,
     wait_until,
 )
+from tests.support.seeded import seeded_bytes
 
 
 @pytest.fixture(scope="module")
@@ -107,7 +107,7 @@ def test_silently_lost_entries_are_restored_automatically(nodes: Pair) -> None:
 
 def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
     a, b = nodes
-    body = os.urandom(3_000_000)
+    body = seeded_bytes(3_000_000)
     a.put("/large", body)
     await_same_tree(*nodes)
     a.stop()
@@ -142,7 +142,7 @@ def test_repair_reports_an_offline_peer_as_skipped(nodes: Pair) -> None:
 
 def test_repair_fetches_damaged_chunks_from_a_peer(nodes: Pair) -> None:
     a, b = nodes
-    body = os.urandom(60_000)
+    body = seeded_bytes(60_000)
     a.put("/precious", body)
     await_same_tree(a, b)
     a.stop()

@@ -20,10 +20,11 @@ from tests.support.commands.shared_sites import KEYS, Site, database, site
 from tests.support.nodes import NodeFailedError, NodeProcess, await_same_tree, wait_until
 from tests.support.ports import free_port
 from tests.support.postgres import PostgresServer, running_postgres
+from tests.support.seeded import seeded_bytes
 
 __all__ = ["database", "site"]
 
-FILM = os.urandom(5 << 20)
+FILM = seeded_bytes(5 << 20)
 
 
 def test_restore_drill_on_the_real_bucket_deletes_nothing_from_the_real_node(site: Site) -> None:
@@ -195,8 +196,8 @@ def test_two_processes_keep_their_files_in_a_real_bucket(
         "AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "true",
         "http_proxy": gateway[: -len("/bucket")],
     }
-    bodies = {f"/files/some/{number}": os.urandom(40_000) for number in range(20)}
-    bodies["/files/large"] = os.urandom(24_000_000)
+    bodies = {f"/files/some/{number}": seeded_bytes(40_000) for number in range(20)}
+    bodies["/files/large"] = seeded_bytes(24_000_000)
     with NodeProcess(tmp_path / "a", *flags, gateway, **GATEWAY_KEYS) as one:
         named = gateway.replace("127.0.0.1", "localhost")
         with NodeProcess(tmp_path / "b", *flags, named, **GATEWAY_KEYS, **in_host) as other:

@@ -1,6 +1,5 @@
 """Synced folders on a slow connection: small files never wait for large ones."""
 
-import os
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -10,6 +9,7 @@ import pytest
 
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
+from tests.support.seeded import seeded_bytes
 from tests.tools.folders.clients import FolderProcess
 
 FILM = 20_000_000
@@ -42,7 +42,7 @@ def test_small_files_overtake_a_large_transfer_and_the_status_stays_waiting(
         (far.root / "first").write_text("1")
         wait_until(lambda: reads(near.root / "first", b"1"))
         for source, sink, name in ((far, near, "up"), (near, far, "down")):
-            line.rate, film = RATE, os.urandom(FILM)
+            line.rate, film = RATE, seeded_bytes(FILM)
             (source.root / name).write_bytes(film)
             wait_until(lambda: on_its_way(far, name))  # noqa: B023
             assert far.aeorsync("sync", "status").returncode == 31
@@ -65,8 +65,8 @@ def test_sync_finishes_although_ignore_rules_change_during_large_transfers(
         b.start()
         # Each file is committed after a separate scan.
         for number in range(7):
-            (a.root / f"{number}").write_bytes(os.urandom(1_200_000 + 100_000 * number))
-        (a.root / "film").write_bytes(os.urandom(FILM // 2))
+            (a.root / f"{number}").write_bytes(seeded_bytes(1_200_000 + 100_000 * number))
+        (a.root / "film").write_bytes(seeded_bytes(FILM // 2))
         with ThreadPoolExecutor() as pool:
             ending = pool.submit(a.once, timeout=30)
             wait_until((b.root / "6").exists)
@@ -79,7 +79,7 @@ def test_large_transfer_is_cancelled_when_the_file_is_deleted_or_ignored(
     node: NodeProcess, keeper: Keeper
 ) -> None:
     with Relay(node.port) as line, keeper("far", line.url) as far, keeper("near") as near:
-        (near.root / "film").write_bytes(os.urandom(FILM))
+        (near.root / "film").write_bytes(seeded_bytes(FILM))
         near.once()
         line.rate = RATE
         far.start()
@@ -89,7 +89,7 @@ def test_large_transfer_is_cancelled_when_the_file_is_deleted_or_ignored(
         far.await_state("in-sync")
         assert line.bytes_returned < FILM
         wait_until(lambda: not [*far.root.iterdir()])
-        (far.root / "secret").write_bytes(os.urandom(FILM))
+        (far.root / "secret").write_bytes(seeded_bytes(FILM))
         wait_until(lambda: on_its_way(far, "secret"))
         (far.root / ".aeorsyncignore").write_text("secret\n")
         far.await_state("in-sync")

@@ -19,6 +19,7 @@ from tests.support.commands.processes import Run, aeorsync
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 from tests.support.relay import Relay
+from tests.support.seeded import seeded_bytes
 from tests.support.small_disk import fill_disk, tmpfs
 from tests.tools.folders.clients import FolderProcess
 from tests.tools.folders.trees import look
@@ -244,7 +245,7 @@ def test_watched_folders_stay_in_sync_across_a_server_restart(tmp_path: Path) ->
 def test_sync_resumes_after_ctrl_c(node: NodeProcess, two: Two) -> None:
     one, other = two
     for number in range(3):
-        (one.root / f"big{number}").write_bytes(os.urandom(4 << 20))
+        (one.root / f"big{number}").write_bytes(seeded_bytes(4 << 20))
     with Relay(node.port, 1_000_000) as line:
         url, one.url = one.url, one.url.replace(node.url, line.url)
         process = subprocess.Popen(

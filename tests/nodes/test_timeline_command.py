@@ -18,6 +18,7 @@ from tests.support.clock import skewed
 from tests.support.commands.processes import Done, Run, aeorsync, told
 from tests.support.nodes import NodeProcess, await_same_tree
 from tests.support.private import OPTIONS, PrivateFolderSetup
+from tests.support.seeded import seeded_bytes
 from tests.support.synced_folders import SyncedFolder
 
 NAMES = [f"{'sub/' * (n % 2)}f{n:02d}.txt" for n in range(12)]
@@ -57,7 +58,7 @@ def commands(done: Done) -> list[list[str]]:
 
 def ransomware(folder: Path) -> None:
     for name in NAMES:
-        (folder / name).write_bytes(os.urandom(40))
+        (folder / name).write_bytes(seeded_bytes(40))
         (folder / name).rename(folder / f"{name}.locked")
 
 

@@ -1,6 +1,5 @@
 """Snapshots, forks, and discarded or purged versions, across kills and between two nodes."""
 
-import os
 import shlex
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from tests.support.nodes import (
     pair,
     wait_until,
 )
+from tests.support.seeded import seeded_bytes
 
 
 def test_a_snapshot_and_a_fork_survive_a_kill(tmp_path: Path) -> None:
@@ -131,7 +131,7 @@ def said(node: NodeProcess, *words: str) -> str:
 
 
 def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_path: Path) -> None:
-    path, given = "/d/the plan.txt", os.urandom(3 << 20)
+    path, given = "/d/the plan.txt", seeded_bytes(3 << 20)
     with pair(tmp_path) as (a, b):
         for text in (given, b"shown"):
             a.request_json("PUT", f"/files{path}", content=text, headers={"X-AeorSync-Base": '""'})

@@ -24,6 +24,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import approve_key, load_or_create_key
 from tests.support.cycles import random_bytes, remove
 from tests.support.repositories import files, get, open_repository, put, take_snapshot
+from tests.support.seeded import seeded_bytes
 from tests.tools.length import TIMES
 
 CASES = 30 * TIMES
@@ -247,7 +248,7 @@ def test_damage_is_fully_repaired_with_chunks_from_a_peer(
 WHOLE: dict[str, tuple[Callable[[Path], object], str]] = {
     "no database": (lambda f: (f / "meta.sqlite3").unlink(), "is gone"),
     "empty database": (lambda f: (f / "meta.sqlite3").write_bytes(b""), "is empty"),
-    "no header": (lambda f: (f / "meta.sqlite3").write_bytes(os.urandom(9000)), "damaged"),
+    "no header": (lambda f: (f / "meta.sqlite3").write_bytes(seeded_bytes(9000)), "damaged"),
     "half of it": (lambda f: os.truncate(f / "meta.sqlite3", 40_000), "damaged"),
     "a folder for a lock": (
         lambda f: (f / "lock").replace(f / "k").with_name("lock").mkdir(),

@@ -25,6 +25,7 @@ from tests.support.cycles import random_bytes
 from tests.support.failing_disk import SmallDisk, limit
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.repositories import get, open_repository, put
+from tests.support.seeded import seeded_bytes
 
 MANY = 200
 NO_ROOM = (
@@ -57,7 +58,7 @@ def fill_up(client: httpx.Client, kept: dict[str, bytes]) -> list[str]:
     """Write a number of files to the full disk, and return the error messages."""
     said = []
     for number in range(12):
-        body = os.urandom(50_000)
+        body = seeded_bytes(50_000)
         answer = client.put(f"/files/full{number}", content=body)
         if answer.status_code == 201:
             kept[f"full{number}"] = body
@@ -85,7 +86,7 @@ def test_a_full_disk_refuses_writes_and_nothing_else(disk: SmallDisk) -> None:
             packs = list((node.data / "packs").iterdir())
             assert len(packs) < 4, packs
             disk.empty(node)
-            body = os.urandom(100_000)
+            body = seeded_bytes(100_000)
             assert client.put("/files/after", content=body).status_code == 201
             kept["after"] = body
         node.kill()

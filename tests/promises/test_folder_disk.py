@@ -1,6 +1,5 @@
 """A sync client recovers automatically after its own disk was full or read-only."""
 
-import os
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -9,6 +8,7 @@ import pytest
 
 from tests.support.failing_disk import SmallDisk
 from tests.support.nodes import NodeProcess, wait_until
+from tests.support.seeded import seeded_bytes
 from tests.tools.folders.clients import FolderProcess
 
 SIZE = 40_000
@@ -37,7 +37,7 @@ class Folder:
 
     def put(self, count: int, size: int = SIZE) -> dict[str, bytes]:
         """Write new files on the server."""
-        made = {f"f{size}-{number}": os.urandom(size) for number in range(count)}
+        made = {f"f{size}-{number}": seeded_bytes(size) for number in range(count)}
         with self.node.client() as client:
             for name, body in made.items():
                 client.put(f"{self.top}/{name}", content=body).raise_for_status()

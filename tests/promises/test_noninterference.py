@@ -14,7 +14,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from io import BytesIO
 from pathlib import Path
-from uuid import uuid4
 from zipfile import ZipFile
 
 import httpx
@@ -28,6 +27,7 @@ from aeorsync.core.versions import encode_entry
 from tests.support.api.nodes import NodeClient, run_node_with_client
 from tests.support.clock import FakeClock
 from tests.support.repositories import memory_repository
+from tests.support.seeded import seeded_uuid
 from tests.tools.length import TIMES
 
 pytestmark = pytest.mark.usefixtures("one_thread")
@@ -81,7 +81,7 @@ class Pair:
     def __init__(self, *nodes: NodeClient, clock: FakeClock) -> None:
         self.clock = clock  # dates the versions on both nodes
         self.nodes = nodes
-        user = uuid4()  # the history records the author
+        user = seeded_uuid()  # the history records the author
         self.keys = [node.here.make_key(user_id=user, rules=RULES)[0] for node in self.nodes]
         for node in self.nodes:
             for path in SHOWN:

@@ -3,7 +3,6 @@
 import contextlib
 import gzip
 import json
-import os
 import socket
 import time
 from collections.abc import Iterator
@@ -19,6 +18,7 @@ from aeorsync.wire.limits import MAX_CHUNK, MIB
 from aeorsync.wire.sync import FRAMES_TYPE
 from tests.support.nodes import NodeProcess, root_of, wait_until
 from tests.support.raw_http import request_head, resident_bytes, send_raw
+from tests.support.seeded import seeded_bytes
 
 STREAMS = 300
 FRAMED = {"Content-Type": FRAMES_TYPE}
@@ -29,7 +29,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     with NodeProcess(tmp_path_factory.mktemp("sockets") / "a") as made:
         with made.client() as client:
             client.put("/files/f", content=b"0123456789")
-            client.put("/files/large", content=os.urandom(8 * MIB))
+            client.put("/files/large", content=seeded_bytes(8 * MIB))
         yield made
         assert made.process.poll() is None
         assert "request failed" not in made.log

@@ -1,14 +1,14 @@
 """Chunk compression is thread-safe and reuses a small pool of compressors."""
 
-import os
 from concurrent.futures import ThreadPoolExecutor
 
 from aeorsync.runtime import compression
 from aeorsync.runtime.compression import decompress
+from tests.support.seeded import seeded_bytes
 
 
 def round_trips(number: int) -> bool:
-    plain = os.urandom(64) * (50 + number) + b"%d" % number
+    plain = seeded_bytes(64) * (50 + number) + b"%d" % number
     squeezed = compression.compress(plain)
     return squeezed is not None and decompress(squeezed, len(plain)) == plain
 

@@ -1,7 +1,6 @@
 """Tests for large files that the reading thread writes directly to the socket."""
 
 import asyncio
-import os
 import socket
 from collections.abc import Iterator
 from types import SimpleNamespace
@@ -19,9 +18,10 @@ from aeorsync.runtime.system import network
 from aeorsync.server import http1
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, IN_ASYNCIO, Site
+from tests.support.seeded import seeded_bytes
 
 SIZE = 12 * MIB
-DATA = os.urandom(SIZE)
+DATA = seeded_bytes(SIZE)
 CHUNK = 150_001
 
 

@@ -28,6 +28,7 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.routing import Route
 
 from tests.support.nodes import NO_TLS
+from tests.support.seeded import seeded_bytes
 
 CHUNK_SIZE = 262_144
 MAX_HASHES = 10_000
@@ -70,7 +71,7 @@ class Peer:
 class AeorDB:
     """A fake node. The attributes below `peers` make it misbehave."""
 
-    seed: bytes = field(default_factory=lambda: secrets.token_bytes(32))
+    seed: bytes = field(default_factory=lambda: seeded_bytes(32))
     node_id: int = field(default_factory=lambda: secrets.randbelow((1 << 64) - 1) + 1)
     peers: list[Peer] = field(default_factory=list)
     corrupt_chunks: dict[str, bytes] = field(default_factory=dict)
@@ -86,7 +87,7 @@ class AeorDB:
 
     def __post_init__(self) -> None:
         self.lock = threading.RLock()
-        self.key = f"aeor_k_{secrets.token_hex(8)}_{secrets.token_hex(32)}"
+        self.key = f"aeor_k_{seeded_bytes(8).hex()}_{seeded_bytes(32).hex()}"
         self.head = ""
         self.system["/.aeordb-system/config/jwt_signing_key"] = self.seed
         self.system["/.aeordb-system/users/root"] = b'{"name":"root"}'
@@ -164,7 +165,7 @@ class AeorDB:
 
     def _commit(self) -> None:
         # The real hash includes wall-clock times, so a root never repeats.
-        self.head = blake3(secrets.token_bytes(32)).hexdigest()
+        self.head = blake3(seeded_bytes(32)).hexdigest()
         self.roots[self.head] = dict(self.tree)
 
     # Outgoing requests

@@ -3,7 +3,6 @@
 Signatures are not checked. Objects are files in a folder.
 """
 
-import random
 import re
 import shutil
 import ssl
@@ -15,6 +14,8 @@ from pathlib import Path
 from typing import BinaryIO, Final, Literal, Self
 from urllib.parse import parse_qs, unquote, urlsplit
 from xml.sax.saxutils import escape
+
+from tests.support.seeded import GENERATOR
 
 Fault = Literal["none", "slow", "refuses", "hides", "cuts", "lies", "deaf", "hangs"]
 """The fault that affects a fraction of the responses:
@@ -82,7 +83,7 @@ class S3Server:
 
     def choose_fault(self) -> Fault:
         """Choose the fault for the next response."""
-        fault = self.fault if random.random() < self.fault_rate else "none"
+        fault = self.fault if GENERATOR.random() < self.fault_rate else "none"
         self.fault_count += fault != "none"
         return fault
 
@@ -188,7 +189,7 @@ class _Handler(BaseHTTPRequestHandler):
         while fault == "hangs" and self.server_of.fault == "hangs":
             time.sleep(0.05)
         if fault == "slow":
-            time.sleep(random.uniform(0.5, 3))
+            time.sleep(GENERATOR.uniform(0.5, 3))
         elif fault == "refuses":
             self._respond(503, b"<Error><Code>SlowDown</Code></Error>")
         elif fault == "hides":
@@ -199,11 +200,11 @@ class _Handler(BaseHTTPRequestHandler):
         self, status: int, data: bytes = b"", fault: Fault = "none", **fields: str
     ) -> None:
         if fault == "deaf":
-            time.sleep(random.uniform(0, 1))
+            time.sleep(GENERATOR.uniform(0, 1))
             self.close_connection = True
             return
         if fault == "lies" and data:
-            at = random.randrange(len(data))
+            at = GENERATOR.randrange(len(data))
             data = data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :]
         self.send_response(status)
         fields |= {"ETag": '"x"', "Last-Modified": self.date_time_string()}

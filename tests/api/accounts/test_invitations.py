@@ -1,7 +1,6 @@
 """Invitations: one-time codes that are exchanged for an API key."""
 
 from unittest.mock import patch
-from uuid import uuid4
 
 import pytest
 
@@ -18,6 +17,7 @@ from aeorsync.runtime import blocking
 from tests.support.api.invitations import Guest, invite, invite_and_accept
 from tests.support.api.nodes import NodeClient, Start
 from tests.support.repositories import put, put_many
+from tests.support.seeded import seeded_uuid
 
 NODE = b'{"name": "attic", "is_node": true}'
 
@@ -137,7 +137,7 @@ def test_restricted_key_cannot_invite_beyond_its_rules_or_a_user_or_node(
     assert (call.read("/open/a", token=got), call.read("/secret/a", token=got)) == (b"x", None)
     assert call.status("PUT", "/files/open/b", token=got) == 404
     wide = call.here.key(("**", "crudl---"))
-    for body in ({"is_for_node": True}, {"user_id": str(uuid4())}):
+    for body in ({"is_for_node": True}, {"user_id": str(seeded_uuid())}):
         assert call.status("POST", "/invitations", json=body, token=wide) == 403
 
 

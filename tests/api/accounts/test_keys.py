@@ -1,7 +1,7 @@
 """/auth/keys and /auth/keys/admin: who may create, list, rename and revoke API keys."""
 
 from typing import Any
-from uuid import UUID, uuid4
+from uuid import UUID
 
 import pytest
 
@@ -12,6 +12,7 @@ from aeorsync.storage.records.accounts import Accounts, new_root_key
 from tests.api.api_requests import advance_clock, assert_no_commits
 from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
+from tests.support.seeded import seeded_uuid
 
 DAY_MS = 86_400_000
 READ = [{"/docs/**": "-r--l---"}]
@@ -28,7 +29,7 @@ def create_key(call: NodeClient, token: str | None = None, **body: object) -> di
 
 
 def create_user(call: NodeClient, **body: object) -> str:
-    body = {"username": f"u{uuid4().hex[:8]}", **body}
+    body = {"username": f"u{seeded_uuid().hex[:8]}", **body}
     return call.json("POST", "/system/users", json=body)["user_id"]
 
 
@@ -83,7 +84,7 @@ def test_expiry_days_are_clamped_and_null_means_the_default(common: NodeClient) 
         ({"rules": [{"/a": 1}]}, 422),
         ({"user_id": "x"}, 422),
         ({"label": "a\nb"}, 400),
-        ({"user_id": str(uuid4())}, 404),
+        ({"user_id": str(seeded_uuid())}, 404),
     ],
 )
 def test_invalid_request_creates_no_key(
@@ -146,10 +147,10 @@ def test_key_derived_during_a_recursive_revocation_is_revoked_too(
 
 def test_key_of_another_user_is_reported_as_not_found(call: NodeClient) -> None:
     mine, other = (create_key(call, user_id=create_user(call, rules=READ)) for _ in range(2))
-    missing = call("DELETE", f"/auth/keys/{uuid4()}", token=mine["key"])
+    missing = call("DELETE", f"/auth/keys/{seeded_uuid()}", token=mine["key"])
     for method, body in CHANGES:
         for url in URLS:
-            assert call.status(method, f"{url}/{uuid4()}", json=body) == 404
+            assert call.status(method, f"{url}/{seeded_uuid()}", json=body) == 404
             assert call.status(method, f"{url}/nonsense", json=body) == 400
         reply = call(method, f"/auth/keys/{other['key_id']}", json=body, token=mine["key"])
         assert (reply.status_code, reply.json()) == (404, missing.json())

@@ -1,7 +1,5 @@
 """POST /auth/token and /auth/refresh: logins, refresh tokens and reuse detection."""
 
-from uuid import uuid4
-
 import httpx
 import pytest
 
@@ -9,6 +7,7 @@ from aeorsync.core.auth import refresh_tokens, tokens
 from aeorsync.wire import limits
 from tests.support.api.nodes import JWT_EXPIRY, KEY, NodeClient
 from tests.support.repositories import put_many
+from tests.support.seeded import seeded_uuid
 
 DAY_MS = 86_400_000
 
@@ -63,7 +62,7 @@ def test_login_returns_a_token_and_refresh_rotates_the_refresh_token(call: NodeC
 def test_a_token_has_no_more_time_or_rights_than_its_key(call: NodeClient) -> None:
     text, _ = call.here.make_key(expires_at=call.here.node.wall.now_ms() + 100_000)
     assert 90 <= log_in(call, text).json()["expires_in"] < 100
-    ungranted = log_in(call, call.here.make_key(user_id=uuid4())[0]).json()["token"]
+    ungranted = log_in(call, call.here.make_key(user_id=seeded_uuid())[0]).json()["token"]
     assert statuses(call, ungranted) == {404}
     put_many(call.repository, ["/b", "/docs/a"])
     first = first_refresh_token(call, call.here.key(("/docs/**", "-r--l---")))
@@ -126,7 +125,7 @@ def test_one_program_with_a_bad_key_locks_nobody_else_out(few_tries: NodeClient)
 
 def test_failed_logins_are_rate_limited_per_address(few_tries: NodeClient) -> None:
     def guess() -> int:
-        return log_in(few_tries, f"aeor_k_{uuid4().hex[:16]}_{0:064}").status_code
+        return log_in(few_tries, f"aeor_k_{seeded_uuid().hex[:16]}_{0:064}").status_code
 
     assert [guess() for _ in range(11)] == [401] * 10 + [429]
     assert log_in(few_tries, few_tries.here.make_key()[0]).status_code == 200
@@ -140,7 +139,8 @@ def test_failed_refreshes_are_rate_limited(few_tries: NodeClient) -> None:
     codes = [post_refresh(few_tries, f"{token[:-32]}{n:032x}").status_code for n in range(4)]
     assert codes == [401] * 3 + [429]
     codes = [
-        post_refresh(few_tries, f"aeor_r_{uuid4().hex}{0:032}").status_code for _ in range(10)
+        post_refresh(few_tries, f"aeor_r_{seeded_uuid().hex}{0:032}").status_code
+        for _ in range(10)
     ]
     assert (codes[0], codes[-1]) == (401, 429)
 

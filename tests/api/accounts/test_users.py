@@ -1,13 +1,13 @@
 """/system/users: the users that API keys belong to."""
 
 from typing import Any
-from uuid import uuid4
 
 import msgspec
 
 from aeorsync.core.auth.tokens import ROOT
 from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
+from tests.support.seeded import seeded_uuid
 
 READ = [{"/docs/**": "-r--l---"}]
 
@@ -55,7 +55,7 @@ def test_invalid_request_creates_no_user(still: NodeClient) -> None:
 
 def test_unknown_user_is_not_found(common: NodeClient) -> None:
     for method, body in (("GET", {}), ("PATCH", {"is_active": True}), ("DELETE", {})):
-        for user_id in (uuid4(), ROOT):
+        for user_id in (seeded_uuid(), ROOT):
             reply = common(method, f"/system/users/{user_id}", json=body)
             assert reply.status_code == 404
         assert common(method, "/system/users/ada", json={}).status_code == 400
@@ -109,7 +109,7 @@ def test_username_created_concurrently_on_two_nodes_is_marked_duplicate(call: No
         return [one["user_id"] for one in users if one["is_duplicate"]]
 
     first = call.here.make_user()
-    twin = msgspec.structs.replace(first, user_id=uuid4(), created_at=first.created_at + 1)
+    twin = msgspec.structs.replace(first, user_id=seeded_uuid(), created_at=first.created_at + 1)
     # Write the record as replication does, without checking that the name is free.
     call.here.node.accounts.users.records.commit(
         lambda found: found.put(str(twin.user_id), twin)

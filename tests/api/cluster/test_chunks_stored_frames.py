@@ -24,10 +24,11 @@ from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, serving
 from tests.storage.stores import lose_chunks
 from tests.support.repositories import open_repository
+from tests.support.seeded import seeded_bytes
 
 pytestmark = pytest.mark.usefixtures("in_folder")
 
-PLAIN = [os.urandom(100 * KIB + number) for number in range(70)]
+PLAIN = [seeded_bytes(100 * KIB + number) for number in range(70)]
 PLAIN += [b"%d" % number * 20_000 for number in range(10)]
 NAMES = [chunk_id(plain) for plain in PLAIN]
 

@@ -2,7 +2,6 @@
 
 import base64
 from typing import Any
-from uuid import uuid4
 
 import msgspec
 import pytest
@@ -18,6 +17,7 @@ from aeorsync.wire.tree_nodes import MAX_TREE_NODES, NodesHeader
 from tests.api.blob_calls import frames_of
 from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put, put_many
+from tests.support.seeded import seeded_uuid
 
 IDS = {"Content-Type": IDS_TYPE}
 
@@ -91,7 +91,7 @@ def test_pinned_trees_are_limited_in_number_and_expire(
 ) -> None:
     def missing() -> set[bytes]:
         for _ in range(2):
-            put(repository, "/a", uuid4().bytes)
+            put(repository, "/a", seeded_uuid().bytes)
         return set(repository.trees.read_encoded_nodes(told, 1 << 20).missing)
 
     monkeypatch.setattr(shelf_module, "HOLD_S", 10.0)

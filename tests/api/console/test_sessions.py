@@ -2,7 +2,6 @@
 
 from http.cookies import SimpleCookie
 from unittest.mock import patch
-from uuid import uuid4
 
 import httpx
 import pytest
@@ -12,6 +11,7 @@ from aeorsync.core.auth import refresh_tokens
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.support.api.nodes import NodeClient
 from tests.support.repositories import put_many
+from tests.support.seeded import seeded_uuid
 
 SAME_ORIGIN = {"Sec-Fetch-Site": "same-origin"}
 DAY_MS = 86_400_000
@@ -60,7 +60,9 @@ def test_sign_in_sets_an_http_only_cookie(call: NodeClient) -> None:
 
 def test_session_has_the_permissions_of_its_key_and_private_responses(call: NodeClient) -> None:
     put_many(call.repository, ["/open/a", "/shut/a"])
-    text, record = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/open/**", "-r--l---"),))
+    text, record = call.here.make_key(
+        user_id=seeded_uuid(), rules=(KeyRule("/open/**", "-r--l---"),)
+    )
     mine = cookie(sign_in(call, text))
     reply = request_without_key(call, "GET", "/files/open/a", **mine)
     assert (reply.status_code, "private" in reply.headers["cache-control"]) == (200, True)

@@ -1,13 +1,12 @@
 """One-time sign-in links for the console."""
 
-from uuid import uuid4
-
 import httpx
 import pytest
 
 from aeorsync.api.state.sign_in_links import LIFETIME_S, MAX_LINKS_PER_KEY, SignInLinks
 from aeorsync.core.auth.api_keys import KeyRule
 from tests.support.api.nodes import NodeClient
+from tests.support.seeded import seeded_uuid
 
 
 def make(call: NodeClient, key: str) -> str:
@@ -28,7 +27,7 @@ def use(call: NodeClient, code: str) -> httpx.Response:
 
 def test_a_link_signs_in_as_the_key_that_made_it_and_works_once(call: NodeClient) -> None:
     rules = (KeyRule("/open/**", "-r--l---"),)
-    key, record = call.here.make_key(user_id=uuid4(), rules=rules)
+    key, record = call.here.make_key(user_id=seeded_uuid(), rules=rules)
     code = make(call, key)
     reply = use(call, code)
     assert reply.json()["key_id"] == str(record.key_id)
@@ -62,7 +61,7 @@ def test_guessing_links_is_rate_limited(few_tries: NodeClient) -> None:
 
 
 def test_too_many_links_evict_the_oldest_and_codes_are_not_stored_in_plain() -> None:
-    links, other, mine = SignInLinks(), uuid4(), uuid4()
+    links, other, mine = SignInLinks(), seeded_uuid(), seeded_uuid()
     others = links.create(other, 0.0)
     assert others not in repr(links._links)
     codes = [links.create(mine, 0.0) for _ in range(MAX_LINKS_PER_KEY + 1)]

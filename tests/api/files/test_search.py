@@ -2,7 +2,6 @@
 
 import asyncio
 from pathlib import Path
-from uuid import uuid4
 
 import pytest
 
@@ -10,6 +9,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.search import finder
 from tests.support.api.nodes import NodeClient
 from tests.support.api.search import Searcher, _in_this_process, node
+from tests.support.seeded import seeded_uuid
 
 __all__ = ["_in_this_process", "node"]
 
@@ -65,7 +65,7 @@ def test_a_limited_key_finds_what_it_may_list_and_read(node: Searcher) -> None:
         KeyRule("/bytes/**", "-r------"),
         KeyRule("/single", "-r--l---"),
     )
-    key, _ = node.here.make_key(user_id=uuid4(), rules=rules)
+    key, _ = node.here.make_key(user_id=seeded_uuid(), rules=rules)
     assert sorted(node.paths("word", key)) == ["/open/deep/word", "/open/word.txt"]
     assert sorted(node.paths("text", key)) == ["/open/deep/word", "/open/word.txt", "/single"]
     assert node.paths("open", key, kind="name") == ["/open"]
@@ -75,7 +75,7 @@ def test_a_limited_key_finds_what_it_may_list_and_read(node: Searcher) -> None:
     assert hidden.status_code == missing.status_code == 404
     [item, *_] = node.find("single", key)["items"]
     assert item["entry"]["effective_permissions"] == "-r--l---"
-    nobody, _ = node.here.make_key(user_id=uuid4())
+    nobody, _ = node.here.make_key(user_id=seeded_uuid())
     assert node.status("GET", "/search?q=word", token=nobody) == 403
 
 
@@ -96,7 +96,7 @@ def test_hidden_files_do_not_affect_search_results(
             node.put(f"/open/word {number}", f"/open/{number}.txt", text=f"a word, and {number}")
         if name == "with":
             node.put(*(f"/open/hush/word {number}" for number in range(9)))
-        key, _ = node.here.make_key(user_id=uuid4(), rules=rules)
+        key, _ = node.here.make_key(user_id=seeded_uuid(), rules=rules)
         told = []
         for words in ("word", "word 4", "4", "and", "hush", "wo"):
             after: str | None = ""

@@ -5,7 +5,6 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
-from uuid import uuid4
 
 import pytest
 from msgspec.structs import replace
@@ -25,6 +24,7 @@ from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient, Start
 from tests.support.clock import FakeClock
 from tests.support.repositories import put
+from tests.support.seeded import seeded_uuid
 
 NOW = 1_800_000_000_000
 PEER = PeerState(
@@ -166,7 +166,7 @@ async def test_streams_that_are_open_are_counted(there: ServedNode) -> None:
 
 
 def test_scraping_needs_the_configure_permission_on_the_root(call: NodeClient) -> None:
-    scraper = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/", "-------y"),))[0]
+    scraper = call.here.make_key(user_id=seeded_uuid(), rules=(KeyRule("/", "-------y"),))[0]
     put(call.repository, "/a", b"1")
     assert call.json("GET", "/files", token=scraper)["items"] == []
     reader = call.here.key(("**", "crudlif-"))

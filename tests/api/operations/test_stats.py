@@ -5,7 +5,6 @@ import time
 from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
-from uuid import uuid4
 
 import pytest
 
@@ -13,6 +12,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.storage.store.base import BEFORE_ALL
 from tests.support.api.nodes import NodeClient
 from tests.support.loops import until
+from tests.support.seeded import seeded_uuid
 
 
 def test_stats_report_identity_counts_sizes_and_health(call: NodeClient) -> None:
@@ -30,7 +30,7 @@ def test_stats_report_identity_counts_sizes_and_health(call: NodeClient) -> None
 
 
 def test_stats_need_the_configure_permission_on_the_root(call: NodeClient) -> None:
-    watcher = call.here.make_key(user_id=uuid4(), rules=(KeyRule("/", "-------y"),))[0]
+    watcher = call.here.make_key(user_id=seeded_uuid(), rules=(KeyRule("/", "-------y"),))[0]
     reader = call.here.key(("/**", "-r--l---"))
     assert call.status("GET", "/system/stats", token=watcher) == 200
     assert call.status("GET", "/system/stats", token=reader) == 403

@@ -1,11 +1,11 @@
 """AeorDB clients create, list and revoke public links through AeorDB's endpoints."""
 
 from typing import Any
-from uuid import uuid4
 
 from tests.api.api_requests import put
 from tests.support.api.nodes import NodeClient
 from tests.support.api.public_links import CreateLink, request_as_visitor
+from tests.support.seeded import seeded_uuid
 
 
 def create_share_link(call: NodeClient, **fields: Any) -> Any:
@@ -38,7 +38,7 @@ def test_share_link_needs_exactly_one_path_and_read_only_permissions(call: NodeC
 
 
 def test_folder_named_share_links_remains_accessible(call: NodeClient) -> None:
-    name = str(uuid4())
+    name = str(seeded_uuid())
     put(call, f"/share-links/{name}", b"mine")
     assert call.read(f"/share-links/{name}") == b"mine"
     assert call.json("GET", "/files/share-links")["total"] == 1

@@ -1,6 +1,6 @@
 """Authentication: which credentials are accepted, and which identity they give."""
 
-from uuid import UUID, uuid4
+from uuid import UUID
 
 import pytest
 
@@ -10,6 +10,7 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from tests.api.api_requests import advance_clock, put, status_and_code
 from tests.support.api.nodes import NodeClient, Start
+from tests.support.seeded import seeded_uuid
 
 
 def status(call: NodeClient, token: str, url: str = "/files") -> int:
@@ -81,10 +82,10 @@ def test_the_tree_is_not_synced_with_a_token_in_the_url(still: NodeClient, url: 
 
 
 def test_token_subject_must_be_the_user_of_its_key(call: NodeClient) -> None:
-    _, record = call.here.make_key(user_id=uuid4(), rules=(KeyRule("**", "crudlify"),))
+    _, record = call.here.make_key(user_id=seeded_uuid(), rules=(KeyRule("**", "crudlify"),))
     assert status(call, call.here.mint(subject=record.user_id, key_id=record.key_id)) == 200
     assert status(call, call.here.mint(key_id=record.key_id)) == 401
-    assert status(call, call.here.mint(subject=uuid4(), key_id=record.key_id)) == 401
+    assert status(call, call.here.mint(subject=seeded_uuid(), key_id=record.key_id)) == 401
 
 
 def test_a_root_key_with_rules_is_not_root(call: NodeClient) -> None:
@@ -113,7 +114,7 @@ def test_an_expired_key_and_its_tokens_are_refused(call: NodeClient) -> None:
 
 
 def test_a_token_of_an_unknown_key_is_refused_until_the_key_is_known(call: NodeClient) -> None:
-    key_id = uuid4()
+    key_id = seeded_uuid()
     token = call.here.mint(key_id=key_id)
     assert status(call, token) == 401
     call.here.make_key(key_id=key_id)

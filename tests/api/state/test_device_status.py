@@ -3,7 +3,6 @@
 import asyncio
 from pathlib import Path
 from typing import Any
-from uuid import uuid4
 
 import pytest
 
@@ -30,6 +29,7 @@ from tests.api.report_requests import (
 from tests.support.api.nodes import NodeClient, Start, run_node_with_client
 from tests.support.clock import AdjustableClock, FakeClock
 from tests.support.devices import add_device
+from tests.support.seeded import seeded_uuid
 
 IN_SYNC = [("in-sync", "")]
 LIFETIME_MS = REPORT_LIFETIME_S * 1000
@@ -282,7 +282,7 @@ def test_flood_of_reports_is_bounded_and_evicts_only_those_of_its_key(
     send_report(call, call.here.key(NOTES), name="quiet")
     noisy = call.here.key(NOTES)
     for number in range(10):
-        send_report(call, noisy, client_id=uuid4().hex[:16], name=f"noisy {number}")
+        send_report(call, noisy, client_id=seeded_uuid().hex[:16], name=f"noisy {number}")
     names = [one["name"] for one in listed_clients(call)]
     assert names == ["noisy 6", "noisy 7", "noisy 8", "noisy 9", "quiet"]
 

@@ -1,6 +1,5 @@
 """``aeorsync private convert`` loses no file, and leaves no plaintext on the node."""
 
-import os
 import shlex
 
 import pytest
@@ -12,6 +11,7 @@ from aeorsync.errors import ConflictError
 from tests.support.commands.processes import pull_twice, told
 from tests.support.library.private_folders import contents
 from tests.support.nodes import await_peer_connections, pair
+from tests.support.seeded import seeded_bytes
 from tests.tools.folders.trees import look
 
 
@@ -37,8 +37,8 @@ def is_on_disk(node, data):
 
 
 def test_no_content_and_no_deleted_file_remains_on_the_node(run, node, client, docs, here):
-    secrets = {name: os.urandom(300_000) for name in ("present", "replaced", "deleted")}
-    name = f"name-{os.urandom(8).hex()}"
+    secrets = {name: seeded_bytes(300_000) for name in ("present", "replaced", "deleted")}
+    name = f"name-{seeded_bytes(8).hex()}"
     client.put(f"{docs}/{name}/file", secrets["replaced"])
     client.put(f"{docs}/{name}-deleted/file", secrets["deleted"])
     client.snapshot("before")
@@ -61,7 +61,7 @@ def test_no_content_and_no_deleted_file_remains_on_the_node(run, node, client, d
 
 
 def test_plaintext_at_another_path_is_reported_with_a_command(run, client, docs):
-    client.put(f"{docs}-inbox", os.urandom(100))
+    client.put(f"{docs}-inbox", seeded_bytes(100))
     client.move(f"{docs}-inbox", f"{docs}/moved in")
     done = run("private", "convert", "docs", docs, "--yes", code=Exit.PROBLEMS)
     (line,) = (one for one in done.stdout.decode().splitlines() if "-inbox" in one)
@@ -70,7 +70,7 @@ def test_plaintext_at_another_path_is_reported_with_a_command(run, client, docs)
 
 
 def test_versions_from_before_a_move_are_reported_with_a_command(run, client, docs):
-    client.put(f"{docs}-draft/file", os.urandom(100))
+    client.put(f"{docs}-draft/file", seeded_bytes(100))
     client.delete(f"{docs}-draft/file")
     client.move(f"{docs}-draft", f"{docs}/moved in")
     done = run("private", "convert", "docs", docs, "--yes", code=Exit.PROBLEMS)
@@ -182,7 +182,7 @@ def test_a_sync_of_a_subfolder_uploads_no_plaintext_afterwards(run, node, docs, 
     words = "sync", "scans", f"{node.url}{docs}/empty", "--direction", direction
     run(*words)
     run("private", "convert", "docs", docs, "--yes")
-    secret = os.urandom(1000)
+    secret = seeded_bytes(1000)
     (here / "scans/new").write_bytes(secret)
     for _ in range(2):
         done = run(*words, code=Exit.FAILED)

@@ -1,7 +1,6 @@
 """Reading metadata and file contents, including over failing connections."""
 
 import asyncio
-import os
 import re
 
 import httpx
@@ -22,6 +21,7 @@ from tests.support.library.clients import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 from tests.support.peer import Body
+from tests.support.seeded import seeded_bytes
 
 
 async def all_of(client: AsyncClient, path: str = "/a", **part: int) -> bytes:
@@ -58,7 +58,7 @@ def test_stat_returns_the_metadata_of_a_path(
 def test_a_file_and_any_part_of_it_can_be_read(
     node: NodeProcess, http: httpx.Client, folder: str
 ) -> None:
-    body = os.urandom(2_000_000)
+    body = seeded_bytes(2_000_000)
     http.put(f"/files{folder}/a", content=body)
     http.put(f"/files{folder}/empty", content=b"")
 

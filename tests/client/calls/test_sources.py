@@ -15,8 +15,9 @@ from aeorsync.client import AsyncClient, Client
 from tests.support.library.clients import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
+from tests.support.seeded import seeded_bytes
 
-LONG = [os.urandom(400_000) for _ in range(3)]
+LONG = [seeded_bytes(400_000) for _ in range(3)]
 """Content that is too large for a single request."""
 
 

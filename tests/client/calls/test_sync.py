@@ -1,6 +1,5 @@
 """The calls that folder sync is built on: diffs, chunks and commits."""
 
-import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -19,6 +18,7 @@ from aeorsync.wire.limits import MAX_CHUNK
 from tests.support.library.clients import client_of
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
+from tests.support.seeded import seeded_bytes
 
 
 def test_first_diff_is_full_and_later_diffs_are_incremental(client: Client, folder: str) -> None:
@@ -37,7 +37,7 @@ def test_first_diff_is_full_and_later_diffs_are_incremental(client: Client, fold
 def test_chunks_are_deduplicated_and_missing_chunks_are_omitted(
     client: Client, folder: str
 ) -> None:
-    body = os.urandom(60_000)
+    body = seeded_bytes(60_000)
     client.put(f"{folder}/a", body)
     name, nobody = chunk_id(body), chunk_id(b"nobody has this")
     assert list(client.chunks([name, nobody, name])) == [Chunk(name, Codec.RAW, len(body), body)]
@@ -62,7 +62,7 @@ def sent(monkeypatch: pytest.MonkeyPatch) -> list[Request]:
 def test_large_files_use_packed_chunk_ids_if_the_server_supports_them(
     node: NodeProcess, folder: str, sent: list[Request], *, packs: bool
 ) -> None:
-    bodies = [os.urandom(1_100) for _ in range(MIN_PACKED_CHUNKS)]
+    bodies = [seeded_bytes(1_100) for _ in range(MIN_PACKED_CHUNKS)]
     chunks = [Chunk(chunk_id(body), Codec.RAW, len(body), body) for body in bodies]
     ids = [chunk.id for chunk in chunks]
     path = f"{folder}/many"
@@ -92,7 +92,7 @@ def test_large_chunk_uploads_are_streamed_without_copying(
     node: NodeProcess, sent: list[Request], count: int
 ) -> None:
     """A large body references the original buffers and declares its length in advance."""
-    data = memoryview(os.urandom(count * MAX_CHUNK))
+    data = memoryview(seeded_bytes(count * MAX_CHUNK))
     views = [data[at : at + MAX_CHUNK] for at in range(0, len(data), MAX_CHUNK)]
     chunks = [Chunk(chunk_id(view), Codec.RAW, len(view), view) for view in views]
 
@@ -137,7 +137,7 @@ def test_commit_with_a_lost_response_is_looked_up_and_not_repeated(
             yield answer
 
     monkeypatch.setattr(Connection, "exchange", lossy)
-    body = os.urandom(1000)
+    body = seeded_bytes(1000)
     file = CommitFile(path=f"{folder}/a", chunks=[chunk_id(body).hex()])
 
     async def main() -> None:

@@ -1,12 +1,11 @@
 """Two machines agree on a secret if both have the same code."""
 
-import os
-
 import pytest
 
 from aeorsync.core.auth.code_exchange import MESSAGE_SIZE, KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.errors import BadRequestError
+from tests.support.seeded import seeded_bytes
 
 CODE = InvitationCode(7, "river-lamp")
 
@@ -14,8 +13,8 @@ CODE = InvitationCode(7, "river-lamp")
 def run_exchange(
     ours: InvitationCode, theirs: InvitationCode
 ) -> tuple[SharedSecret, SharedSecret]:
-    host = KeyExchange(ours, is_host=True, random=os.urandom)
-    guest = KeyExchange(theirs, is_host=False, random=os.urandom)
+    host = KeyExchange(ours, is_host=True, random=seeded_bytes)
+    guest = KeyExchange(theirs, is_host=False, random=seeded_bytes)
     messages = guest.message, host.message
     return host.derive_secret(messages[0]), guest.derive_secret(messages[1])
 
@@ -38,8 +37,8 @@ def test_decryption_fails_with_a_different_code(other: InvitationCode) -> None:
 
 
 def test_invalid_exchange_message_is_rejected() -> None:
-    mine = KeyExchange(CODE, is_host=True, random=os.urandom).message
+    mine = KeyExchange(CODE, is_host=True, random=seeded_bytes).message
     for message in (b"", b"A" * 32, b"A" + bytes(32), b"A" + b"\xff" * 32, b"X" * 33, mine):
         with pytest.raises(BadRequestError):
-            KeyExchange(CODE, is_host=True, random=os.urandom).derive_secret(message)
+            KeyExchange(CODE, is_host=True, random=seeded_bytes).derive_secret(message)
     assert len(mine) == MESSAGE_SIZE

@@ -22,6 +22,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT, ConflictCopy, Fingerprint, SyncedState
 from aeorsync.storage.store.lock import FolderLock
+from tests.support.seeded import seeded_bytes
 
 FILE = Fingerprint(Kind.FILE, 5, 7, 9, (1 << 63) - 1, executable=True)
 
@@ -105,7 +106,7 @@ def test_a_corrupt_ledger_raises_an_error_with_advice(ledger: Ledger) -> None:
     ledger.record_synced((f"{number}/file", file()) for number in range(200))
     ledger.close()
     data = bytearray(ledger.path.read_bytes())
-    data[:100] = os.urandom(100)
+    data[:100] = seeded_bytes(100)
     ledger.path.write_bytes(data)
     with pytest.raises(CorruptError, match="move it away"):
         Ledger(ledger.path)

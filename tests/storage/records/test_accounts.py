@@ -1,6 +1,6 @@
 """Tests for storing and replicating API keys, users and login sessions."""
 
-from uuid import UUID, uuid4
+from uuid import UUID
 
 import pytest
 from msgspec.structs import replace
@@ -22,6 +22,7 @@ from aeorsync.storage.repository import Repository
 from tests.storage.shortcuts import put_record
 from tests.support.clock import FakeClock
 from tests.support.repositories import exchange
+from tests.support.seeded import seeded_uuid
 
 READ = (KeyRule("/docs/**", "-r--l---"),)
 
@@ -69,7 +70,7 @@ def sync(a: Peer, b: Peer) -> None:
 
 
 def make_user(name: str = "ada") -> UserRecord:
-    return UserRecord(user_id=uuid4(), username=name, created_at=1, updated_at=1, rules=READ)
+    return UserRecord(user_id=seeded_uuid(), username=name, created_at=1, updated_at=1, rules=READ)
 
 
 @pytest.fixture

@@ -1,6 +1,5 @@
 """Tests for buckets that are slow, unresponsive, full or behind a proxy."""
 
-import os
 import resource
 import socket
 import threading
@@ -17,9 +16,10 @@ from aeorsync.storage.shared.bucket import Bucket
 from aeorsync.storage.shared.opening import create_bucket_client
 from tests.support.buckets import S3Server
 from tests.support.ports import REFUSING_URL
+from tests.support.seeded import seeded_bytes
 
 OK = b'HTTP/1.1 200 OK\r\nETag: "x"\r\nContent-Length: 0\r\n\r\n'
-BODY = os.urandom(1 << 20)
+BODY = seeded_bytes(1 << 20)
 
 
 def bucket_at(url: str) -> Bucket:

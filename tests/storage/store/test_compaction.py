@@ -1,6 +1,5 @@
 """Tests that compaction frees space without disturbing readers."""
 
-import os
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -28,6 +27,7 @@ from tests.storage.stores import (
     pack_files,
     put_durable_chunks,
 )
+from tests.support.seeded import seeded_bytes
 
 CHUNKS = [chunk(b"%04d" % number * 500) for number in range(40)]
 KEPT, FRESH = CHUNKS[:10], chunk(b"on its way" * 100)
@@ -204,7 +204,7 @@ def test_readers_and_writers_go_on_while_packs_are_rewritten(tmp_path: Path) -> 
 
     def write() -> None:
         while not stop.is_set():
-            put_durable_chunks(store, fresh := chunk(os.urandom(900)))
+            put_durable_chunks(store, fresh := chunk(seeded_bytes(900)))
             assert has_all_chunks(store, fresh)
 
     stop = threading.Event()

@@ -2,7 +2,6 @@
 
 import base64
 import json
-import os
 from typing import Any
 
 import httpx
@@ -10,6 +9,7 @@ import httpx
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode
 from tests.support.api.nodes import NodeClient
+from tests.support.seeded import seeded_bytes
 
 Json = dict[str, Any]
 
@@ -45,7 +45,7 @@ class Guest:
     def __init__(self, call: NodeClient, text: str) -> None:
         code = InvitationCode.parse(text)
         self.call, self.place = call, f"/invitations/{code.number}"
-        ours = KeyExchange(code, is_host=False, random=os.urandom)
+        ours = KeyExchange(code, is_host=False, random=seeded_bytes)
         greeting = {"message": base64.b64encode(ours.message).decode()}
         self.hello = call("POST", f"{self.place}/hello", json=greeting, token="")
         if self.hello.status_code == 200:

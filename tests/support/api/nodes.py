@@ -18,7 +18,6 @@ from types import SimpleNamespace
 from typing import Any, TypeVar, cast
 from unittest.mock import patch
 from urllib.parse import unquote
-from uuid import uuid4
 
 import httpx
 import msgspec
@@ -61,6 +60,7 @@ from aeorsync.wire.holdings import HoldingReply
 from tests.support.clock import FakeClock
 from tests.support.guarantees import standalone_guarantees
 from tests.support.repositories import open_repository
+from tests.support.seeded import seeded_uuid
 from tests.support.versionless import versionless_peers
 
 T = TypeVar("T")
@@ -206,7 +206,7 @@ class RunningNode:
     def make_user(self, **changes: Any) -> UserRecord:
         """The saved record of a user; ``changes`` are fields of the record."""
         now = self.node.wall.now_ms()
-        user_id = changes.pop("user_id", None) or uuid4()
+        user_id = changes.pop("user_id", None) or seeded_uuid()
         name = changes.pop("username", f"u{user_id.hex[:12]}")
         record = UserRecord(user_id=user_id, username=name, created_at=now, updated_at=now)
         record = msgspec.structs.replace(record, **changes)
