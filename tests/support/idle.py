@@ -1,0 +1,80 @@
+"""Waits until nodes and clients have finished all their work.
+
+    a.put("/file")
+    await_idle(a, b)
+    assert b.read("/file") is not None
+
+Each participant reports its `Activity`. One round of reports proves nothing, because work can move
+from a participant that was not asked yet to one that already was. Two consecutive rounds without
+work and with equal progress prove that all participants were idle at the moment between them.
+
+Waiting only observes. It never starts a pull or a scan, so a lost notification still fails a test.
+"""
+
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Protocol
+
+
+@dataclass(frozen=True, slots=True)
+class Activity:
+    """The state of one participant at one moment.
+
+    Attributes:
+        busy: A description of each piece of work that is running or queued.
+        progress: A value that differs from all earlier ones after the participant has done work.
+        sent: The last notification that the participant sent, by the name of the channel.
+        received: The last notification that it received, by the name of the channel.
+    """
+
+    busy: Sequence[str] = ()
+    progress: object = None
+    sent: Mapping[str, object] = field(default_factory=dict)
+    received: Mapping[str, object] = field(default_factory=dict)
+
+
+class Participant(Protocol):
+    """A node or client that `await_idle` can wait for. Its `str` names it in a timeout."""
+
+    def activity(self) -> Activity:
+        """Return the current state, without causing any work."""
+
+
+def await_idle(*participants: Participant, seconds: float = 50) -> None:
+    """Wait until all participants are idle at the same moment.
+
+    The default timeout is shorter than the sync interval, after which a node pulls anyway.
+
+    Raises:
+        TimeoutError: Work remained. The message lists it.
+    """
+    began = time.monotonic()
+    idle_round: list[Activity] | None = None
+    while True:
+        activities = [participant.activity() for participant in participants]
+        remaining = _remaining_work(participants, activities)
+        if not remaining and activities == idle_round:
+            return
+        waited = time.monotonic() - began
+        if waited > seconds:
+            lines = remaining or ["new work keeps arriving"]
+            raise TimeoutError("\n  ".join([f"not idle after {seconds} s:", *lines]))
+        if remaining or idle_round is not None:
+            time.sleep(min(0.01 + waited / 4, 0.25))
+        idle_round = None if remaining else activities
+
+
+def _remaining_work(
+    participants: Sequence[Participant], activities: Sequence[Activity]
+) -> list[str]:
+    sent = {channel: last for activity in activities for channel, last in activity.sent.items()}
+    remaining = []
+    for participant, activity in zip(participants, activities, strict=True):
+        remaining += [f"{participant}: {work}" for work in activity.busy]
+        remaining += [
+            f"{participant}: has not received the last notification of {channel}"
+            for channel, last in activity.received.items()
+            if sent.get(channel, last) != last
+        ]
+    return remaining
