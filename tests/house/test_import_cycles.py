@@ -9,21 +9,30 @@ MODULES = {
     ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
     for path in PACKAGE
 }
+SYSTEM = "aeorsync.runtime.system"
+
+
+def resolve(package, name):
+    """Return the modules that ``from package import name`` loads, on any operating system."""
+    if f"{package}.{name}" in MODULES:
+        return {f"{package}.{name}"}
+    parts = {f"{package}.{system}.{name}" for system in ("linux", "macos", "windows")}
+    return {package, *(parts if package == SYSTEM else ())}
 
 
 def imported_modules(path):
-    """Yield the product's modules that a file imports, also inside functions or for types."""
+    """Return the modules that a file imports, also inside functions or for types."""
+    imported = set()
     for node in ast.walk(ast.parse(path.read_text())):
         if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names if alias.name in MODULES)
-        elif isinstance(node, ast.ImportFrom) and node.module in MODULES:
-            names = (f"{node.module}.{alias.name}" for alias in node.names)
-            yield from (name if name in MODULES else node.module for name in names)
+            imported.update(alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            imported.update(*(resolve(node.module, alias.name) for alias in node.names))
+    return imported & MODULES.keys()
 
 
 def test_there_is_no_import_cycle():
-    imports = {name: set(imported_modules(path)) for name, path in MODULES.items()}
+    imports = {module: imported_modules(path) for module, path in MODULES.items()}
     assert "aeorsync.core.versions" in imports["aeorsync.core.merge"]
-    # This import never runs. It gives the type checker the parts, which are loaded on first use.
-    imports["aeorsync.runtime.system"].remove("aeorsync.runtime.system.conformance")
+    assert f"{SYSTEM}.windows.files" in imports["aeorsync.runtime.durable"]
     TopologicalSorter(imports).prepare()  # raises CycleError, which lists the modules

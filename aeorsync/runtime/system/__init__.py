@@ -7,7 +7,8 @@ this package loads the module for the running system::
     from aeorsync.runtime.system import files
 
 Callers write ``files.stat(...)`` and never import a function from a part, so that tests can
-replace it. `conformance` lets the type checker compare each module with its protocol.
+replace it. Callers see only its protocol, so this module depends on no implementation.
+`conformance` lets the type checker compare each implementation with its protocol.
 """
 
 import sys
@@ -16,7 +17,29 @@ from types import ModuleType
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from aeorsync.runtime.system.conformance import *  # noqa: F403
+    from aeorsync.runtime.system.interface.changes import Changes
+    from aeorsync.runtime.system.interface.desktop import Desktop
+    from aeorsync.runtime.system.interface.files import Files
+    from aeorsync.runtime.system.interface.fuse import Fuse
+    from aeorsync.runtime.system.interface.locks import Locks
+    from aeorsync.runtime.system.interface.network import Network
+    from aeorsync.runtime.system.interface.processes import Processes
+    from aeorsync.runtime.system.interface.services import Services
+    from aeorsync.runtime.system.interface.terminal import Terminal
+    from aeorsync.runtime.system.interface.user import User
+    from aeorsync.runtime.system.interface.volumes import Volumes
+
+changes: "Changes"
+desktop: "Desktop"
+files: "Files"
+fuse: "Fuse"
+locks: "Locks"
+network: "Network"
+processes: "Processes"
+services: "Services"
+terminal: "Terminal"
+user: "User"
+volumes: "Volumes"
 
 _PARTS: Final = frozenset(
     {

@@ -1,4 +1,4 @@
-"""Assigns each part's module to its protocol. Only the type checker imports this module."""
+"""Assigns each part's module to its protocol. Only the type checker reads this module."""
 
 import sys
 
