@@ -1,5 +1,6 @@
 """Process entry point: prepares the standard streams and limits before anything else is loaded."""
 
+import faulthandler
 import gc
 import sys
 
@@ -20,10 +21,13 @@ def main() -> int:
     service_environment.load()
     try:
         words = sys.argv[1:]
-        if words[:1] in (["start"], ["sync"]) and terminal.is_all_output_discarded():
-            from aeorsync.cli.devices.service_process import run_unattended  # noqa: PLC0415
+        if words[:1] in (["start"], ["sync"]):
+            if not faulthandler.is_enabled():
+                faulthandler.enable(2)  # a native crash prints each thread's traceback to stderr
+            if terminal.is_all_output_discarded():
+                from aeorsync.cli.devices.service_process import run_unattended  # noqa: PLC0415
 
-            return run_unattended(words, run)
+                return run_unattended(words, run)
         return run(words)
     finally:
         # Otherwise the interpreter searches all loaded modules for garbage before it exits, which

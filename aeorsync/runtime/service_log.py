@@ -3,6 +3,7 @@
 $XDG_STATE_HOME/aeorsync/services/NAME.log      moved to NAME.log.1 when it is full
 """
 
+import faulthandler
 import io
 import os
 import threading
@@ -37,6 +38,12 @@ class BoundedLog:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._lock = threading.RLock()  # a signal handler may print
+        self._crash_descriptor: int | None = None
+
+    def capture_crashes(self) -> None:
+        """From the next `write` on, a native crash of this process appends its traceback."""
+        self._crash_descriptor = os.dup(2)
+        faulthandler.enable(self._crash_descriptor)
 
     def write(self, line: bytes) -> None:
         """Append a line, preceded by the time."""
@@ -49,6 +56,8 @@ class BoundedLog:
                 durable.make_folders(self._path.parent.parent, mode=0o700)
                 durable.make_folders(self._path.parent, mode=0o700)
             with os.fdopen(files.open_to_append(self._path, private=True), "wb") as file:
+                if self._crash_descriptor is not None:  # the file changes with each rotation
+                    os.dup2(file.fileno(), self._crash_descriptor, inheritable=False)
                 is_new = not files.fstat(file.fileno()).st_size
                 file.write(SERVICE_LOG_HEADER * is_new + text)
 

@@ -1,6 +1,9 @@
 """Under cron and launchd, a service keeps a log that is private, bounded and never synced."""
 
+import faulthandler
 import os
+import resource
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -84,6 +87,44 @@ def test_the_log_of_a_node_has_no_root_key(home: Path) -> None:
     with unattended(*service.arguments, "--host", "127.0.0.1"):
         wait_until(lambda: key_file.exists() and "[info" in read_log(home, "node"), 120)
     assert key_file.read_text().strip()[-32:] not in read_log(home, "node")
+
+
+def crash(process: "subprocess.Popen[bytes]") -> None:
+    resource.prlimit(process.pid, resource.RLIMIT_CORE, (0, 0))
+    process.send_signal(signal.SIGSEGV)
+    assert process.wait(60) == -signal.SIGSEGV
+
+
+def test_a_node_that_crashes_natively_logs_a_traceback(tmp_path: Path) -> None:
+    with NodeProcess(tmp_path / "node") as node:
+        crash(node.process)
+    assert "Segmentation fault" in node.log
+    assert "aeorsync/server/node.py" in node.log
+
+
+def test_a_service_that_crashes_natively_writes_a_traceback_to_its_log_file(home: Path) -> None:
+    service = node_service(has_tls=False, port=free_port())
+    (home / ".local/share").mkdir(parents=True)
+    with unattended(*service.arguments, "--host", "127.0.0.1") as process:
+        wait_until(lambda: "[info" in read_log(home, "node"), 120)
+        crash(process)
+    assert "Segmentation fault" in read_log(home, "node")
+    assert "aeorsync/server/node.py" in read_log(home, "node")
+
+
+def test_the_traceback_of_a_crash_goes_to_the_newest_log_file(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    descriptors: list[int] = []
+    monkeypatch.setattr(faulthandler, "enable", descriptors.append)
+    monkeypatch.setattr(service_log, "_MAX_LOG_BYTES", 300)
+    log = service_log.BoundedLog(tmp_path / "a.log")
+    log.capture_crashes()
+    for number in range(100):
+        log.write(b"line %d" % number)
+    with os.fdopen(descriptors[-1], "wb") as file:
+        file.write(b"traceback")
+    assert (tmp_path / "a.log").read_text().endswith(" line 99\ntraceback")
 
 
 def test_the_log_is_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

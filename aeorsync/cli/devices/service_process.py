@@ -22,6 +22,7 @@ def run_unattended(words: Sequence[str], run: Callable[[Sequence[str]], int]) ->
         return run(words)
     # The descriptors stay as they are: by them, a node knows to store its root key in a file.
     log = BoundedLog(log_file(service))
+    log.capture_crashes()
     sys.stderr = log.open_stream(sys.stderr.fileno())
     if not service.prints_secrets:
         sys.stdout = log.open_stream(sys.stdout.fileno())
