@@ -8,9 +8,9 @@ import pytest
 
 from aeorsync.runtime.concurrency import threads
 from tests.support.api.nodes import NodeClient, loop, run_node_with_client
+from tests.support.crews import InlineCrew
 from tests.support.repositories import memory_repository
 from tests.tools.crashes.stories import scratch
-from tests.tools.simulation.crew import InlineCrew
 
 __all__ = ["loop"]
 

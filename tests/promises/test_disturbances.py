@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync.runtime.concurrency import threads
-from tests.tools.simulation.crew import InlineCrew
+from tests.support.crews import InlineCrew
 from tests.tools.worlds.kinds import KINDS
 from tests.tools.worlds.servers import Addresses
 from tests.tools.worlds.truth import Truth

@@ -8,6 +8,9 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 
+loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None
+"""Replaced by the fixture ``virtual_time``."""
+
 
 def run(coroutine: Coroutine[Any, Any, T], seconds: float = 30) -> T:
     """Run a coroutine in a new event loop, with a timeout."""
@@ -16,7 +19,8 @@ def run(coroutine: Coroutine[Any, Any, T], seconds: float = 30) -> T:
         async with asyncio.timeout(seconds):
             return await coroutine
 
-    return asyncio.run(bounded())
+    with asyncio.Runner(loop_factory=loop_factory) as runner:
+        return runner.run(bounded())
 
 
 async def until(condition: Callable[[], object]) -> None:

@@ -10,7 +10,7 @@ from aeorsync.cluster.connections.status import PeerPresence
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.runtime.clock import WallClock
-from tests.tools.simulation.loop import Loop
+from tests.support.virtual_loop import Loop
 
 INTERVAL_S = 30
 

@@ -17,7 +17,7 @@ from tests.cluster.pairs import SORRY, run_peer_connection, status, wait_until_i
 from tests.support.clock import FakeClock
 from tests.support.loops import until
 from tests.support.peer import FakePeer
-from tests.tools.simulation.loop import Loop
+from tests.support.virtual_loop import Loop
 
 RECORD = PeerConnectionRecord(id=1, address="http://127.0.0.1:1")
 

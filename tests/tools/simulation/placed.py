@@ -58,11 +58,11 @@ from aeorsync.storage.store.compression import PLAIN, is_intact
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.holdings import HoldingReply, HoldingRequest
+from tests.support.virtual_loop import Loop
 from tests.tools.simulation.acts import commit, step
 from tests.tools.simulation.departing import DEPARTING, end_leaving, make_leaving
 from tests.tools.simulation.disk import CrashedError
 from tests.tools.simulation.history import BrokenError, require
-from tests.tools.simulation.loop import Loop
 from tests.tools.simulation.nodes import Claims, Clock, Node
 from tests.tools.simulation.small import Schedule, Small, Step, StepRun
 from tests.tools.simulation.steps import STEPS

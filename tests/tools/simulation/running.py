@@ -19,9 +19,9 @@ import msgspec
 from aeorsync.cluster import feed
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
+from tests.support.crews import DelayedCrew, InlineCrew
+from tests.support.virtual_loop import Loop
 from tests.tools.simulation.confirming import make_confirming
-from tests.tools.simulation.crew import DelayedCrew, InlineCrew
-from tests.tools.simulation.loop import Loop
 from tests.tools.simulation.making import make_small
 from tests.tools.simulation.making_placed import make_placed
 from tests.tools.simulation.making_whole import make_meshed, make_whole

@@ -24,11 +24,11 @@ from aeorsync.errors import AeorError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
+from tests.support.crews import InlineCrew
+from tests.support.virtual_loop import Loop
 from tests.tools.simulation.checking import check
-from tests.tools.simulation.crew import InlineCrew
 from tests.tools.simulation.disk import CrashedError
 from tests.tools.simulation.history import History, Seen
-from tests.tools.simulation.loop import Loop
 from tests.tools.simulation.nodes import EVERYTHING, RETENTION_S, Clock, Node, World
 from tests.tools.simulation.wire import Wire
 

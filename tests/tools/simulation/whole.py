@@ -24,12 +24,12 @@ from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.wire.headers import COMPARE_ONLY_HEADER
 from aeorsync.wire.peers import PeerSettings
+from tests.support.virtual_loop import Loop
 from tests.tools.simulation.acts import step
 from tests.tools.simulation.checking import check
 from tests.tools.simulation.disk import CrashedError
 from tests.tools.simulation.history import BrokenError
 from tests.tools.simulation.live import Live, address
-from tests.tools.simulation.loop import Loop
 from tests.tools.simulation.net import HERE, Network, Place, Weather
 from tests.tools.simulation.nodes import BEGIN_MS, Node, World
 from tests.tools.simulation.small import Schedule, Small, Step, StepRun

@@ -1,8 +1,9 @@
 """Runs blocking work without threads.
 
-InlineCrew      runs each call immediately when it is submitted
-DelayedCrew     runs each call slightly later, as if a thread had to wake up; blocking code
-                that waits for a result runs the pending calls itself
+InlineCrew          runs each call immediately when it is submitted
+DelayedCrew         runs each call slightly later, as if a thread had to wake up; blocking code
+                    that waits for a result runs the pending calls itself
+NextIterationCrew   like DelayedCrew, but the delay is one iteration of the running loop
 """
 
 import asyncio
@@ -175,3 +176,17 @@ class DelayedCrew:
     ) -> _Outer:
         del name
         return _Outer(DelayedAttendant(self, serve, is_waited_for))
+
+
+class NextIterationCrew(DelayedCrew):
+    """See `runtime.concurrency.threads.WorkerPool`. Outside a loop, calls run immediately."""
+
+    def __init__(self) -> None:
+        """It belongs to no particular loop, and draws no delays."""
+
+    def later(self, call: Callable[[], object]) -> None:
+        loop = asyncio._get_running_loop()
+        if loop is None:
+            call()
+        else:
+            loop.call_soon(call)
