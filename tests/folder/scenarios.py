@@ -19,8 +19,10 @@ from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemRea
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
+from tests.support.client_activity import folder_activity
 from tests.support.clock import FastForwardClock
 from tests.support.hosts import Hook, HookedTransport, Host
+from tests.support.idle import Activity, await_idle
 from tests.support.loops import until
 from tests.support.synced_folders import SyncedFolder, tree
 
@@ -87,6 +89,16 @@ class Person(SyncedFolder):
     async def sync_async(self) -> Outcome:
         """Run one sync pass from an async test."""
         return await asyncio.to_thread(self.sync)
+
+    def activity(self) -> Activity:
+        """Return the outstanding work of the folder during `watching`. Use it through `idle`."""
+        if self.watch_task.done():
+            self.watch_task.result()
+        loop = self.watch_task.get_loop()
+        return asyncio.run_coroutine_threadsafe(folder_activity(self.folder), loop).result(30)
+
+    def __str__(self) -> str:
+        return f"folder {self.path.parent.name}"
 
 
 class InProcessPerson(Person):
@@ -207,7 +219,7 @@ async def watching(
     """Watch a folder for the block."""
     async with who.opened(client) as folder:
         who.events, who.folder = [], folder
-        task = asyncio.create_task(folder.watch(who.events.append))
+        task = who.watch_task = asyncio.create_task(folder.watch(who.events.append))
         try:
             yield task
         finally:
@@ -222,6 +234,11 @@ async def watching_all(*people: Person) -> AsyncIterator[list[asyncio.Task[None]
         tasks = [await stack.enter_async_context(watching(who)) for who in people]
         await until(lambda: all(has_event(who, PassEnded) for who in people))
         yield tasks
+
+
+async def idle(*people: Person) -> None:
+    """Wait until watched folders are idle, as `await_idle` does."""
+    await asyncio.to_thread(await_idle, *people, seconds=40)
 
 
 def has_event(who: Person, kind: type) -> bool:

@@ -23,6 +23,8 @@ from aeorsync.config.mounts import MountState, mount_states
 from aeorsync.folder.on_demand.status import find_unsent
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
+from tests.support import probed_client
+from tests.support.idle import Activity
 from tests.support.nodes import NodeProcess, wait_until
 
 TIMEOUT_S = 120
@@ -95,7 +97,7 @@ class MountProcess:
         words = ["mount", self.url, str(self.path), "--json", *self.flags]
         with self._output_file.open("wb") as output:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", "aeorsync", *words],
+                [sys.executable, "-m", probed_client.MODULE, *words],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
@@ -107,6 +109,14 @@ class MountProcess:
         wait_until(lambda: self.events("mounted") or not self.is_running, TIMEOUT_S)
         if not self.events("mounted"):
             raise MountFailedError(self.wait(), self.output)
+
+    def activity(self) -> Activity:
+        """Return the outstanding work of a writable mount, for `await_idle`."""
+        assert self.is_running, self.output
+        return probed_client.read_activity(self.process)
+
+    def __str__(self) -> str:
+        return f"mount {self.path}"
 
     @property
     def is_running(self) -> bool:

@@ -14,6 +14,8 @@ from typing import Any, Self
 import msgspec
 
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
+from tests.support import probed_client
+from tests.support.idle import Activity
 from tests.support.nodes import wait_until
 
 
@@ -59,10 +61,20 @@ class FolderProcess:
 
     def start(self) -> None:
         """Keep the folder from now on."""
+        command = self.command("--watch", "--json")
+        if command[1:3] == ["-m", "aeorsync"]:
+            command[2] = probed_client.MODULE
         with self.log_file.open("ab") as log, self.errors_file.open("ab") as errors:
             self.process = subprocess.Popen(
-                self.command("--watch", "--json"), stdout=log, stderr=errors, env=self.environment
+                command, stdout=log, stderr=errors, env=self.environment
             )
+
+    def activity(self) -> Activity:
+        """Return the outstanding work of the watching process, for `await_idle`."""
+        return probed_client.read_activity(self.process)
+
+    def __str__(self) -> str:
+        return f"folder {self.name}"
 
     def once(self, *more: str, timeout: float = 120) -> subprocess.CompletedProcess[str]:
         """Make one pass; return what came of it."""
