@@ -1,0 +1,32 @@
+"""Changes the product in child processes, for example to shorten a timeout.
+
+A forked process applies the patch through `apply`, and any other Python process through the
+``sitecustomize`` module in `SITE`.
+"""
+
+import os
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Final
+
+SITE: Final = str(Path(__file__).with_name("patch_site"))
+_VARIABLE: Final = "TEST_PATCH"
+
+
+def patched(*statements: str) -> dict[str, str]:
+    """Return the variables that make a process run these statements before its program."""
+    return {"PYTHONPATH": SITE, _VARIABLE: "\n".join(statements)}
+
+
+def without_patch(environment: Mapping[str, str]) -> dict[str, str]:
+    """Return an environment without the variables of `patched`."""
+    return {
+        name: value
+        for name, value in environment.items()
+        if name != _VARIABLE and (name, value) != ("PYTHONPATH", SITE)
+    }
+
+
+def apply() -> None:
+    """Run the statements that this process was started with."""
+    exec(os.environ.get(_VARIABLE, ""), {})  # noqa: S102
