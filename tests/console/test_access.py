@@ -250,6 +250,5 @@ def test_double_click_creates_one_invitation_and_closed_dialog_does_not_poll(
     }"""
     with patched_browser(page, count_timers):
         held[0].continue_()
-        at_rest = "new Promise((go) => setTimeout(go, 200)).then(() => !unanswered)"
-        wait_until(lambda: page.evaluate(at_rest) or len(held) > 1)
+        wait_until(lambda: page.evaluate("!pendingRequests") or len(held) > 1)
         assert (len(held), page.evaluate("timers")) == (1, 0)

@@ -6,12 +6,13 @@ from contextlib import closing
 
 import httpx
 import pytest
-from playwright.sync_api import Browser, Dialog, Locator, Page, Route, expect
+from playwright.sync_api import APIResponse, Browser, Dialog, Locator, Page, Route, expect
 
 from tests.support.browser import (
     PageErrors,
     Window,
     audit_accessibility,
+    await_responses,
     check_dialog,
     check_layout,
     navigate,
@@ -27,7 +28,7 @@ from tests.support.console import (
     put,
     read,
 )
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 
 LIST = b"a\r\nb\r\nc\r\n"
 
@@ -193,6 +194,33 @@ def test_text_survives_signing_in_again_and_a_key_that_may_no_longer_write(
     expect_text(own_page, "Not saved. Your key does not have permission")
     expect(text_box(own_page)).to_have_value("ours\n")
     assert read(client, path) == LIST
+
+
+@pytest.mark.parametrize("late_url", ["**/console/markdown", "**/console/session"])
+def test_late_response_to_a_revoked_key_does_not_ask_to_sign_in_a_second_time(
+    own_page: Page, node: NodeProcess, client: httpx.Client, path: str, late_url: str
+) -> None:
+    rules = {"**": "crudl---"}
+    writer = client.post("/auth/keys", json={"label": "Kim", "rules": [rules]}).json()
+    own_page.goto("about:blank")
+    sign_in(own_page, node, writer["key"], preview_of(path))
+    edit(own_page, path, "ours\n")
+    expect(own_page.get_by_role("region", name="Formatted text")).to_have_text("ours")
+    held: list[tuple[Route, APIResponse]] = []
+    own_page.route(late_url, lambda route: held.append((route, route.fetch())), times=1)
+    client.delete(f"/auth/keys/{writer['key_id']}").raise_for_status()
+    # The preview and the event stream both find that the key is revoked. Either opens the dialog.
+    own_page.locator("textarea").dispatch_event("input")
+    wait_until(lambda: own_page.title() and held)
+    own_page.get_by_label("Key or invitation code").fill(make_key(client, "Kim", rules))
+    press(own_page, "Sign in")
+    dialog = own_page.locator("dialog[data-sign-in]")
+    expect(dialog).to_have_count(0)
+    held[0][0].fulfill(response=held[0][1])
+    await_responses(own_page)
+    assert dialog.count() == 0
+    save(own_page)
+    assert read(client, path) == b"ours\r\n"
 
 
 @pytest.mark.parametrize("has_arrived", [False, True])

@@ -12,6 +12,7 @@ from playwright.sync_api import APIResponse, Page, Route, expect
 from tests.support.browser import (
     PageErrors,
     audit_accessibility,
+    await_responses,
     check_dialog,
     check_layout,
     navigate,
@@ -267,7 +268,6 @@ def test_stale_listing_response_does_not_replace_a_newer_one(
     wait_until(lambda: folder_page.title() and held)
     put(client, f"{folder}/new.txt", b"")
     expect(folder_page.get_by_role("link", name="new.txt")).to_be_visible()
-    with folder_page.expect_event("requestfinished", lambda one: one == held[0][0].request):
-        held[0][0].fulfill(response=held[0][1])
-    folder_page.evaluate("new Promise((go) => setTimeout(() => requestAnimationFrame(go), 100))")
+    held[0][0].fulfill(response=held[0][1])
+    await_responses(folder_page)
     assert folder_page.get_by_role("link", name="new.txt").count() == 1

@@ -13,7 +13,7 @@ import pytest
 from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import Browser, Page, Request, ViewportSize, expect, sync_playwright
 
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 
 SCREENSHOTS_VARIABLE: Final = "CONSOLE_SHOTS"
 """The environment variable with the folder for screenshots. If it is unset, none are saved."""
@@ -39,10 +39,16 @@ _FIND_VIOLATIONS: Final = """async (rules) => {
 _FIND_LAYOUT_FAULTS: Final = Path(__file__).with_name("layout_faults.js").read_text("utf-8")
 
 _COUNT_REQUESTS: Final = """{
-    const ask = fetch;
-    window.unanswered = 0;
-    window.fetch = (...given) => (unanswered++, ask(...given).finally(() => unanswered--));
+    window.pendingRequests = 0;
+    const count = (original) => function (...parameters) {
+        pendingRequests++;
+        return original.apply(this, parameters).finally(() => pendingRequests--);
+    };
+    window.fetch = count(fetch);
+    for (const name of ["json", "text", "blob", "arrayBuffer"])
+        Response.prototype[name] = count(Response.prototype[name]);
 }"""
+"""Counts the requests whose response the page is waiting for or still reading."""
 
 _RESET_PAGE: Final = """async () => {
     const all = (selector) => [...document.querySelectorAll(selector)];
@@ -55,7 +61,7 @@ _RESET_PAGE: Final = """async () => {
         await rest();
         for (const button of all(".notice .only-icon, [aria-label='Close the uploads']"))
             button.click();
-        const isBusy = unanswered || all("dialog, .notice, #uploads *, #main:empty").length;
+        const isBusy = pendingRequests || all("dialog, .notice, #uploads *, #main:empty").length;
         quiet = isBusy ? 0 : quiet + 1;
     }
     if (Object.keys(sessionStorage).some((name) => name.startsWith("decisions")))
@@ -211,6 +217,12 @@ def navigate(page: Page, place: str) -> None:
         location.hash = hash;
     })"""
     page.evaluate(change, place)
+
+
+def await_responses(page: Page) -> None:
+    """Wait until the page of a `Window` has handled the responses to all its requests."""
+    wait_until(lambda: page.evaluate("!pendingRequests"))
+    page.evaluate("new Promise(requestAnimationFrame)")
 
 
 @contextmanager
