@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from unittest.mock import patch
-from uuid import uuid4
+from uuid import UUID
 
 from aeorsync.core.auth import refresh_tokens
 from aeorsync.core.auth.access import EVERYTHING
@@ -357,7 +357,9 @@ def _people(store: Store) -> None:
     """Users, keys, chains of refresh tokens, members, tasks and the timetable."""
     now = store.wall.now_ms()
     _, key = new_root_key(now)
-    user = UserRecord(user_id=uuid4(), username="ann", created_at=now, updated_at=now)
+    user = UserRecord(
+        user_id=UUID(int=1, version=4), username="ann", created_at=now, updated_at=now
+    )
     nightly = CronItem(id="nightly", task_type="gc", schedule="0 3 * * *", args={})
     until = now + 10_000_000
     tokens: list[RefreshToken] = []

@@ -14,7 +14,6 @@ import json
 import random
 import threading
 import time
-import uuid
 from typing import Any, Final, Protocol
 
 import httpx
@@ -103,6 +102,7 @@ class Client(threading.Thread):
         self.stage = stage
         self.is_over = threading.Event()
         self.random = random.Random(f"{seed}/{name}")
+        self._keys = random.Random(f"{seed}/{name}/idempotency")
         self._clients: dict[int, httpx.Client] = {}
         self._began = 0  # what `Stage.failovers` was when the present work began
 
@@ -170,7 +170,7 @@ class Client(threading.Thread):
 
     def write(self, method: str, path: str, good: int, **how: Any) -> httpx.Response:
         """Make one change, however often it has to be sent."""
-        fields = {**how.pop("headers", {}), "Idempotency-Key": str(uuid.uuid4())}
+        fields = {**how.pop("headers", {}), "Idempotency-Key": self._keys.randbytes(16).hex()}
         answer = self.ask(method, path, headers=fields, **how)
         self._check_write(answer, good)
         return answer
@@ -263,7 +263,7 @@ class Writer(Client):
         if sent.status_code != 200:
             self.wrong(f"a chunk was refused: {sent.text:.200}")
         file = {"path": path, "chunks": [chunk_id(body).hex()], "content_hash": digest(body)}
-        headers = {"Idempotency-Key": str(uuid.uuid4())}
+        headers = {"Idempotency-Key": self._keys.randbytes(16).hex()}
         response = self.ask("POST", "/blobs/commit", headers=headers, json={"files": [file]})
         is_missing = response.status_code == 400 and "missing" in response.json()
         if is_missing and self.stage.database_stops != stops:
