@@ -17,6 +17,9 @@ from hypothesis import settings
 from aeorsync.runtime import log, resources
 from tests.support import loops, processes, quick, seeded
 from tests.support.networks import NO_MULTICAST
+from tests.support.time_fixtures import real_time, virtual_time
+
+__all__ = ["real_time", "virtual_time"]
 
 # Failed assertions in shared code show their values, as those in tests do.
 pytest.register_assert_rewrite(

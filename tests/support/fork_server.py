@@ -27,6 +27,7 @@ from typing import Any, Final
 
 import aeorsync
 from aeorsync.remote.trust import system_trust
+from tests.support import patches
 from tests.support.namespaces import THREAD_NAMESPACE, enter_namespace
 
 _REQUEST_BYTES: Final = 1 << 20
@@ -145,6 +146,7 @@ def main() -> None:
     request = next_request(channel)
     signal.signal(signal.SIGINT, on_interrupt)
     apply_request(request)
+    patches.apply()
     try:
         if request["module"]:
             runpy.run_module(request["module"], run_name="__main__", alter_sys=True)

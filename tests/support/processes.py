@@ -21,6 +21,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from tests.support import patches
 from tests.support.namespaces import THREAD_NAMESPACE
 
 _SUBREAPER: Final = 36
@@ -59,9 +60,10 @@ def forkable_command(words: object) -> Command | None:
 
 def has_same_interpreter_settings(environment: Mapping[str, str]) -> bool:
     """Return whether an environment has the same interpreter settings as this process."""
-    keys = {*environment, *os.environ}
+    environment, own = patches.without_patch(environment), patches.without_patch(os.environ)
+    keys = {*environment, *own}
     return all(
-        environment.get(key) == os.environ.get(key)
+        environment.get(key) == own.get(key)
         for key in keys
         if key.startswith(_INTERPRETER_VARIABLES)
     )
@@ -110,6 +112,7 @@ class _ForkServer:
                 [sys.executable, "-m", "tests.support.fork_server", str(others.fileno())],
                 pass_fds=[others.fileno()],
                 cwd=Path(__file__).parents[2],
+                env=patches.without_patch(os.environ),
             )
         return ours
 
