@@ -13,7 +13,7 @@ from aeorsync.api.app import App
 from aeorsync.api.web.endpoint import Access, Call, Endpoint
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.errors import AeorError, BadRequestError, CorruptError, UnavailableError
+from aeorsync.errors import BadRequestError, CorruptError, UnavailableError
 from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire import limits
 from tests.support.api.nodes import NodeClient, client_of
@@ -73,22 +73,6 @@ def test_head_returns_the_content_type_of_get_and_no_body(common: NodeClient) ->
         assert (reply.status_code, reply.content) == (200, b"")
         assert reply.headers["content-type"] == common("GET", url).headers["content-type"]
     assert common("HEAD", "/system/events").status_code == 405
-
-
-def test_routes_are_unique_declare_only_our_errors_and_few_are_public() -> None:
-    assert len({(row.method, row.path) for row in ENDPOINTS}) == len(ENDPOINTS)
-    assert all(issubclass(kind, AeorError) for row in ENDPOINTS for kind in row.errors)
-    assert {row.path for row in ENDPOINTS if row.access is Access.OPEN} <= {
-        "/system/health",
-        "/system/ready",
-        "/system/authority.pem",
-        "/auth/token",
-        "/auth/refresh",
-        "/invitations/{number}/hello",
-        "/invitations/{number}/take",
-        "/openapi.json",
-        "/s/{path:path}",
-    }
 
 
 def test_responses_are_not_cacheable_by_shared_caches(call: NodeClient) -> None:

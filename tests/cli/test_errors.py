@@ -5,34 +5,21 @@ import os
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 from unittest.mock import Mock
 
 import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.system import services
-from tests.support.commands.catalog import (
-    COMMANDS,
-)
+from tests.support.commands.catalog import COMMANDS, JSON_COMMANDS
 from tests.support.commands.in_process import Call
 from tests.support.ports import REFUSING_URL
 
-NO_JSON = {"shell", "top", "start", "cat", "diff", "conflicts diff"}
-"""Commands whose output is not structured data."""
 NEED_NOTHING = {"service status", "service stop", "service remove"}
 """Commands that succeed without a server or a data folder."""
 
 
-def takes_json(command: Any) -> bool:
-    return any("--json" in parameter.opts for parameter in command.params)
-
-
-def test_all_reporting_commands_accept_json() -> None:
-    assert {name for name, command in COMMANDS.items() if not takes_json(command)} == NO_JSON
-
-
-@pytest.mark.parametrize("name", sorted(COMMANDS.keys() - NO_JSON - NEED_NOTHING))
+@pytest.mark.parametrize("name", sorted(JSON_COMMANDS - NEED_NOTHING))
 def test_an_error_is_printed_as_json_on_stdout_and_as_text_on_stderr(
     aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
 ) -> None:

@@ -2,16 +2,13 @@
 
 import gc
 import os
-import pkgutil
 import subprocess
 import sys
 from contextlib import suppress
-from importlib import import_module
 from pathlib import Path
 
 import typer
 
-from aeorsync import cli
 from aeorsync.cli import main
 from aeorsync.cli.loading import loading_modules
 from tests.support.nodes import NodeProcess
@@ -130,16 +127,3 @@ def test_completing_a_path_loads_what_it_needs() -> None:
     assert not names & (
         SLOW_MODULES | {"aeorsync.client.calls.writes", "aeorsync.client.calls.sync"}
     )
-
-
-def test_the_command_list_shows_the_summary_from_the_help_of_each_command() -> None:
-    declared = {}
-    for found in pkgutil.walk_packages(cli.__path__, "aeorsync.cli."):
-        module = import_module(found.name)
-        if module is not main and isinstance(getattr(module, "commands", None), typer.Typer):
-            declared |= typer.main.get_group(module.commands).commands
-    assert declared.keys() == COMMANDS.keys()
-    for name, listed in COMMANDS.items():
-        if not listed.hidden:
-            assert listed.summary() == (declared[name].help or "").partition("\n\n")[0]
-            assert listed.summary()

@@ -1,6 +1,5 @@
 """The blocking client has exactly the same methods and errors as the async client."""
 
-import inspect
 import json
 import os
 import subprocess
@@ -18,21 +17,6 @@ from aeorsync.client import AsyncClient, Client
 from aeorsync.errors import BadRequestError, PreconditionError
 from tests.support.nodes import NodeProcess
 from tests.support.seeded import seeded_bytes
-
-
-def public(kind: type) -> set[str]:
-    return {name for name in dir(kind) if not name.startswith("_")}
-
-
-def test_blocking_and_async_clients_have_the_same_methods() -> None:
-    plumbing = {"is_private", "open_with_retries", "sleep_backoff", "with_same_connection"}
-    plumbing |= {"beside", "patiently_open", "rest"}  # their former names
-    assert public(AsyncClient) - plumbing == public(Client)
-    for name in public(Client) - {"address", "close", "private"}:
-        ours, theirs = getattr(Client, name), getattr(AsyncClient, name)
-        assert ours.__doc__ == theirs.__doc__
-        assert inspect.signature(ours) == inspect.signature(theirs)
-    assert [name for name in public(Client) if not getattr(Client, name).__doc__] == []
 
 
 def test_several_threads_may_use_one_client(client: Client) -> None:

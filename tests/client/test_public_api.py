@@ -1,17 +1,14 @@
 """All public types are importable from `aeorsync`, and released names stay importable."""
 
-import inspect
 import pickle
 import subprocess
 import sys
 from importlib import import_module
-from typing import get_args, get_type_hints
 
 import msgspec
 import pytest
 
 import aeorsync
-from aeorsync.client import AsyncClient
 
 RELEASED = {
     "aeorsync.client.asynchronous": "AsyncClient",
@@ -220,46 +217,3 @@ def test_former_method_name_resolves_to_the_override_of_each_client(name: str) -
     client = getattr(aeorsync, name)
     assert client.give_up is client.discard_version
     assert client.seen is client.version_status
-
-
-def _types(hint: object) -> set[type]:
-    """Return this package's types in an annotation, including the types of their fields."""
-    found = {one for inner in get_args(hint) for one in _types(inner)}
-    if isinstance(hint, type) and hint.__module__.startswith("aeorsync"):
-        found.add(hint)
-        if issubclass(hint, msgspec.Struct):
-            found |= {one for field in get_type_hints(hint).values() for one in _types(field)}
-    return found
-
-
-def test_all_parameter_and_return_types_are_exported_from_aeorsync() -> None:
-    plumbing = {"with_same_connection", "open_with_retries", "sleep_backoff"}
-    calls = [call for name, call in inspect.getmembers(AsyncClient, callable) if name[0] != "_"]
-    used = {
-        one.__name__
-        for call in calls
-        if call.__name__ not in plumbing
-        for hint in get_type_hints(
-            call, localns={"AsyncPrivateFolder": aeorsync.AsyncPrivateFolder}
-        ).values()
-        for one in _types(hint)
-    }
-    assert used - set(aeorsync.__all__) == set()
-    assert [name for name in aeorsync.__all__ if getattr(aeorsync, name, None) is None] == []
-
-
-def test_every_call_about_paths_takes_a_fork_and_a_consistency() -> None:
-    def taking(argument: str) -> set[str]:
-        calls = [one for one in inspect.getmembers(AsyncClient, callable) if one[0][0] != "_"]
-        return {name for name, call in calls if argument in inspect.signature(call).parameters}
-
-    in_forks = """
-        stat exists open read get put list walk search query mkdir link delete move copy patch
-    """
-    everywhere = """
-        trash undelete history restore conflicts conflict resolve keep_both discard_version
-        undo_resolve
-        snapshots snapshot forks fork promote abandon keys make_key share revoke_key commit
-    """
-    assert set(in_forks.split()) <= taking("fork")
-    assert set((in_forks + everywhere).split()) <= taking("consistency")

@@ -403,23 +403,6 @@ def test_a_tilde_is_the_home_folder(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "--database" in load_error(data="~nobody-of-that-name/x")
 
 
-def test_every_setting_but_the_file_itself_is_a_field() -> None:
-    # These make one field, `shared`.
-    place = {"store", "postgres", "s3", "s3_credentials", "own_url"}
-    names = {setting.name for setting in SETTINGS} - {"config"} - place | {"shared"}
-    # `merge` is a one-time flag and never appears in a config file.
-    assert names == set(Settings.__struct_fields__) - {"identity_file", "merge"}
-
-
-def test_no_two_settings_share_a_flag_a_variable_or_a_key() -> None:
-    for names in (
-        [flag for setting in SETTINGS for flag in setting.flags],
-        [variable for setting in SETTINGS for variable in setting.variables],
-        [key for setting in SETTINGS for key in setting.toml_keys],
-    ):
-        assert len(names) == len(set(names))
-
-
 @pytest.mark.parametrize("name", ["tombstone_retention", "grave_retention"])
 def test_tombstone_retention_is_accepted_under_both_names(tmp_path: Path, name: str) -> None:
     [setting] = [one for one in SETTINGS if one.name == "grave_retention"]

@@ -6,11 +6,7 @@ import re
 import pytest
 
 from aeorsync import __version__
-from aeorsync.config.settings import SETTINGS, Exit, Setting
-from aeorsync.config.switches import DEBUG_VARIABLE
 from tests.support.checkout import PACKAGE, ROOT, repository_files
-
-SETTINGS_PAGE = ROOT / "docs/settings.md"
 
 # Written in parts, so that this file passes its own test.
 REGISTRY_HOSTS = tuple(
@@ -57,27 +53,6 @@ def test_the_lock_names_no_host_at_all() -> None:
     text = (ROOT / "requirements.lock").read_text()
     assert "://" not in text
     assert "index-url" not in text
-
-
-@pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.name)
-def test_every_setting_has_a_variable_a_flag_and_a_line_in_the_docs(setting: Setting) -> None:
-    text = SETTINGS_PAGE.read_text()
-    wanted = [*setting.flags, setting.env, *setting.toml.split(".")[-1:]]
-    assert setting.flags or setting.toml
-    assert all(flag.startswith("-") for flag in setting.flags)
-    assert setting.env.startswith("AEORSYNC_")
-    missing = [
-        name for name in wanted if name and not re.search(rf"(?<![\w-]){re.escape(name)}\b", text)
-    ]
-    assert missing == []
-
-
-def test_the_docs_list_every_exit_code_and_the_debug_variable() -> None:
-    assert DEBUG_VARIABLE in SETTINGS_PAGE.read_text()
-    text = (ROOT / "docs/troubles.md").read_text()
-    rows = set(re.findall(r"^\|\s*`?(\d+)\b", text, re.MULTILINE))
-    missing = [code.name for code in Exit if str(code.value) not in rows]
-    assert missing == []
 
 
 def test_the_changelog_has_an_entry_for_the_current_version() -> None:

@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 
 import aeorsync
+from tests.support.checkout import syntax_nodes
 
 API = Path(aeorsync.__file__).parent / "api"
 CHANGES = re.compile(
@@ -23,7 +24,7 @@ def _may_change(node: ast.expr) -> bool:
 def _calls(source: str) -> list[tuple[str, list[str]]]:
     """Return mutating calls with their arguments, including functions passed to a thread."""
     found = []
-    for node in ast.walk(ast.parse(source)):
+    for node in syntax_nodes(source):
         if isinstance(node, ast.Call) and any(map(_may_change, (node.func, *node.args[:1]))):
             words = [ast.unparse(one) for one in (node.func, *node.args)]
             found.append((words[0], words[1:]))

@@ -1,7 +1,9 @@
 """Every parser of the package is in the table that is fuzzed; a new one has to be added there.
 
 A parser is known by its name (`parse`, `parse_x`, `from_json`, ...) or by what it calls: a decoder
-of msgspec, JSON, TOML, hex, base64 or structs. What is left out says why.
+of msgspec, JSON, TOML, hex, base64 or structs. What is left out says why. Two packages need no
+entries: `runtime.system` reads only what the operating system returns or this user stored, and a
+function in `cli` that calls no decoder parses a command-line argument.
 """
 
 import ast
@@ -10,6 +12,7 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
+from tests.support.checkout import syntax_nodes
 from tests.tools.fuzz.parser_table import PARSERS
 
 PACKAGE = Path(__file__).parents[2] / "aeorsync"
@@ -39,37 +42,16 @@ OWN = {
     "desktop.page.settings_file:_edit_text": "a file that was just loaded, and what we made of it",
     "desktop.alerts:AlertHistory.__init__": "a file that we wrote in a private directory",
     "folder.ledger.user_pauses:Pauses._read": "a file beside our own ledger",
-    "cli.mount.mount_point:parse_real_path": "a command-line argument",
     "config.mounts:MountPoint.states": "a file that we wrote in a private directory",
-    "cli.sync.pausing:_parse_length": "a command-line argument",
     "config.folders:parse_limit": "a command-line argument or a setting of this user",
     "remote.proxies:_parse": "an environment variable",
-    "cli.admin.trust:parse_code": "hands it to `Code.parse`",
-    "cli.admin.addresses:_parse_address_argument": "calls the fuzzed `parse_added_address`",
-    "cli.amounts:parse_moment": "a command-line argument",
-    "cli.amounts:parse_size": "a command-line argument",
-    "cli.file_client:parse_server_path": "a command-line argument",
-    "cli.file_client:parse_at_option": "a command-line argument",
-    "cli.files.listing:parse_sort_field": "a command-line argument",
-    "cli.admin.rules:_parse_raw_rule": "a command-line argument",
     "api.cluster.diff:_parse_position": "checked by `_check_hex` first; calls fuzzed parsers",
     "config.folders:_write_table": "a file that was just loaded, and what we made of it",
     "config.settings:_parse_shared_location": "a startup setting",
     "config.settings:parse_shared": "a startup setting",
     "storage.shared.opening:_read_credentials": "a file that the operator provides",
-    "cli.path_syntax:expand_home": "a command-line argument",
-    "cli.path_syntax:expand_local_paths": "a command-line argument",
-    "runtime.system.interface.user:User.expand_local_argument": "a command-line argument",
-    "runtime.system.posix.user:expand_local_argument": "a command-line argument",
-    "runtime.system.windows.user:expand_local_argument": "a command-line argument",
-    "runtime.system.interface.user:User.unseal": "a file that this user stored",
-    "runtime.system.posix.user:unseal": "a file that this user stored",
-    "runtime.system.windows.user:unseal": "a file that this user stored",
-    "runtime.system.windows.entries:_unpack_listing": "data from the kernel",
     "storage.shared.packs:ObjectPacks.read_index": "has a hash; `test_packs` damages it",
     "core.auth.access:_Rule.parse": "part of `Rules.parse`",
-    "runtime.system.linux.birth_time:birth_time_ns": "data from the kernel",
-    "runtime.system.linux.fuse_messages:decode_names": "`test_fuse_session` fuzzes it",
     "core.etags:_from_base64": "part of `read_etag`; its callers check the form first",
     "core.globs:_expand_braces": "part of `Glob.parse`",
     "folder.chunks:verify_and_unpack": "hands zstd to `expand`, and compares the hash",
@@ -85,7 +67,6 @@ OWN = {
     "core.json_documents:_read_members": "part of `merge_patch`",
     "core.json_documents:_get_child": "part of `resolve_pointer`",
     "folder.disk.identity:RootId.parse": "a record in our own ledger",
-    "runtime.system.linux.locks:_other_holder": "data from the kernel",
     "storage.content.files:Upload.feed": "bytes of a file, which nobody reads",
     "storage.store.compression:unpack": "hands zstd to `expand`, and compares the hash",
     "storage.store.compression:unpack_unverified": "hands zstd to `decompress`",
@@ -100,13 +81,6 @@ TRUSTED = {
     "storage.chunk_access", "storage.store.packs", "storage.store.compaction",
     "storage.records.members", "storage.snapshots.retention", "folder.ledger.registry",
     "folder.session", "folder.model.local", "storage.maintenance.marking",
-    "runtime.system.linux.inotify", "runtime.system.windows.changes",
-    "runtime.system.linux.fuse_operations", "runtime.system.linux.fuse_session",
-    "runtime.system.linux.network", "runtime.system.macos.network",
-    "runtime.system.windows.network", "runtime.system.windows.adapters",
-    "runtime.system.windows.processes",
-    "runtime.system.windows.access", "runtime.system.windows.entries",
-    "runtime.system.windows.handles",
     "cli.sync.status", "folder.model.remote", "folder.ledger.journal", "core.auth.api_keys",
     "storage.shared.chunks", "storage.shared.records", "storage.store.tables",
     "storage.transfer.moving", "storage.tree.snapshot_records", "storage.snapshots.snapshots",
@@ -126,7 +100,7 @@ def functions() -> Iterator[tuple[str, str, ast.AST | None]]:
         module = ".".join(path.relative_to(PACKAGE).with_suffix("").parts)
         text = path.read_text()
         lines = text.split("\n")
-        found: list[tuple[str, ast.AST]] = [("", ast.parse(text))]
+        found: list[tuple[str, ast.AST]] = [("", syntax_nodes(text)[0])]
         while found:
             prefix, node = found.pop()
             for child in ast.iter_child_nodes(node):
@@ -151,10 +125,11 @@ def looks_like_a_parser() -> dict[str, bool]:
     found = {}
     for module, name, function in functions():
         last = name.rpartition(".")[2]
-        is_named = NAME.match(last) and not last.startswith("parse_known")
+        is_named = NAME.match(last) and not module.startswith("cli.")
         reads = function and module not in TRUSTED | ANSWERS and calls(function)
         full = f"{module}:{name}"
-        found[full] = bool(found.get(full) or is_named or reads)
+        is_local = module.startswith("runtime.system.")
+        found[full] = not is_local and bool(found.get(full) or is_named or reads)
     return found
 
 
@@ -170,7 +145,7 @@ def test_every_parser_is_fuzzed_or_says_why_not() -> None:
 def test_the_table_names_functions_that_exist() -> None:
     known = looks_like_a_parser().keys()
     assert sorted(covered() - known) == []
-    assert sorted(name for name in OWN if ":" in name and name not in known) == []
+    assert sorted(OWN.keys() - known) == []
 
 
 def test_each_parser_has_a_name_of_its_own() -> None:

@@ -7,13 +7,12 @@ can exempt a file only from all of its bans, so they also limit each exemption t
 import ast
 import re
 import tomllib
-from collections.abc import Iterator
 from fnmatch import fnmatch
-from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+from tests.support.checkout import ROOT, qualified_names, syntax_nodes
+
 PACKAGE = ROOT / "aeorsync"
 RUFF = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["tool"]["ruff"]["lint"]
 BANS = {name: ban["msg"] for name, ban in RUFF["flake8-tidy-imports"]["banned-api"].items()}
@@ -44,46 +43,21 @@ EXEMPTIONS = {
 UNIX_PATH = re.compile(r"/(proc|sys|dev)(/|$)")
 
 
-def qualified_names(tree: ast.AST) -> Iterator[tuple[int, str]]:
-    """Yield the line and the full name of each use of something that was imported."""
-    imported = {}
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Import):
-            imported |= {one.asname: one.name for one in node.names if one.asname}
-            imported |= {(top := one.name.partition(".")[0]): top for one in node.names}
-        elif isinstance(node, ast.ImportFrom):
-            for one in node.names:
-                imported[one.asname or one.name] = f"{node.module}.{one.name}"
-                yield node.lineno, f"{node.module}.{one.name}"
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Attribute):
-            yield from _resolve(node.lineno, ast.unparse(node), imported)
-        elif isinstance(node, ast.Call) and ast.unparse(node.func) in {"getattr", "hasattr"}:
-            owner, name = node.args[:2]
-            if isinstance(name, ast.Constant):
-                yield from _resolve(node.lineno, f"{ast.unparse(owner)}.{name.value}", imported)
-
-
-def _resolve(line: int, text: str, imported: dict[str, str]) -> Iterator[tuple[int, str]]:
-    top, _, rest = text.partition(".")
-    if top in imported:
-        yield line, f"{imported[top]}.{rest}"
-
-
 def violations(place: str, source: str) -> list[str]:
     """Return the forbidden uses in the source of a module, given its path in the package."""
-    tree, lines = ast.parse(source), source.splitlines()
+    lines = source.splitlines()
     allowed = set().union(*(names for glob, names in EXEMPTIONS.items() if fnmatch(place, glob)))
-    names = list(qualified_names(tree))
+    names = list(qualified_names(source))
     found = [
         (line, name)
         for line, name in names
-        if name in BANS.keys() - allowed
+        if name in BANS
+        and name not in allowed
         and (name in PLATFORM_BANS or not re.search(r"noqa:.*TID251", lines[line - 1]))
     ]
     if not any(fnmatch(place, glob) for glob in IMPLEMENTATIONS):
         found += [(line, name) for line, name in names if name.startswith("os.O_")]
-        for node in ast.walk(tree):
+        for node in syntax_nodes(source):
             if isinstance(node, ast.keyword) and (node.arg or "").endswith("dir_fd"):
                 found.append((node.lineno, node.arg))
             elif isinstance(node, ast.Constant) and UNIX_PATH.match(str(node.value)):

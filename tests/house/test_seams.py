@@ -37,11 +37,15 @@ NEVER_SIMULATED = ("runtime/system/checks/", "runtime/system/macos/", "runtime/s
 """These wait for the real system, and the simulation runs none of them."""
 
 
+HINT = re.compile("import (random|secrets|time)|from (random|secrets|time)|uuid|urandom|Thread")
+"""Every pattern above matches only lines that contain one of these. This search is faster."""
+
+
 def test_randomness_threads_and_time_are_used_only_in_designated_modules() -> None:
     found = []
     for path in sorted(PACKAGE.rglob("*.py")):
         place = path.relative_to(PACKAGE).as_posix()
-        text = path.read_text()
+        text = "\n".join(filter(HINT.search, path.read_text().splitlines()))
         for what, (pattern, doors) in DOORS.items():
             is_allowed = place in doors or (what != "chance" and place.startswith(NEVER_SIMULATED))
             if not is_allowed and re.search(pattern, text, re.MULTILINE):

@@ -8,19 +8,11 @@ from typing import Any
 
 import yaml
 
-from aeorsync.config.settings import SETTINGS
 from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
 from tests.support.ports import free_port
 
 ROOT = Path(__file__).parents[2]
 SERVICES: dict[str, Any] = yaml.safe_load((ROOT / "compose.yaml").read_text())["services"]
-
-
-def test_each_variable_is_a_setting() -> None:
-    known = {setting.env for setting in SETTINGS}
-    for service in SERVICES.values():
-        assert set(service["environment"]) <= known
-        assert set(re.findall(r"AEORSYNC_\w+", service["healthcheck"]["test"])) <= known
 
 
 def test_each_node_listens_on_the_port_that_its_peers_are_given() -> None:

@@ -8,7 +8,8 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.runtime.clock import format_exact_time
-from tests.support.commands.catalog import COMMANDS, all_recommended
+from tests.support.commands.catalog import COMMANDS
+from tests.support.commands.listings import EXPECTED, PLAN, recommended_listings
 from tests.support.commands.processes import Run
 from tests.support.commands.recommended import make_conflict
 from tests.support.fast_kdf import quick_stretch
@@ -16,42 +17,7 @@ from tests.support.nodes import NodeProcess, wait_until
 
 __all__ = ["quick_stretch"]
 
-NOT_LISTINGS = re.compile(
-    # These change something, and need a test that starts from their message.
-    r"(accept|cp|emergency-reset|export|fork|gc|get|import|invite|key|leave|ln|logout|mkdir|move"
-    r"|mv|put|restore|rm|snapshots|start|trigger)\b"
-    r"|(login|mount|purge|share|sync)\b(?! (--list|--status|status|--help))"
-    r"|(addresses|certificates|cluster|conflicts|devices|keys|peers|policies|private|service"
-    r"|users) (?!authority|diff|diverged|list|path|show|status)"
-    # This writes test files and uses no server; tests/cli/test_check_system.py runs it.
-    r"|check-system\b"
-    # These run until they are stopped, open a browser, or need a stopped node.
-    r"|(console|desktop|events|shell|top|verify)\b|.*--watch"
-)
-PROSE = re.compile(
-    r" (shows|tells|lists|prints|there|and|on the|a command|> )\b.*|  .*| '$| \[(LOCAL|DIR)\].*"
-)
-PLAN = "/docs/plan.txt"
 FILES = (PLAN, "/photos/cat.jpg", "/notes/hello.txt", "/logs/app.log", "/docs/annual report")
-EXPECTED = {
-    "cat": "content of",
-    "certificates authority": "BEGIN CERTIFICATE",
-    "conflicts diff": "in the fork",
-    "conflicts list": PLAN,
-    "conflicts show": PLAN,
-    "hash": "cat.jpg",
-    "history": "root",
-    "login": "work",
-    "mount": "mount",
-    "private list": "recovery",
-    "private path": "/diary.private/",
-    "search": "annual report",
-    "stat": "cat.jpg",
-    "sync": "docs",
-    "tree": "cat.jpg",
-    "users list": "ada",
-}
-"""Expected part of each command's output. Any other command only has to print something."""
 ARGUMENT = {
     "cat": FILES[2],
     "hash": "cat.jpg",
@@ -60,12 +26,6 @@ ARGUMENT = {
     "search": "report",
 }
 """The argument for a command that is mentioned without its required one. Default: `PLAN`."""
-
-
-def name_of(line: str) -> str | None:
-    """Return the command that a line calls; None for a group of commands."""
-    names = (" ".join(line.split()[:length]) for length in (3, 2, 1))
-    return next((one for one in names if one in COMMANDS), None)
 
 
 def arguments(line: str, name: str, node: NodeProcess, moment: str) -> list[str]:
@@ -110,11 +70,8 @@ def moment(run: Run, node: NodeProcess, tmp_path: Path, monkeypatch: pytest.Monk
 def test_every_recommended_listing_succeeds_and_shows_what_the_server_has(
     run: Run, node: NodeProcess, moment: str
 ) -> None:
-    lines = {PROSE.sub("", line) for _, line in all_recommended()}
-    listings = {line: name_of(line) for line in sorted(lines) if not NOT_LISTINGS.match(line)}
-    assert set(EXPECTED) <= set(listings.values())
     failures = {}
-    for line, name in listings.items():
+    for line, name in recommended_listings().items():
         words = arguments(line, name, node, moment) if name else [*line.split(), "--help"]
         try:
             done = run(*words)

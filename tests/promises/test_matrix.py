@@ -1,7 +1,7 @@
 """The authorization matrix: every route, called by every kind of caller.
 
-`ROWS` lists the permission that each route requires. A route without a row fails the test, so each
-new route has to declare who may call it:
+`ROWS` lists the permission that each route requires. A route without a row fails
+``./scripts/check``, so each new route has to declare who may call it:
 
     ANYBODY    no bearer token needed
     TOKEN      any valid bearer except a peer's
@@ -23,7 +23,6 @@ import pytest
 
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Kind
-from aeorsync.server.endpoints import ENDPOINTS
 from tests.api.access_harness import STRANGERS, AccessHarness, Caller
 from tests.support.api.access_matrix import (
     ADMIN,
@@ -83,12 +82,6 @@ def desk(one_thread: None) -> Iterator[AccessHarness]:  # noqa: ARG001
         made = AccessHarness(runner, node.here)
         made.run = node.run  # which does not set up signals for each request
         yield made
-
-
-def test_every_route_has_a_row_in_the_authorization_matrix() -> None:
-    table = {(endpoint.method, endpoint.path) for endpoint in ENDPOINTS}
-    assert table - ROWS.keys() == set(), "add rows that say who may call these"
-    assert ROWS.keys() - table == set(), "there are no such routes"
 
 
 @pytest.mark.parametrize(("method", "path", "row", "top"), CASES)

@@ -1,4 +1,4 @@
-"""All mutants still match the source, and `./scripts/mutants` reports the survivors."""
+"""`./scripts/mutants` rejects invalid mutants and reports the survivors."""
 
 import json
 import os
@@ -6,7 +6,6 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -35,9 +34,6 @@ tests = ["tests/sums/test_sums.py"]
 """
 
 
-ALL: Any = mutants.load()
-
-
 def run(root: Path, table: str, *words: str) -> subprocess.CompletedProcess[str]:
     """Run the script in a tree of one function and one test."""
     assert all((ROOT / name).exists() for name in (*mutants.COPIED, *mutants.COPIED_FILES))
@@ -56,20 +52,6 @@ def run(root: Path, table: str, *words: str) -> subprocess.CompletedProcess[str]
         text=True,
         check=False,
     )
-
-
-def test_at_least_sixty_mutants_are_defined() -> None:
-    assert len(ALL) >= 60
-
-
-@pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
-def test_mutant_matches_the_source_and_names_existing_tests(mutant: Any) -> None:
-    mutants.mutated_source(mutant)
-    assert mutant.find != mutant.replace
-    for test in mutant.tests:
-        path, _, name = test.partition("[")[0].partition("::")
-        assert (ROOT / path).exists()
-        assert not name or f"def {name}(" in (ROOT / path).read_text()
 
 
 def test_recording_updates_only_the_last_result_line_of_the_page() -> None:

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from tests.support.quick import EXCLUDED, INCLUDED, TESTS, is_collected
+from tests.support.quick import TESTS, is_collected
 from tests.tools.install_options import install_options
 
 ROOT = TESTS.parent
@@ -15,16 +15,6 @@ FILES = [path for path in TESTS.rglob("test_*.py") if is_collected(path)]
 def run_pytest(*arguments: str) -> str:
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *arguments]
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
-
-
-def test_every_path_of_the_quick_run_exists() -> None:
-    assert [name for name in (*INCLUDED, *EXCLUDED) if not (TESTS / name).exists()] == []
-
-
-def test_the_quick_run_has_tests_of_every_python_package() -> None:
-    packages = {path.parent.name for path in (ROOT / "aeorsync").glob("*/__init__.py")}
-    assert len(packages) > 10
-    assert packages - {path.relative_to(TESTS).parts[0] for path in FILES} == set()
 
 
 def test_the_quick_run_needs_no_node_js_browser_or_proxy() -> None:

@@ -63,7 +63,3 @@ def test_a_plain_run_neither_collects_nor_skips_the_tests_that_need_wine() -> No
     )
     assert done.returncode == pytest.ExitCode.NO_TESTS_COLLECTED, done.stdout
     assert "skipped" not in done.stdout
-
-
-def test_ci_runs_the_windows_tests() -> None:
-    assert "./scripts/test --windows" in (ROOT / ".ci/run").read_text().splitlines()

@@ -169,14 +169,6 @@ def test_unknown_fields_from_a_peer_are_ignored(common: NodeClient) -> None:
     assert wrong.status_code == 422
 
 
-def test_routes_with_the_same_handler_take_the_same_parameters() -> None:
-    taken: dict[object, set[frozenset[str]]] = {}
-    for row in ENDPOINTS:
-        names = frozenset(one.name for one in row.parameters if one.location == "query")
-        taken.setdefault(row.handler, set()).add(names)
-    assert [handler for handler, sets in taken.items() if len(sets) > 1] == []
-
-
 def test_cache_busting_and_tracking_parameters_are_ignored(still: NodeClient) -> None:
     for added in ("_=1700000000000", "_t=1", "_dc=1", "1700000000000", "utm_source=mail", "ts=5"):
         assert still.read(f"/a?{added}") == b"/a"

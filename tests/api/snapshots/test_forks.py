@@ -1,19 +1,15 @@
 """Forks: isolated writable copies of the tree, which are promoted or abandoned."""
 
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from aeorsync.api.files.uploads import MAX_SMALL_BODY
-from aeorsync.api.web.endpoint import Revisions
-from aeorsync.api.web.router import Router
 from aeorsync.core.auth.tokens import SYNC_SCOPE
-from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.snapshots.revisions import ForkRevision, Revision
 from aeorsync.storage.snapshots.snapshots import forks
 from tests.api.api_requests import listed_paths, put, snapshot
 from tests.support import repositories
+from tests.support.api.fork_requests import CHANGES, READS
 from tests.support.api.nodes import NodeClient
 from tests.support.repositories import files
 
@@ -34,34 +30,6 @@ def test_a_fork_has_the_fields_that_clients_know(call: NodeClient) -> None:
     assert call.read(f"/c.txt?fork={made['id']}") == b"c"
     assert call.status("POST", "/versions/forks", json={"name": "f"}) == 409
     assert call.status("POST", "/versions/forks", json={"name": "h", "base": "none"}) == 404
-
-
-PATCH = {"Content-Type": "application/merge-patch+json"}
-CHANGES: list[tuple[str, str, dict[str, Any]]] = [
-    ("PUT", "/files/here/n.txt", {"content": b"here"}),
-    ("PUT", "/files/large.bin", {"content": b"x" * (MAX_SMALL_BODY + 1)}),
-    ("PATCH", "/files/new.json", {"json": {"a": 1}, "headers": PATCH}),
-    ("PATCH", "/files/d/b.txt", {"json": {"to": "/moved.txt"}}),
-    ("POST", "/files/mkdir", {"json": {"path": "/empty"}}),
-    ("POST", "/files/copy", {"json": {"paths": ["/d/a.txt"], "destination": "/empty"}}),
-    ("DELETE", "/files/d/a.txt", {}),
-    ("PUT", "/links/l", {"json": {"target": "here/n.txt"}}),
-    ("PUT", "/links/new", {"json": {"target": "d"}}),
-    ("DELETE", "/links/new", {}),
-]
-
-
-READS: list[tuple[str, str, dict[str, Any]]] = [
-    ("GET", "/files", {}),
-    ("GET", "/files/here/", {}),
-    ("GET", "/files/here/n.txt", {}),
-    ("GET", "/files/l", {}),
-    ("GET", "/links/l", {}),
-    ("GET", "/files/download?path=/here", {}),
-    ("POST", "/files/download", {"json": {"paths": ["/here"]}}),
-    ("POST", "/files/fetch", {"json": {"paths": ["/here/n.txt"]}}),
-    ("POST", "/query", {"json": {"path": "/here"}}),
-]
 
 
 def entries(tree: Revision) -> dict[bytes, bytes]:
@@ -93,17 +61,6 @@ def test_archive_url_uses_the_named_fork(call: NodeClient) -> None:
     url = call.json("POST", "/console/archives?fork=f", json={"paths": ["/here"]})["url"]
     assert b"here/n.txt" in call("GET", f"{url}?fork=f").content
     assert call.status("GET", url) == 404
-
-
-def test_every_fork_aware_route_is_covered_by_these_tests() -> None:
-    find = Router(ENDPOINTS).find
-    tried = {("POST", "/console/archives"), ("GET", "/console/archives/{name}")}
-    for method, url, _ in CHANGES + READS:
-        tried.add((method, find(method, *url.encode().split(b"?")).endpoint.path))
-    known = [one for one in ENDPOINTS if one.revisions in (Revisions.FORKS, Revisions.ALL)]
-    # A path there that is not a public link is a file, which the file route handles.
-    passed_on = ("DELETE", "/files/share-links/{key_id}")
-    assert {(one.method, one.path) for one in known if one.method != "HEAD"} - {passed_on} == tried
 
 
 def test_file_deleted_in_a_fork_can_be_recreated(call: NodeClient) -> None:

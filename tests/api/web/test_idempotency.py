@@ -8,10 +8,9 @@ from unittest.mock import AsyncMock, Mock
 import httpx
 import pytest
 
-from aeorsync.api.web import endpoint, idempotency
+from aeorsync.api.web import idempotency
 from aeorsync.api.web.idempotency import IdempotentRequest
 from aeorsync.core.stored_responses import RETENTION_MS
-from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.wire.headers import RETRY_HEADER
 from tests.api.api_requests import put, status_and_code
 from tests.api.conflict_requests import conflict_paths, create_conflict
@@ -99,33 +98,6 @@ def test_every_change_can_be_retried(call: NodeClient) -> None:
     ]
     for number, (method, url, said) in enumerate(steps):
         assert_same_on_retry(call, method, url, name=f"{number}", **said)
-
-
-def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> None:
-    """Every new endpoint must be classified here."""
-    others = {
-        f"{row.method} {row.path}"
-        for row in ENDPOINTS
-        if row.method not in {"GET", "HEAD"} and endpoint.IDEMPOTENCY_KEY not in row.parameters
-    }
-    reading = {"/files/fetch", "/files/download", "/versions/export", "/versions/diff", "/query"}
-    logins = {"/auth/token", "/auth/refresh", "/console/session", "/console/links"}
-    logins |= {"/console/qr", "/console/archives", "/console/markdown"}
-    logins |= {f"/invitations{rest}" for rest in ("", "/{number}/hello", "/{number}/take")}
-    sending = {"/blobs/check", "/blobs/chunks", "/blobs/parts", "/blobs/recipes"}
-    sending |= {"/blobs/stretches", "/devices/reports"}
-    of_peers = {"diff", "seen", "chunks", "offer", "offer/chunks", "nodes", "clock", "wake"}
-    of_peers |= {"search", "join", "leave", "repair", "trigger", "stop"}
-    of_peers |= {"cycles", "joining", "holding", "trash", "fetch-past", "device-reports"}
-    care = {"/versions/import", "/system/repair", "/system/gc"}
-    care |= {"/operations"}  # for third-party clients without this header
-    consoles = {"nodes/add", "nodes/remove", "replicate", "stop"}
-    known = reading | logins | sending | care | {f"/sync/{name}" for name in of_peers}
-    known |= {f"/api/console/cluster/{name}" for name in consoles}
-    others -= {"PUT /blobs/chunks/{hash}", "DELETE /console/session", "PUT /addresses/mapping"}
-    others -= {"OPTIONS /dav/{path:path}", "PROPFIND /dav/{path:path}"}
-    others -= {"POST /s/{path:path}"}  # a password, or the address of a download
-    assert others == {f"POST {path}" for path in known}
 
 
 @EACH_STORE

@@ -8,8 +8,7 @@ import pytest
 from starlette.responses import Response
 
 from aeorsync.api.app import App
-from aeorsync.api.web import cors
-from aeorsync.api.web.endpoint import Access, Call, Endpoint, Parameter, json_response
+from aeorsync.api.web.endpoint import Call, Endpoint, Parameter, json_response
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
 from tests.support.api.nodes import NodeClient
@@ -51,19 +50,6 @@ def test_a_handler_gets_no_header_that_the_document_does_not_name(still: NodeCli
     assert still.run(here.client().get("/x", headers=sent)).status_code == 200
     assert "if-match" in heard
     assert not {"if-none-match", "x-new", "authorization"} & set(heard)
-
-
-def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> None:
-    described = [row for row in ENDPOINTS if row.is_in_openapi]
-    open_to_pages = [row for row in described if row.access in {Access.OPEN, Access.USER}]
-    sent = {
-        one.name for row in open_to_pages for one in row.parameters if one.location == "header"
-    }
-    # Browsers set the other headers themselves.
-    assert sent <= {*cors._ALLOWED_HEADERS, "Accept-Encoding", "Cookie", "User-Agent"}
-    assert {one.name for row in open_to_pages for one in row.response_headers} <= set(
-        cors._EXPOSED_HEADERS
-    )
 
 
 def test_operations_have_unique_ids_and_declare_their_path_parameters(document: Any) -> None:

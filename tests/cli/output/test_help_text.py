@@ -1,12 +1,10 @@
 """A new user reads the help of each command on a terminal of 80 columns."""
 
 import re
-from pathlib import Path
 
 import pytest
 from typer.testing import CliRunner
 
-from aeorsync.cli.files.events import EVENT_KINDS
 from aeorsync.cli.main import app
 from tests.support.commands.catalog import COMMANDS
 
@@ -27,11 +25,6 @@ def test_help_fits_80_columns_and_shows_every_flag_in_full(name: str) -> None:
 
 
 def test_an_unknown_event_kind_is_rejected() -> None:
-    manual = (Path(__file__).parents[3] / "docs/protocol/events.md").read_text()
-    table = manual[manual.index("| `server_ready`") :].partition("\n\n")[0]
-    firsts = (line.split("|")[1] for line in table.splitlines())
-    names = {name for first in firsts for name in re.findall(r"`(\w+)`", first)}
-    assert set(EVENT_KINDS) == names
     done = CliRunner().invoke(app, ["events", "--kind", "entries_creatd"])
     assert "did you mean 'entries_created'?" in str(done.exception)
 

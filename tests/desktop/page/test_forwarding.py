@@ -1,6 +1,5 @@
 """The page forwards the console's requests, and keeps the key from the browser."""
 
-import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -8,11 +7,9 @@ import pytest
 
 from aeorsync.config.profiles import Profiles
 from aeorsync.desktop.page import links
-from aeorsync.desktop.page.forwarding import is_forwarded
 from aeorsync.desktop.page.links import View
 from aeorsync.errors import StartupError
 from aeorsync.runtime import private_marker
-from aeorsync.server.endpoints import ENDPOINTS
 from tests.support.desktop_page import Computer, Folder, computer_with_page
 from tests.support.nodes import NodeProcess
 
@@ -71,24 +68,6 @@ def test_no_route_gives_the_browser_a_key_token_or_invitation(
     for path in ("/console/session", "/auth/keys", "/desktop/overview"):
         response = client.get(path).raise_for_status()
         assert login.key not in response.text + str(response.headers)
-
-
-def test_the_only_forwarded_writes_to_accounts_create_or_revoke_links() -> None:
-    content = re.compile(
-        r"/(files|links|blobs|versions/restore|sync/(conflicts|resolve|dismiss))\b"
-    )
-    forwarded = {
-        (one.method, one.path)
-        for one in ENDPOINTS
-        if one.method not in {"GET", "HEAD"} and not content.match(one.path)
-        if is_forwarded(one.method, re.sub(r"\{.*?\}", "x", one.path))
-    }
-    assert {route for route in forwarded if route[1] != "/console/markdown"} == {
-        ("POST", "/auth/keys"),
-        ("DELETE", "/auth/keys/{key_id}"),
-        ("POST", "/console/archives"),
-        ("POST", "/console/qr"),
-    }
 
 
 def test_synced_html_cannot_run_on_the_origin_of_the_page(

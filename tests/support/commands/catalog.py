@@ -3,6 +3,7 @@
 import ast
 import re
 from collections.abc import Iterator
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -10,7 +11,7 @@ from typing import Any
 import typer
 
 from aeorsync.cli import main
-from tests.support.checkout import ROOT
+from tests.support.checkout import ROOT, syntax_nodes
 
 
 def leaf_commands(name: str, command: Any) -> Iterator[tuple[str, Any]]:
@@ -34,8 +35,11 @@ def all_commands() -> Iterator[tuple[str, Any]]:
 
 
 COMMANDS = dict(all_commands())
-
-
+JSON_COMMANDS = {
+    name
+    for name, command in COMMANDS.items()
+    if any("--json" in parameter.opts for parameter in command.params)
+}
 RUNNABLE_GROUPS = {
     name: command
     for name, command in top_level_commands()
@@ -80,7 +84,7 @@ def placeholder(expression: str) -> str:
 
 def texts(source: str) -> Iterator[str]:
     """Yield the string literals of a module, and the commands that it builds from words."""
-    nodes = list(ast.walk(ast.parse(source)))
+    nodes = syntax_nodes(source)
     parts = {id(part) for one in nodes if isinstance(one, ast.JoinedStr) for part in one.values}
     for node in nodes:
         match node:
@@ -121,6 +125,7 @@ def recommended(file: Path) -> list[str]:
     return [line for text in found for line in commands_in(text)]
 
 
+@cache
 def all_recommended() -> list[tuple[str, str]]:
     """Return each command that the product mentions, after the file that mentions it."""
     files = [*SOURCE.rglob("*.py"), *SOURCE.glob("console/static/js/**/*.js")]

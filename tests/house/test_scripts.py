@@ -1,3 +1,5 @@
+"""The scripts follow one pattern, and the lock file covers every dependency."""
+
 import os
 import re
 import shutil
@@ -14,24 +16,6 @@ SCRIPTS = sorted(
     for path in (ROOT / folder).iterdir()
     if path.is_file() and path.suffix == ""
 )
-
-
-def test_every_documented_script_is_there() -> None:
-    names = {path.name for path in SCRIPTS}
-    assert names >= {
-        "install",
-        "start",
-        "check",
-        "fix",
-        "test",
-        "bench",
-        "demo",
-        "lock",
-        "run",
-        "try-folders",
-        "try-kills",
-        "mutants",
-    }
 
 
 def test_scripts_holds_only_commands_and_at_most_25() -> None:
@@ -123,7 +107,7 @@ def test_every_locked_package_has_a_hash() -> None:
         assert re.search(r"--hash=sha256:[0-9a-f]{64}", block), block
 
 
-def test_check_installs_the_extras_for_the_type_checker_and_nothing_of_the_tests() -> None:
+def test_install_check_adds_the_extras_for_the_type_checker_and_nothing_of_the_tests() -> None:
     script = (ROOT / "scripts/install").read_text()
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
@@ -137,3 +121,8 @@ def test_the_default_install_can_search_pdfs_and_has_no_desktop_packages() -> No
     groups = locked_groups()
     assert "pypdfium2" in groups["runtime"]
     assert {"desktop-notifier", "pyside6-essentials"} <= groups["desktop"] - groups["runtime"]
+
+
+def test_ci_runs_the_checks_and_both_test_suites() -> None:
+    commands = {"./scripts/check", "./scripts/test", "./scripts/test --windows"}
+    assert commands <= set((ROOT / ".ci/run").read_text().splitlines())

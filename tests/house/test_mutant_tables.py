@@ -1,0 +1,22 @@
+"""Each mutant still matches the source, and names tests that exist."""
+
+import pytest
+
+from tests.support.checkout import ROOT
+from tests.tools import mutants
+
+ALL = mutants.load()
+
+
+def test_at_least_sixty_mutants_are_defined() -> None:
+    assert len(ALL) >= 60
+
+
+@pytest.mark.parametrize("mutant", ALL, ids=lambda mutant: mutant.name)
+def test_mutant_matches_the_source_and_names_existing_tests(mutant: mutants.Mutant) -> None:
+    mutants.mutated_source(mutant)
+    assert mutant.find != mutant.replace
+    for test in mutant.tests:
+        path, _, name = test.partition("[")[0].partition("::")
+        assert (ROOT / path).exists()
+        assert not name or f"def {name}(" in (ROOT / path).read_text()

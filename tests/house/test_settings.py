@@ -1,0 +1,68 @@
+"""Each setting has unique names and documentation, and is known to the tests of all settings."""
+
+import re
+
+import pytest
+import yaml
+
+from aeorsync.config.settings import SETTINGS, Exit, Setting, Settings
+from aeorsync.config.switches import DEBUG_VARIABLE
+from tests.support.checkout import ROOT
+
+SETTINGS_PAGE = ROOT / "docs/settings.md"
+
+
+@pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.name)
+def test_every_setting_has_a_variable_a_flag_and_a_line_in_the_docs(setting: Setting) -> None:
+    text = SETTINGS_PAGE.read_text()
+    wanted = [*setting.flags, setting.env, *setting.toml.split(".")[-1:]]
+    assert setting.flags or setting.toml
+    assert all(flag.startswith("-") for flag in setting.flags)
+    assert setting.env.startswith("AEORSYNC_")
+    missing = [
+        name for name in wanted if name and not re.search(rf"(?<![\w-]){re.escape(name)}\b", text)
+    ]
+    assert missing == []
+
+
+def test_the_docs_list_every_exit_code_and_the_debug_variable() -> None:
+    assert DEBUG_VARIABLE in SETTINGS_PAGE.read_text()
+    text = (ROOT / "docs/troubles.md").read_text()
+    rows = set(re.findall(r"^\|\s*`?(\d+)\b", text, re.MULTILINE))
+    missing = [code.name for code in Exit if str(code.value) not in rows]
+    assert missing == []
+
+
+def test_every_setting_but_the_file_itself_is_a_field() -> None:
+    # These make one field, `shared`.
+    place = {"store", "postgres", "s3", "s3_credentials", "own_url"}
+    names = {setting.name for setting in SETTINGS} - {"config"} - place | {"shared"}
+    # `merge` is a one-time flag and never appears in a config file.
+    assert names == set(Settings.__struct_fields__) - {"identity_file", "merge"}
+
+
+def test_no_two_settings_share_a_flag_a_variable_or_a_key() -> None:
+    for names in (
+        [flag for setting in SETTINGS for flag in setting.flags],
+        [variable for setting in SETTINGS for variable in setting.variables],
+        [key for setting in SETTINGS for key in setting.toml_keys],
+    ):
+        assert len(names) == len(set(names))
+
+
+def test_each_variable_in_the_compose_file_is_a_setting() -> None:
+    known = {setting.env for setting in SETTINGS}
+    for service in yaml.safe_load((ROOT / "compose.yaml").read_text())["services"].values():
+        assert set(service["environment"]) <= known
+        assert set(re.findall(r"AEORSYNC_\w+", service["healthcheck"]["test"])) <= known
+
+
+def names_missing_from(test_file: str, settings) -> list[str]:
+    source = (ROOT / test_file).read_text()
+    return [setting.name for setting in settings if f'"{setting.name}"' not in source]
+
+
+def test_the_tests_that_try_every_setting_have_a_value_for_each() -> None:
+    with_flags = [setting for setting in SETTINGS if setting.flags]
+    assert names_missing_from("tests/cli/test_main.py", with_flags) == []
+    assert names_missing_from("tests/nodes/test_service.py", SETTINGS) == []
