@@ -8,7 +8,6 @@ sends its system files with every diff, and treats an unknown cursor as an empty
 import asyncio
 import base64
 import json
-import secrets
 import socket
 import threading
 import time
@@ -28,7 +27,7 @@ from starlette.responses import JSONResponse, PlainTextResponse, Response
 from starlette.routing import Route
 
 from tests.support.nodes import NO_TLS
-from tests.support.seeded import seeded_bytes
+from tests.support.seeded import GENERATOR, seeded_bytes
 
 CHUNK_SIZE = 262_144
 MAX_HASHES = 10_000
@@ -72,7 +71,7 @@ class AeorDB:
     """A fake node. The attributes below `peers` make it misbehave."""
 
     seed: bytes = field(default_factory=lambda: seeded_bytes(32))
-    node_id: int = field(default_factory=lambda: secrets.randbelow((1 << 64) - 1) + 1)
+    node_id: int = field(default_factory=lambda: GENERATOR.randrange((1 << 64) - 1) + 1)
     peers: list[Peer] = field(default_factory=list)
     corrupt_chunks: dict[str, bytes] = field(default_factory=dict)
     slow_s: float = 0.0
@@ -193,7 +192,7 @@ class AeorDB:
         self.peers.append(Peer(reply["responding_node_id"], url, "Join target"))
 
     def add_peer(self, url: str) -> Peer:
-        self.peers.append(Peer(secrets.randbelow(1 << 64), url, None, "active"))
+        self.peers.append(Peer(GENERATOR.randrange(1 << 64), url, None, "active"))
         return self.peers[-1]
 
     def tick(self) -> None:
@@ -380,7 +379,7 @@ class AeorDB:
         payload = json.loads(await request.body())
         if "node_url" not in payload:
             return JSONResponse({"error": "node_url is required"}, 400)
-        peer = Peer(secrets.randbelow(1 << 53) + 1, payload["node_url"], payload.get("label"))
+        peer = Peer(GENERATOR.randrange(1 << 53) + 1, payload["node_url"], payload.get("label"))
         self.peers.append(peer)
         return JSONResponse(
             {

@@ -22,6 +22,7 @@ from tests.support.plan_model import (
     descendants,
     has_valid_ancestors,
 )
+from tests.support.seeded import GENERATOR
 
 NAMES: Final = ("a", "A", "b", "c")
 ROUNDS: Final = 12
@@ -187,7 +188,7 @@ class World:
 
 @pytest.mark.parametrize("clients", [1, 2, 3])
 def test_random_plans_terminate_converge_and_lose_nothing(clients: int) -> None:
-    for seed in (*range(80), *random.sample(range(1 << 40), 20)):
+    for seed in (*range(80), *GENERATOR.sample(range(1 << 40), 20)):
         print("seed", seed)  # noqa: T201  # the last seed printed is the one that failed
         world = World(seed, clients)
         for _ in range(2):

@@ -1,8 +1,8 @@
 """Ignore patterns match as in git, checked against git on generated trees and patterns."""
 
-import random
 import subprocess
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -26,7 +26,7 @@ USUAL = {
 ENCODINGS = ["utf-8", "utf-8-sig"]
 
 
-def tree(random: random.Random, depth: int = 0, above: str = "") -> dict[str, bool]:
+def tree(random: Random, depth: int = 0, above: str = "") -> dict[str, bool]:
     """Paths, and whether they are folders."""
     found: dict[str, bool] = {}
     for name in random.sample(NAMES, random.randint(2, 5)):
@@ -36,7 +36,7 @@ def tree(random: random.Random, depth: int = 0, above: str = "") -> dict[str, bo
     return found
 
 
-def patterns(random: random.Random) -> list[str]:
+def patterns(random: Random) -> list[str]:
     def one() -> str:
         if random.random() < 0.4:
             start, end = random.choice(["", "!", "/", "!/"]), random.choice(["", "/", "/**", "/*"])
@@ -76,7 +76,7 @@ def test_common_patterns_match_as_in_git(tmp_path: Path, lines: list[str]) -> No
 
 @pytest.mark.parametrize("seed", range(30))
 def test_generated_patterns_match_as_in_git(tmp_path: Path, seed: int) -> None:
-    chance = random.Random(seed)
+    chance = Random(seed)
     paths = tree(chance)
     folders = [path for path, is_folder in paths.items() if is_folder]
     below = chance.sample(folders, min(len(folders), chance.randint(0, 2)))

@@ -1,7 +1,6 @@
 """Sends the requests of a peer."""
 
 import asyncio
-import random
 from functools import partial
 from pathlib import Path
 from typing import Any, cast
@@ -25,6 +24,7 @@ from tests.api.diff_readers import read_frames
 from tests.support.api.nodes import NodeClient, StandaloneMember, Start
 from tests.support.clock import FakeClock
 from tests.support.repositories import open_repository
+from tests.support.seeded import GENERATOR
 from tests.support.versionless import versionless_peers
 
 EDGE, OTHER = 42, 43
@@ -37,7 +37,7 @@ class MemberWithPeer(StandaloneMember):
         self.roster = Roster(repository)
         nobody = cast("Any", None)
         site = PeerConnectionContext(
-            repository, self.node_id, FakeClock(), nobody, 60, random.random
+            repository, self.node_id, FakeClock(), nobody, 60, GENERATOR.random
         )
         self.connections = PeerConnectionRegistry(
             site, self.roster, list, versionless_peers(repository)

@@ -1,7 +1,7 @@
 """The supervisor restarts a service and bounds its log; autostart explains what it cannot do."""
 
+import os
 import sys
-import uuid
 import winreg
 from pathlib import Path
 
@@ -23,7 +23,7 @@ sys.exit(3 if runs.read_text() == "xx" else 1)
 
 @pytest.fixture
 def service(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    key = rf"Software\aeorsync-test-{uuid.uuid4()}"
+    key = rf"Software\aeorsync-test-{os.getpid()}"
     monkeypatch.setattr(services, "_RUN_KEY", key)
     monkeypatch.setattr(services, "_APPROVED_KEY", key)
     monkeypatch.chdir(tmp_path)
