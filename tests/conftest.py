@@ -15,11 +15,13 @@ import structlog
 from hypothesis import settings
 
 from aeorsync.runtime import log, resources
-from tests.support import loops, processes, quick, seeded
+from tests.support import loops, processes, seeded
 from tests.support.networks import NO_MULTICAST
 from tests.support.time_fixtures import real_time, virtual_time
 
 __all__ = ["real_time", "virtual_time"]
+
+pytest_plugins = ["tests.support.quick"]
 
 # Failed assertions in shared code show their values, as those in tests do.
 pytest.register_assert_rewrite(
@@ -55,18 +57,6 @@ _LONGEST: Final = ("test_ring.py", "test_folders.py", "test_kill.py", "test_moni
 
 _LONG: Final = ("promises", "networks", "nodes", "folder", "client")
 """Folders whose tests start processes or go through many cases, in the order they begin in."""
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    """Add the option of ``./scripts/test --quick``."""
-    parser.addoption("--quick", action="store_true", help="run only the fast in-process tests")
-
-
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Keep a quick run from importing the modules that it does not run."""
-    if config.getoption("quick") and not quick.is_collected(collection_path):
-        return True
-    return None
 
 
 def pytest_collectstart(collector: pytest.Collector) -> None:
@@ -144,14 +134,9 @@ def _ctrl_c_is_heard() -> None:
 
 @pytest.fixture(scope="session", autouse=True)
 def _our_processes_start_at_once(
-    _no_logins_of_whoever_runs_this: None, _ctrl_c_is_heard: None, pytestconfig: pytest.Config
+    _no_logins_of_whoever_runs_this: None, _ctrl_c_is_heard: None
 ) -> Iterator[None]:
-    """In a quick run no process starts at all."""
-    with (
-        quick.skipping_processes()
-        if pytestconfig.getoption("quick")
-        else processes.using_fork_server()
-    ):
+    with processes.using_fork_server():
         yield
 
 
