@@ -24,14 +24,18 @@ class Activity:
     Attributes:
         busy: A description of each piece of work that is running or queued.
         progress: A value that differs from all earlier ones after the participant has done work.
-        sent: The last notification that the participant sent, by the name of the channel.
-        received: The last notification that it received, by the name of the channel.
+        node_id: The id of a node; None for a client.
+        unconnected: The reason why an enabled peer connection is not active, by node id.
+        sent: The position in the event stream to each peer, by node id.
+        received: The position in the event stream from each peer, by node id.
     """
 
     busy: Sequence[str] = ()
     progress: object = None
-    sent: Mapping[str, object] = field(default_factory=dict)
-    received: Mapping[str, object] = field(default_factory=dict)
+    node_id: int | None = None
+    unconnected: Mapping[int, str] = field(default_factory=dict)
+    sent: Mapping[int, int] = field(default_factory=dict)
+    received: Mapping[int, int] = field(default_factory=dict)
 
 
 class Participant(Protocol):
@@ -44,7 +48,9 @@ class Participant(Protocol):
 def await_idle(*participants: Participant, seconds: float = 50) -> None:
     """Wait until all participants are idle at the same moment.
 
-    The default timeout is shorter than the sync interval, after which a node pulls anyway.
+    Nodes must also be connected to each other, unless their peer connection is paused. Peers that
+    are not passed may be offline. The default timeout is shorter than the sync interval, after
+    which a node pulls anyway.
 
     Raises:
         TimeoutError: Work remained. The message lists it.
@@ -61,20 +67,25 @@ def await_idle(*participants: Participant, seconds: float = 50) -> None:
             lines = remaining or ["new work keeps arriving"]
             raise TimeoutError("\n  ".join([f"not idle after {seconds} s:", *lines]))
         if remaining or idle_round is not None:
-            time.sleep(min(0.01 + waited / 4, 0.25))
+            time.sleep(min(0.02 + waited / 2, 0.25))
         idle_round = None if remaining else activities
 
 
 def _remaining_work(
     participants: Sequence[Participant], activities: Sequence[Activity]
 ) -> list[str]:
-    sent = {channel: last for activity in activities for channel, last in activity.sent.items()}
+    nodes = {activity.node_id: activity for activity in activities}
     remaining = []
     for participant, activity in zip(participants, activities, strict=True):
         remaining += [f"{participant}: {work}" for work in activity.busy]
         remaining += [
-            f"{participant}: has not received the last notification of {channel}"
-            for channel, last in activity.received.items()
-            if sent.get(channel, last) != last
+            f"{participant}: not connected to node {peer_id}: {reason}"
+            for peer_id, reason in activity.unconnected.items()
+            if peer_id in nodes
+        ]
+        remaining += [
+            f"{participant}: has not received all events of node {peer_id}"
+            for peer_id, position in activity.received.items()
+            if peer_id in nodes and nodes[peer_id].sent.get(activity.node_id or 0) != position
         ]
     return remaining

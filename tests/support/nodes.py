@@ -3,6 +3,7 @@
 import json
 import os
 import signal
+import socket
 import ssl
 import subprocess
 import sys
@@ -13,15 +14,18 @@ from pathlib import Path
 from typing import Any, Self
 
 import httpx
+import msgspec
 
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.remote.trust import trust_cluster
 from aeorsync.storage.data_folder import DataFolder
-from tests.support.clock import SKEW
+from tests.support.idle import Activity, await_idle
 from tests.support.ports import free_port
 
 NO_TLS = ssl.create_default_context()
 """A shared context, because creating one per client takes longer than most requests."""
+_CHECKOUT = Path(__file__).parents[2]
+_ACTIVITY = msgspec.json.Decoder(Activity)
 
 
 class NodeFailedError(Exception):
@@ -40,6 +44,8 @@ class NodeFailedError(Exception):
 
 class NodeProcess:
     """A running ``aeorsync start`` process and the details that it printed at startup."""
+
+    _probe: socket.socket | None = None
 
     def __init__(self, data: Path, *flags: str, port: int = 0, **environment: str) -> None:
         """Start the node and wait until it is ready.
@@ -62,12 +68,14 @@ class NodeProcess:
 
     def launch(self) -> None:
         """Start the process without waiting."""
-        module = "tests.support.skewed_clock" if SKEW in self.environment else "aeorsync"
-        command = [sys.executable, "-m", module, "start", "-D", str(self.data)]
+        command = [sys.executable, "-m", "tests.support.node_probe", "start", "-D", str(self.data)]
         command += ["--host", "127.0.0.1", "--port", str(self.port), "--log-format", "json"]
-        with self.log_file.open("ab") as log:
+        self._probe, probe_end = socket.socketpair()
+        with probe_end, self.log_file.open("ab") as log:
             self.process = subprocess.Popen(
                 [*command, *self.flags],
+                cwd=_CHECKOUT,  # where Python finds the module
+                stdin=probe_end,
                 stdout=subprocess.PIPE,
                 stderr=log,
                 env={**os.environ, **self.environment},
@@ -207,6 +215,17 @@ class NodeProcess:
         """The nodes of its cluster, by their ids."""
         return {one["node_id"]: one for one in self.get("/sync/members")["items"]}
 
+    def activity(self) -> Activity:
+        """Return what the node is doing, for `await_idle`."""
+        assert self._probe is not None, f"{self} is not running"
+        self._probe.settimeout(60)
+        self._probe.sendall(b"?")
+        with self._probe.makefile("rb") as replies:
+            return _ACTIVITY.decode(replies.readline())
+
+    def __str__(self) -> str:
+        return f"the node in {self.data}"
+
     def __enter__(self) -> Self:
         return self
 
@@ -217,6 +236,9 @@ class NodeProcess:
         assert self.process.stdout is not None
         code = self.process.wait(timeout=60)
         self.process.stdout.close()
+        if self._probe is not None:
+            self._probe.close()
+            self._probe = None
         return code
 
 
@@ -245,24 +267,24 @@ Pair = tuple[NodeProcess, NodeProcess]
 
 @contextmanager
 def pair(folder: Path, *flags: str, **environment: str) -> Iterator[Pair]:
-    """Yield two nodes of one cluster with an active peer connection."""
+    """Yield two nodes of one cluster that are connected and idle."""
     with (
         NodeProcess(folder / "a", *flags, **environment) as a,
         a.start_peer(folder / "b", *flags, **environment) as b,
     ):
-        await_peer_connections(a, b)
+        await_idle(a, b)
         yield a, b
 
 
 @contextmanager
 def mesh(folder: Path, *flags: str, size: int = 3) -> Iterator[list[NodeProcess]]:
-    """Yield the nodes of a cluster, once they all report a full mesh."""
+    """Yield the nodes of a cluster, once they form a full mesh and are idle."""
     with ExitStack() as stack:
         nodes = [stack.enter_context(NodeProcess(folder / "0", *flags))]
         for name in range(1, size):
             nodes.append(stack.enter_context(nodes[0].start_peer(folder / str(name), *flags)))
-        await_peer_connections(*nodes)
-        wait_until(lambda: all(_topologies(node) == ["mesh"] * size for node in nodes))
+        await_idle(*nodes)
+        assert all(_topologies(node) == ["mesh"] * size for node in nodes)
         yield nodes
 
 
@@ -286,6 +308,11 @@ def root_of(node: NodeProcess) -> str:
     return str(node.get("/sync/status")["root_hash"])
 
 
+def have_same_tree(*nodes: NodeProcess) -> bool:
+    """Return whether these nodes have the same live tree."""
+    return len(set(map(root_of, nodes))) == 1
+
+
 def await_peer_connections(*nodes: NodeProcess) -> None:
     """Wait until all peer connections of these nodes are active."""
     wait_until(lambda: all(map(is_active, nodes)))
@@ -303,7 +330,7 @@ def pause(a: NodeProcess, b: NodeProcess, *, is_paused: bool) -> None:
 
 
 def wait_until(condition: Callable[[], object], seconds: float = 60) -> None:
-    """Wait until a condition is true.
+    """Wait for an intermediate state, a timer or an outage. For results, use `await_idle`.
 
     Raises:
         TimeoutError: The condition stayed false.

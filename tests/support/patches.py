@@ -12,6 +12,12 @@ from typing import Final
 SITE: Final = str(Path(__file__).with_name("patch_site"))
 _VARIABLE: Final = "TEST_PATCH"
 
+FAST_KDF: Final = (
+    "from blake3 import blake3; from nacl.pwhash import argon2id\n"
+    "argon2id.kdf = lambda size, secret, salt, *_: blake3(salt + secret).digest(size)"
+)
+"""Replaces argon2id with the hash of `tests.support.fast_kdf`, which saves a second per key."""
+
 
 def patched(*statements: str) -> dict[str, str]:
     """Return the variables that make a process run these statements before its program."""
