@@ -8,6 +8,7 @@ The home and the café both use 192.168.1.0/24. Start with `internet.isolated_in
 
     internet    the networks, and the machines in them
     machine     a host: its shell, files, processes and network interfaces
+    enter       runs aeorsync on a machine without starting a new interpreter
     router      NAT, port forwarding, miniupnpd and a captive portal
     decoy       another party's server, which records what it receives
     household   a node and a laptop that sync a folder

@@ -39,8 +39,9 @@ class Household:
     def wait_until_laptop_knows(self, host: str) -> None:
         """Wait until the laptop's service has cached an address."""
         cache = self.laptop.path(".local/state/aeorsync/addresses")
-        grep = f"grep -rqsF //{host} {cache}"
-        self.laptop.wait_until(lambda: self.laptop.run(grep, code=None).returncode == 0)
+        self.laptop.wait_until(
+            lambda: any(f"//{host}" in file.read_text() for file in cache.glob("*.json"))
+        )
 
     def go_to_cafe(self, address: str = LAPTOP_IN_CAFE) -> None:
         """Move the laptop to the café."""

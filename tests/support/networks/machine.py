@@ -1,6 +1,7 @@
 """A host with its own network stack, host name, processes, home folder, /etc and /run."""
 
 import json
+import re
 import shlex
 import subprocess
 import sys
@@ -31,7 +32,7 @@ exec env --ignore-signal=CHLD cat
 """
 """Process 1 of a machine. It exits when its input closes, and the kernel then kills all others."""
 
-_SYSTEMCTL: Final = [sys.executable, "-I", str(Path(__file__).with_name("systemctl.py"))]
+_SYSTEMCTL: Final = [sys.executable, "-IS", str(Path(__file__).with_name("systemctl.py"))]
 _SUBSTITUTES: Final = {
     "systemctl": f'exec {shlex.join(_SYSTEMCTL)} "$@"',
     "journalctl": "exit 0",
@@ -40,6 +41,9 @@ _SUBSTITUTES: Final = {
     "sudo": 'exec "$@"',
 }
 """Scripts that replace the programs which would otherwise change the real machine."""
+
+_PLAIN_AEORSYNC: Final = re.compile(r"aeorsync( (~/)?[\w./:@,-]+)+")
+"""A command that needs no shell, apart from the expansion of the home folder."""
 
 
 class Machine:
@@ -96,11 +100,13 @@ class Machine:
 
     def run(self, command: str, *, code: int | None = 0) -> subprocess.CompletedProcess[str]:
         """Run a shell command, and check its exit code unless ``code`` is None."""
+        is_forked = _PLAIN_AEORSYNC.fullmatch(command)
         done = subprocess.run(
-            self._shell(command),
+            self._forked(command) if is_forked else self._shell(command),
             stdin=subprocess.DEVNULL,
             capture_output=True,
-            env=self.environment,
+            cwd=programs.ROOT,
+            env=None if is_forked else self.environment,
             text=True,
             check=False,
         )
@@ -123,6 +129,12 @@ class Machine:
     def kill(self, job: int) -> None:
         """Kill a command from `start` and its children, and wait until they have exited."""
         self.run(f"while kill -KILL -- -{job}; do sleep 0.01; done")
+
+    def _forked(self, command: str) -> list[str]:
+        """Return the equivalent of `_shell` that `tests.support.processes` can fork."""
+        words = [re.sub("^~(?=/)", str(self.home), word) for word in command.split()[1:]]
+        machine = str(self._proc), json.dumps(self.environment)
+        return [sys.executable, "-m", "tests.support.networks.enter", *machine, *words]
 
     def _shell(self, command: str) -> list[str]:
         return [

@@ -68,7 +68,7 @@ class Recipe:
             machine.wait_until(lambda: _CODE.search(machine.log("invite")))
             self._words["CODE"] = _CODE.findall(machine.log("invite"))[0]
             return
-        done = machine.run(f"set -o pipefail; {command}")
+        done = machine.run(f"set -o pipefail; {command}" if "|" in command else command)
         self.output = done.stdout + done.stderr
         if comment.startswith("prints "):
             self._words[comment.removeprefix("prints ")] = done.stdout.strip()
