@@ -8,6 +8,8 @@ import pytest
 from aeorsync.client.batched_iterator import BatchedIterator
 from tests.support.loops import run, until
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 class Source:
     """A source that yields batches as the test supplies them."""

@@ -19,6 +19,8 @@ from aeorsync.remote.connection import Connection
 from tests.support.loops import run
 from tests.support.peer import make_response
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 class Server:
     """A fake server that returns the given responses in order."""
@@ -38,11 +40,6 @@ class Server:
 def client_to(server: Server, patience_s: float = 20) -> AsyncClient:
     way = Connection("http://peer", None, httpx.MockTransport(server))
     return AsyncClient("", connection=way, patience_s=patience_s)
-
-
-@pytest.fixture(autouse=True)
-def soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("aeorsync.client.call.FIRST_PAUSE_S", 0.001)
 
 
 GOOD = b"{}"
@@ -165,7 +162,7 @@ def test_retry_after_zero_still_backs_off() -> None:
 def test_backoff_delays_grow_and_have_jitter() -> None:
     pauses = Backoff()
     seconds = [pauses.next() for _ in range(20)]
-    assert seconds[0] < 0.01
+    assert seconds[0] < 0.2
     assert 2 < seconds[-1] < 10
     assert len(set(seconds)) == len(seconds)
 

@@ -1,4 +1,4 @@
-"""Fixtures for nodes 1, 2 and 3. Each async test runs in its own event loop."""
+"""Fixtures for nodes 1, 2 and 3. Tests use virtual time unless they request ``real_time``."""
 
 from collections.abc import Iterator
 from contextlib import closing
@@ -11,6 +11,12 @@ from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import B, C, Network
 from tests.support.peer import FakePeer
 from tests.support.repositories import memory_repository
+
+
+@pytest.fixture(autouse=True)
+def _virtual_time_by_default(request: pytest.FixtureRequest) -> None:
+    if "real_time" not in request.fixturenames:
+        request.getfixturevalue("virtual_time")
 
 
 @pytest.fixture

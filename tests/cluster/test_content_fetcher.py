@@ -1,7 +1,6 @@
 """Tests for fetching missing chunks from peers, to repair them or to serve a read."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
@@ -21,7 +20,7 @@ from aeorsync.wire.framing import Chunk, Codec, encode_chunk
 from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.fake_placement import FakePlacement
-from tests.support.loops import in_background, run, until
+from tests.support.loops import in_background, now, run, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, memory_repository, open_repository, put
 
@@ -117,11 +116,11 @@ async def test_unavailable_chunk_is_retried_with_backoff_and_then_forgotten(
     peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(source_module, "RESTORE_PAUSE_S", 0.01)
-    clock, began = FakeClock(), time.monotonic()
+    clock, began = FakeClock(), now()
     with closing(damaged(memory_repository(node=1, wall=clock))) as ours:
         async with in_background(make_fetcher(ours, peer).run()):
             await until(lambda: peer.count("/sync/chunks") >= 5)
-        assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
+        assert now() - began > 0.14  # at least 10, 20, 40 and 80 ms
         clock.now += 8 * 24 * 3_600_000
         assert (ours.lost_chunks.list_to_fetch(10), LOST_CHUNKS.all(ours)) == ([], {})
 

@@ -67,7 +67,7 @@ async def test_node_with_a_damaged_tree_starts_because_its_peers_can_repair_it(
     monkeypatch.setattr(View, "children", damaged)
     async with network.member(facts=NodeMetadata("me")) as member:
         await member.connections.add(B, {}, 2)
-        await until(lambda: state(member).state != "disconnected")
+        await until(lambda: state(member).samples == 5)  # it has connected and compared clocks
 
 
 async def test_offline_peer_can_be_added_before_start_and_is_identified_later(

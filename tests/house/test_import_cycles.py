@@ -3,7 +3,7 @@
 import ast
 from graphlib import TopologicalSorter
 
-from tests.support.checkout import PACKAGE, ROOT
+from tests.support.checkout import PACKAGE, ROOT, syntax_nodes
 
 MODULES = {
     ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): path
@@ -23,7 +23,7 @@ def resolve(package, name):
 def imported_modules(path):
     """Return the modules that a file imports, also inside functions or for types."""
     imported = set()
-    for node in ast.walk(ast.parse(path.read_text())):
+    for node in syntax_nodes(path.read_text()):
         if isinstance(node, ast.Import):
             imported.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):

@@ -1,8 +1,6 @@
 """The bandwidth limit, in simulated time."""
 
 import asyncio
-from collections.abc import Coroutine
-from typing import Any
 
 import httpx
 import pytest
@@ -11,6 +9,9 @@ from aeorsync.client.call import connect
 from aeorsync.errors import ResponseTimeoutError
 from aeorsync.remote.bandwidth import BandwidthLimit, LimitedConnection
 from aeorsync.remote.connection import Connection
+from tests.support.loops import now, run
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
 class Server(httpx.AsyncBaseTransport):
@@ -29,22 +30,6 @@ class Server(httpx.AsyncBaseTransport):
         return httpx.Response(200, stream=httpx.ByteStream(bytes(int(request.url.path[1:]))))
 
 
-def now() -> float:
-    return asyncio.get_running_loop().time()
-
-
-def simulate(test: Coroutine[Any, Any, None]) -> None:
-    """Run a coroutine in a loop whose clock jumps to the next timer."""
-    loop: Any = asyncio.SelectorEventLoop()
-    elapsed = [0.0]
-    loop.time = lambda: elapsed[0]
-    loop._selector.select = lambda seconds: elapsed.append(elapsed.pop() + seconds) or []
-    try:
-        loop.run_until_complete(test)
-    finally:
-        loop.close()
-
-
 def limited(limit: BandwidthLimit, server: Server) -> Connection:
     connection = LimitedConnection("http://node", transport=server)
     connection.limit = limit
@@ -59,7 +44,7 @@ def test_uploads_and_downloads_of_all_connections_share_one_limit_without_timing
         assert now() == pytest.approx(300, abs=1)
         assert server.longest_gap_s < 2
 
-    simulate(test())
+    run(test(), seconds=600)
 
 
 def test_a_small_transfer_does_not_wait_for_large_ones() -> None:
@@ -71,7 +56,7 @@ def test_a_small_transfer_does_not_wait_for_large_ones() -> None:
         assert now() < 4
         await large
 
-    simulate(test())
+    run(test(), seconds=600)
 
 
 def test_a_new_limit_applies_to_running_transfers() -> None:
@@ -81,7 +66,7 @@ def test_a_new_limit_applies_to_running_transfers() -> None:
         await limited(limit, Server()).call("POST", "/100000", bytes(100_000))
         assert now() == pytest.approx(10, abs=1)
 
-    simulate(test())
+    run(test(), seconds=600)
 
 
 def test_a_silent_server_still_times_out() -> None:
@@ -90,7 +75,7 @@ def test_a_silent_server_still_times_out() -> None:
             await limited(BandwidthLimit(1000), Server()).call("POST", "/silent", bytes(50_000))
         assert now() == pytest.approx(80, abs=1)
 
-    simulate(test())
+    run(test(), seconds=600)
 
 
 def test_a_client_without_a_limit_runs_none_of_its_code() -> None:

@@ -141,6 +141,7 @@ async def test_closed_connection_fails_pending_and_later_requests() -> None:
             await way.call("GET", "/x")
 
 
+@pytest.mark.usefixtures("virtual_time")
 def test_a_peer_that_sends_slowly_hits_the_deadline() -> None:
     async def drip() -> AsyncIterator[bytes]:
         while True:

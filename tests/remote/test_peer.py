@@ -26,6 +26,7 @@ from aeorsync.wire.sync import FRAMES_TYPE, IDS_TYPE, DiffEnd, DiffHeader, pack
 from tests.support.loops import run
 from tests.support.peer import Body, encode_event, stream_pieces
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
 HEADER = encode(Kind.HEADER, pack(DiffHeader(5, 6, "00", "1")))
 ENTRIES = encode(Kind.ENTRIES, pack([(b"a", b"b")]))
 END = encode(Kind.END, pack(DiffEnd("c", more=False, root_hash="00")))

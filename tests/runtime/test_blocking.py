@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import suppress
 
 import anyio
 import pytest
@@ -13,6 +14,7 @@ import pytest
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency import threads
+from tests.support.nodes import wait_until
 
 
 async def test_a_call_runs_in_a_thread_with_the_callers_context() -> None:
@@ -67,7 +69,9 @@ async def test_cancelled_caller_waits_for_the_thread_to_finish(
 
     def work() -> None:
         started.set()
-        time.sleep(0.1)  # the caller is cancelled during this sleep
+        with suppress(asyncio.CancelledError):
+            wait_until(blocking.raise_if_cancelled)
+        time.sleep(0.05)  # a caller that did not wait would return meanwhile
         done.set()
         if fails:
             raise ValueError("too late to matter")
@@ -107,6 +111,7 @@ async def test_call_cancelled_before_it_starts_is_skipped() -> None:
     assert made == [2]
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_cancelling_a_waiter_does_not_cancel_the_future() -> None:
     future: Future[str] = Future()
 
@@ -122,6 +127,7 @@ async def test_cancelling_a_waiter_does_not_cancel_the_future() -> None:
     assert await other == await blocking.await_result(future) == "done"
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_cancelled_future_raises_an_error_instead_of_a_cancellation() -> None:
     future: Future[str] = Future()
 

@@ -171,8 +171,7 @@ async def test_stalled_handshakes_count_as_connections_and_do_not_block_clients(
         reader, writer = await site.connect(GET % 1, ssl=load_trust(authority.file))
         assert statuses(await reader.read(12)) == [200]
         writer.transport.abort()
-        await asyncio.sleep(0.1)
-        assert sum(not one.at_eof() for one, _ in silent) <= 40
+        await until(lambda: sum(not one.at_eof() for one, _ in silent) <= 40)
     await until(lambda: all(one.at_eof() for one, _ in silent))  # shutdown closes the rest
     for _, one in silent:
         one.close()

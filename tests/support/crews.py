@@ -14,6 +14,8 @@ from random import Random
 from threading import Condition
 from typing import Any, TypeVar
 
+from tests.support.virtual_loop import Loop
+
 T = TypeVar("T")
 
 
@@ -186,6 +188,8 @@ class NextIterationCrew(DelayedCrew):
 
     def later(self, call: Callable[[], object]) -> None:
         loop = asyncio._get_running_loop()
+        if isinstance(loop, Loop):
+            loop.jump(1e-6)  # as on a real clock, what follows a call is later than what preceded
         if loop is None:
             call()
         else:

@@ -23,6 +23,11 @@ def run(coroutine: Coroutine[Any, Any, T], seconds: float = 30) -> T:
         return runner.run(bounded())
 
 
+def now() -> float:
+    """Return the time of the running loop, in seconds."""
+    return asyncio.get_running_loop().time()
+
+
 async def until(condition: Callable[[], object]) -> None:
     """Poll with a growing interval until a condition is true."""
     pause = 0.001

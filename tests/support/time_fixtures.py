@@ -4,8 +4,8 @@ Request `virtual_time` before any fixture that opens a repository, as ``usefixtu
 test, and each call of `loops.run` in it, then runs on a `virtual_loop.Loop`.
 
 A thread's work takes real time, during which the clock would jump ahead. So there are no threads:
-blocking work runs in the loop's next iteration, and takes no time. ``await asyncio.sleep(n)``
-therefore returns only after everything that is due within ``n`` seconds has happened.
+blocking work runs in the loop's next iteration, and takes a microsecond. So
+``await asyncio.sleep(n)`` returns only after everything that is due earlier has happened.
 """
 
 import threading

@@ -4,14 +4,17 @@ import asyncio
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 
+import pytest
+
 from aeorsync.adapters.aeordb.peers import AeordbSession
 from aeorsync.adapters.aeordb.state_store import AeordbStateStore
 from aeorsync.cluster.connections.status import PeerPresence
 from aeorsync.core.replication.failure_detector import DetectorSettings, Presence
 from aeorsync.core.replication.peer_state import ClockEstimate
 from aeorsync.runtime.clock import WallClock
-from tests.support.virtual_loop import Loop
+from tests.support.loops import run
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
 INTERVAL_S = 30
 
 
@@ -50,8 +53,4 @@ def test_aeordb_node_is_online_until_it_misses_three_intervals() -> None:
         await pass_by(20)
         assert told == [Presence.ACTIVE, Presence.SUSPECTED, Presence.FAILED]
 
-    loop = Loop()
-    try:
-        loop.run_until_complete(main())
-    finally:
-        loop.close()
+    run(main(), seconds=7200)

@@ -1,10 +1,8 @@
 """Tests for the push loop and the repair loop of a peer connection."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing, suppress
-from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -21,7 +19,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import SyncAcknowledgement
 from tests.cluster.pairs import run_peer_connection, status, wait_for_file, wait_until_idle
 from tests.support.cycles import context
-from tests.support.loops import in_background, until
+from tests.support.loops import in_background, now, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
 
@@ -73,13 +71,13 @@ async def test_existing_and_new_files_are_pushed_immediately(
 async def test_peer_that_pulls_is_polled_periodically_and_sent_nothing(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
-    peer.stance, began = PushPolicy(pulls_from_peer=True), time.monotonic()
+    peer.stance, began = PushPolicy(pulls_from_peer=True), now()
     async with run_pushing_connection(ours, peer, interval=0.05) as connection:
         for i in range(20):
             put(ours, f"/f{i}", b"x")
             await asyncio.sleep(0.005)
         await until(lambda: peer.requests_to("/sync/offer"))
-        assert peer.count("/sync/offer") <= 3 + (time.monotonic() - began) / 0.05
+        assert peer.count("/sync/offer") <= 3 + (now() - began) / 0.05
         assert (connection.peer_state().last_push_at, peer.requests_to("/sync/offer/chunks")) == (
             None,
             [],
@@ -95,14 +93,11 @@ async def test_peer_that_pulled_recently_gets_no_offer(
     ours: Repository, theirs: Repository, peer: FakePeer
 ) -> None:
     async with run_pushing_connection(ours, peer, interval=0.3) as connection:
-        times = [time.monotonic()]
         for i in range(20):
             connection.pusher.record_peer_pull()
             put(ours, f"/f{i}", b"x")
             await asyncio.sleep(0.02)
-            times.append(time.monotonic())
-        stood_still = any(end - begin > 0.25 for begin, end in pairwise(times))  # a busy machine
-        assert stood_still or peer.requests_to("/sync/offer") == []
+        assert peer.requests_to("/sync/offer") == []
         # The peer stops pulling. After one interval it is offered everything.
         await wait_for_file(theirs, "/f19")
 
@@ -274,7 +269,7 @@ async def test_unsuccessful_repairs_back_off(
     monkeypatch.setattr(loops, "MISMATCH_PAUSE_S", 0.01)
     monkeypatch.setattr(loops, "PEER_REQUEST_PAUSE_S", 0.01)
     peer.status = {"/sync/nodes": (200, b"no frames")} if fails else {}
-    repairs, began = RepairLoop(lambda _: None), time.monotonic()
+    repairs, began = RepairLoop(lambda _: None), now()
 
     async def connections() -> None:
         while True:
@@ -288,7 +283,7 @@ async def test_unsuccessful_repairs_back_off(
                 repairs.report_mismatch()
                 repairs.request_by_peer()
             await asyncio.sleep(0.002)
-    assert time.monotonic() - began > 0.14  # at least 10, 20, 40 and 80 ms
+    assert now() - began > 0.14  # at least 10, 20, 40 and 80 ms
 
 
 async def test_routine_repairs_do_not_delay_a_repair_after_a_mismatch(

@@ -1,7 +1,6 @@
 """Tests for when a peer connection pulls, retries and backs off."""
 
 import asyncio
-import time
 from collections.abc import Callable
 from contextlib import closing
 from typing import Any
@@ -27,7 +26,7 @@ from tests.cluster.pairs import (
     wait_until_idle,
 )
 from tests.support.cycles import context, put_large, random_bytes, remove
-from tests.support.loops import until
+from tests.support.loops import now, until
 from tests.support.peer import FakePeer, make_response
 from tests.support.repositories import files, memory_repository, put
 from tests.support.small_disk import FakeStorageSpace
@@ -116,12 +115,12 @@ async def test_burst_of_notifications_runs_few_serial_cycles_and_the_first_start
         peer.send_event()
         await wait_for_file(ours, "/a")
         monkeypatch.setattr(peer_connection_module, "DEBOUNCE_S", 0.1)
-        began, before = time.monotonic(), status(connection).total_syncs
+        began, before = now(), status(connection).total_syncs
         for _ in range(200):
             peer.send_event()
             connection.wake()
             await asyncio.sleep(0.001)
-        assert status(connection).total_syncs - before <= 2 * (time.monotonic() - began) / 0.1 + 4
+        assert status(connection).total_syncs - before <= 2 * (now() - began) / 0.1 + 4
         await asyncio.gather(*(connection.wait_for_pull() for _ in range(5)))
     assert max(at_once) == 1
 
@@ -200,10 +199,10 @@ async def test_bandwidth_limit_throttles_chunks_but_not_clock_probes(
 ) -> None:
     put(peer.repository, "/a", random_bytes(150_000))
     async with run_peer_connection(ours, peer) as connection:
-        began = time.monotonic()
+        began = now()
         await connection.update_record(bandwidth_limit=200)
         await wait_for_file(ours, "/a")
-        assert 0.3 < time.monotonic() - began < 10
+        assert 0.3 < now() - began < 1
         await connection.update_record(bandwidth_limit=1)
         put(peer.repository, "/b", random_bytes(150_000, 2))  # minutes, at this rate
         connection.wake()
@@ -347,7 +346,7 @@ async def test_two_failing_nodes_do_not_cancel_each_others_backoff(
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 0.1)
     sides = [PeerWithWakeCallback(one, status={"/sync/diff": SORRY}) for one in (ours, theirs)]
-    began = time.monotonic()
+    began = now()
     async with (
         run_peer_connection(ours, sides[1]) as here,
         run_peer_connection(theirs, sides[0]) as there,
@@ -357,7 +356,7 @@ async def test_two_failing_nodes_do_not_cancel_each_others_backoff(
         await until(lambda: all(side.count("/sync/diff") >= 3 for side in sides))
     # Delays are 50, 100, 200 and 400 ms. Each node's wake request shortens one of the other's.
     assert [side.count("/sync/wake") for side in sides] == [1, 1]
-    assert all(side.count("/sync/diff") <= 6 + time.monotonic() - began for side in sides)
+    assert all(side.count("/sync/diff") <= 6 + now() - began for side in sides)
 
 
 async def test_wake_request_shortens_only_the_current_backoff_to_the_minimum(
@@ -365,13 +364,13 @@ async def test_wake_request_shortens_only_the_current_backoff_to_the_minimum(
 ) -> None:
     monkeypatch.setattr(session, "BACK_OFF_S", 1000)
     monkeypatch.setattr(peer_connection_module, "MIN_RETRY_S", 0.05)
-    peer.down, began = True, time.monotonic()
+    peer.down, began = True, now()
     async with run_peer_connection(ours, peer) as connection:
         while status(connection).total_failures < 4:
             connection.wake()
             await asyncio.sleep(0.005)
         failures = status(connection).total_failures
-        assert failures <= 2 + (time.monotonic() - began) / 0.05
+        assert failures <= 2 + (now() - began) / 0.05
         await asyncio.sleep(0.15)
         assert status(connection).total_failures <= failures + 1
 

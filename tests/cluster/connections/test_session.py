@@ -1,7 +1,6 @@
 """Tests for one peer session: identity checks, clock checks, events and reports."""
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
@@ -28,7 +27,7 @@ from tests.cluster.pairs import (
     wait_for_file,
     wait_until_idle,
 )
-from tests.support.loops import until
+from tests.support.loops import now, until
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, put
 
@@ -269,16 +268,14 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
         await wait_until_idle(connection, peer)
         await asyncio.sleep(0.6)
         assert peer.requests_to("/sync/cycles") == []
-        began = time.monotonic()
         for name in ("/a", "/b"):
             put(peer.repository, name, b"1")
             await connection.wait_for_pull()
-        is_burst = time.monotonic() - began < 0.5  # unless the machine is very busy
         await until(lambda: peer.requests_to("/sync/cycles"))
     told = [
         (one["direction"], one["files"]) for one in peer.json_bodies("/sync/cycles")[0]["cycles"]
     ]
-    assert told == [("pull", 1)] * 2 or not is_burst
+    assert told == [("pull", 1)] * 2
 
 
 async def test_peer_without_cycle_reports_is_sent_only_one(
@@ -337,11 +334,11 @@ async def test_change_not_delivered_by_its_writer_is_pulled_once(
     third: FakePeer, network: Network
 ) -> None:
     async with run_in_mesh(network, 0.2):
-        began = time.monotonic()
+        began = now()
         for _ in range(10):
             third.send_event(data=UNKNOWN)
         await until(lambda: third.count("/sync/diff"))
-        assert time.monotonic() - began >= 0.2
+        assert now() - began >= 0.2
         await asyncio.sleep(0.1)
         assert third.count("/sync/diff") == 1
 

@@ -1,9 +1,7 @@
 """Tests for lag tracking and failure detection on a peer connection."""
 
 import asyncio
-from collections.abc import Coroutine
 from dataclasses import dataclass, field
-from typing import Any
 
 import pytest
 
@@ -15,9 +13,8 @@ from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.storage.repository import Repository
 from tests.cluster.pairs import SORRY, run_peer_connection, status, wait_until_idle
 from tests.support.clock import FakeClock
-from tests.support.loops import until
+from tests.support.loops import run, until
 from tests.support.peer import FakePeer
-from tests.support.virtual_loop import Loop
 
 RECORD = PeerConnectionRecord(id=1, address="http://127.0.0.1:1")
 
@@ -123,19 +120,10 @@ class PresenceRecorder:
             self.presence.record_heartbeat(1)
 
 
-def run(loop: Loop, work: Coroutine[Any, Any, None]) -> None:
-    try:
-        loop.run_until_complete(work)
-    finally:
-        loop.close()
-
-
 @pytest.mark.parametrize("stops_monotonic_clock", [False, True])
 def test_resuming_from_suspend_does_not_mark_peers_as_suspected(
     stops_monotonic_clock: bool,  # noqa: FBT001
 ) -> None:
-    loop = Loop()
-
     async def main() -> None:
         connection = PresenceRecorder()
         await connection.hear(30)
@@ -143,14 +131,14 @@ def test_resuming_from_suspend_does_not_mark_peers_as_suspected(
             await asyncio.sleep(3)
             connection.wall.now += 3_600_000
         else:
-            loop.jump(3600)
+            asyncio.get_running_loop().jump(3600)
         await asyncio.sleep(1.5)
         assert connection.told == [Presence.ACTIVE]
         await asyncio.sleep(6)
         assert connection.told == [Presence.ACTIVE, Presence.SUSPECTED]
         connection.task.cancel()
 
-    run(loop, main())
+    run(main(), seconds=7200)
 
 
 def test_unreachable_peer_counts_as_active_while_it_sends_requests() -> None:
@@ -171,4 +159,4 @@ def test_unreachable_peer_counts_as_active_while_it_sends_requests() -> None:
         assert connection.told == [*was_heard, Presence.SUSPECTED, Presence.FAILED]
         connection.task.cancel()
 
-    run(Loop(), main())
+    run(main(), seconds=7200)

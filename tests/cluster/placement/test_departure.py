@@ -1,6 +1,5 @@
 """Tests that a leaving node waits until the remaining holders have its files."""
 
-import asyncio
 from collections.abc import Callable, Sequence
 from types import SimpleNamespace
 from unittest.mock import AsyncMock
@@ -12,6 +11,7 @@ from aeorsync.cluster.placement import departure
 from aeorsync.cluster.placement.content_scan import SurplusFile
 from aeorsync.cluster.placement.departure import Departure, FileHandover
 from aeorsync.core.paths import from_key
+from aeorsync.runtime import blocking
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
@@ -40,7 +40,7 @@ class FakeHolders:
         live = [name for name, one in zip(names, spare, strict=True) if not one.is_past]
         self.unobtainable_versions = {one for one in spare if one.is_past}
         self.has.update([name for name in live if name not in self.has][: self._most])
-        await asyncio.to_thread(self._then)
+        await blocking.run(self._then)
         return held
 
 

@@ -113,6 +113,7 @@ async def test_isolated_node_no_longer_owes_a_file_once_it_is_deleted(it: Story)
     assert not node.placement.has_missing_content
 
 
+@pytest.mark.usefixtures("real_time")
 @pytest.mark.parametrize("when", ["before it looks", "as it ends"])
 async def test_file_that_arrives_without_content_during_a_scan_stays_owed(
     ours: Repository, monkeypatch: pytest.MonkeyPatch, when: str

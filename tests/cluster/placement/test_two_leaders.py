@@ -26,6 +26,7 @@ from tests.support.fake_placement import FakePlacement
 from tests.support.postgres import PostgresServer, running_postgres
 from tests.support.repositories import get, put
 
+pytestmark = pytest.mark.usefixtures("real_time")
 FILM = "/away/film"
 WAITING = "SELECT count(*) FROM pg_locks WHERE NOT granted"
 

@@ -15,6 +15,7 @@ async def _next(listener: AsyncIterator[Batch[int]]) -> Batch[int]:
     return await asyncio.wait_for(anext(listener), 5)
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_listeners_receive_events_published_after_they_subscribe() -> None:
     bus: Bus[int] = Bus()
     bus.publish(0)
@@ -26,6 +27,7 @@ async def test_listeners_receive_events_published_after_they_subscribe() -> None
             assert await _next(other) == Batch([2], lagged=False)
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_a_waiting_listener_wakes_up() -> None:
     """The listener wakes at a set time with an empty batch, and then for an event."""
     bus: Bus[int] = Bus()
@@ -39,6 +41,7 @@ async def test_a_waiting_listener_wakes_up() -> None:
         assert (await task).events == [7]
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_slow_listener_is_marked_lagged_and_receives_later_events() -> None:
     bus: Bus[int] = Bus()
     with bus.listen(limit=2) as slow, bus.listen(limit=5) as quick:
@@ -74,6 +77,7 @@ def test_dropped_events_are_always_reported_as_lag(steps: list[str], limit: int)
     asyncio.run(main())
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_closing_ends_all_listeners_after_what_they_have_queued() -> None:
     bus: Bus[int] = Bus()
     with bus.listen() as busy, bus.listen() as idle:
@@ -94,6 +98,7 @@ async def _all(listener: Listener[int]) -> list[int]:
         return [event async for batch in listener for event in batch.events]
 
 
+@pytest.mark.usefixtures("virtual_time")
 async def test_unsubscribed_listener_receives_and_retains_nothing() -> None:
     bus: Bus[int] = Bus()
     with bus.listen() as listener:

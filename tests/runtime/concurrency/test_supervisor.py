@@ -10,6 +10,8 @@ from aeorsync.runtime.concurrency import supervisor
 from aeorsync.runtime.concurrency.backoff import backoff
 from aeorsync.runtime.concurrency.supervisor import Supervisor
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 @pytest.mark.parametrize(
     ("failures", "jitter", "seconds"),
@@ -57,7 +59,7 @@ async def test_a_loop_that_fails_is_called_again() -> None:
     assert len(calls) == 4
 
 
-def test_backoff_grows_with_failures_and_resets_after_a_long_run(
+async def test_backoff_grows_with_failures_and_resets_after_a_long_run(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     counts: list[int] = []
@@ -69,21 +71,15 @@ def test_backoff_grows_with_failures_and_resets_after_a_long_run(
             enough.set()
         return backoff(failures, base, cap, jitter)
 
-    async def main() -> None:
-        async def loop() -> None:
-            if len(counts) == 3:  # this run takes longer than the cap
-                offset[0] = 3600
-            raise ValueError("again")
-
-        offset, events = [0], asyncio.get_running_loop()
-        real_time = events.time
-        monkeypatch.setattr(events, "time", lambda: real_time() + offset[0])
-        async with Supervisor(jitter=lambda: 0.0, base=0.001, cap=600) as supervisor:
-            supervisor.start("loop", loop)
-            await enough.wait()
+    async def loop() -> None:
+        if len(counts) == 3:
+            await asyncio.sleep(11)  # longer than the cap
+        raise ValueError("again")
 
     monkeypatch.setattr(supervisor, "backoff", counted)
-    asyncio.run(main())
+    async with Supervisor(jitter=lambda: 0.0, base=0.001, cap=10) as running:
+        running.start("loop", loop)
+        await enough.wait()
     assert counts[:5] == [1, 2, 3, 1, 2]
 
 

@@ -10,6 +10,8 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.task_group import prefetch, task_group
 from tests.support.loops import run
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
+
 
 async def fail() -> None:
     raise UnavailableError("no")

@@ -7,22 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.runtime.concurrency.throttle import BURST_S, Throttle, TokenBucket
+from tests.support.loops import now
+
+pytestmark = pytest.mark.usefixtures("virtual_time")
 
 
-async def test_concurrent_tasks_share_one_rate_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    now, sleep = 0.0, asyncio.sleep
-
-    async def sleep_in_simulated_time(seconds: float) -> None:
-        nonlocal now
-        until = now + seconds + 1e-9
-        await sleep(0)
-        now = max(now, until)
-
-    monkeypatch.setattr("aeorsync.runtime.concurrency.throttle._now", lambda: now)
-    monkeypatch.setattr(asyncio, "sleep", sleep_in_simulated_time)
+async def test_concurrent_tasks_share_one_rate_limit() -> None:
     throttle = Throttle(1_000_000)
     await asyncio.gather(*(throttle.wait_for_bandwidth(50_000) for _ in range(9)))
-    assert 0.19 < now < 0.5
+    assert 0.19 < now() < 0.5
 
 
 async def test_without_a_limit_nobody_waits() -> None:
@@ -30,11 +23,7 @@ async def test_without_a_limit_nobody_waits() -> None:
         await Throttle().wait_for_bandwidth(10**12)
 
 
-async def test_removing_the_limit_releases_waiting_tasks(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("aeorsync.runtime.concurrency.throttle._MAX_SLEEP_S", 0.01)
-
+async def test_removing_the_limit_releases_waiting_tasks() -> None:
     throttle = Throttle(1)
     waiting = asyncio.create_task(throttle.wait_for_bandwidth(1_000_000))
     await asyncio.sleep(0.05)
@@ -61,25 +50,25 @@ AMOUNTS = st.lists(st.tuples(st.integers(0, 1_000_000), st.floats(0, 2)), max_si
 def test_transfer_never_exceeds_the_rate_plus_one_burst(
     rate: int, pieces: list[tuple[int, float]]
 ) -> None:
-    bucket, now, passed = TokenBucket(rate, 0.0), 0.0, 0
+    bucket, time, passed = TokenBucket(rate, 0.0), 0.0, 0
     for amount, idle in pieces:
-        now += idle
-        bucket.consume(amount, now)
+        time += idle
+        bucket.consume(amount, time)
         passed += amount
-        now += bucket.wait_s(now)
-        assert passed <= rate * (now + BURST_S) * (1 + 1e-9) + 1
+        time += bucket.wait_s(time)
+        assert passed <= rate * (time + BURST_S) * (1 + 1e-9) + 1
 
 
 @given(RATES, AMOUNTS)
 def test_continuous_sender_achieves_the_full_rate(
     rate: int, pieces: list[tuple[int, float]]
 ) -> None:
-    bucket, now, passed = TokenBucket(rate, 0.0), 0.0, 0
+    bucket, time, passed = TokenBucket(rate, 0.0), 0.0, 0
     for amount, _ in pieces:
-        bucket.consume(amount, now)
+        bucket.consume(amount, time)
         passed += amount
-        now += bucket.wait_s(now)
-    assert now <= passed / rate * (1 + 1e-9) + 1e-6
+        time += bucket.wait_s(time)
+    assert time <= passed / rate * (1 + 1e-9) + 1e-6
 
 
 @given(RATES, st.integers(0, 10**9), st.floats(0, 10))

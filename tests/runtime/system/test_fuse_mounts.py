@@ -119,9 +119,10 @@ class SlowFileSystem(MemoryFileSystem):
 async def test_files_directories_and_symlinks_can_be_created_changed_and_removed(place: Path):
     system = MemoryFileSystem()
     script = r"""
+        from random import Random
         os.mkdir("d", 0o750)
         assert os.stat("d").st_mode == stat.S_IFDIR | 0o750
-        data, name = seeded_bytes(3 << 20), os.fsdecode(b"d/\xff \n\xc3\xa9")
+        data, name = Random(0).randbytes(3 << 20), os.fsdecode(b"d/\xff \n\xc3\xa9")
         Path(name).write_bytes(data)
         assert Path(name).read_bytes() == data
         os.rename(name, "f")
