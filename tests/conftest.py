@@ -4,8 +4,10 @@ import logging
 import os
 import shutil
 import signal
+import sys
 from collections.abc import Iterator
 from functools import cache, partial
+from importlib.util import find_spec
 from pathlib import Path
 from random import Random
 from typing import Final
@@ -46,6 +48,9 @@ for _name in ("DISPLAY", "WAYLAND_DISPLAY"):
 # No test may use multicast on this machine's real networks. The machines of
 # `tests.support.networks` have their own environment, in which discovery is on.
 os.environ.update(NO_MULTICAST)
+
+if "sniffio" not in sys.modules and find_spec("sniffio") is None:
+    sys.modules["sniffio"] = None  # or httpx searches the disk for it with each request
 
 # Collecting tests makes a million objects that stay, and the default searches them all the time.
 resources.reduce_gc_frequency()

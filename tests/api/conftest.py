@@ -2,13 +2,11 @@
 
 import asyncio
 import os
-import sys
 from collections.abc import (
     Callable,
     Iterator,
 )
 from contextlib import AbstractAsyncContextManager, ExitStack
-from importlib.util import find_spec
 from pathlib import Path
 from unittest.mock import patch
 
@@ -29,10 +27,6 @@ from tests.support.postgres import PostgresServer, running_postgres
 from tests.support.shared_stores import SharedStores
 
 __all__ = ["loop"]
-
-
-if "sniffio" not in sys.modules and find_spec("sniffio") is None:
-    sys.modules["sniffio"] = None  # or httpx searches the disk for it with each request
 
 
 MakeNode = Callable[..., AbstractAsyncContextManager[RunningNode]]
