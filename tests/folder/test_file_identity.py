@@ -15,7 +15,8 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.upload import push
 from tests.folder.scenarios import NO_DELETE_LIMIT, Person, create_and_sync, sync
 from tests.support.api.public_links import CURL
-from tests.support.nodes import await_same_tree, pair, pause
+from tests.support.idle import await_idle
+from tests.support.nodes import pair, pause
 
 Visit = Callable[..., str | None]
 
@@ -270,7 +271,7 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
         writer = Person(tmp_path / "writer", there, "/docs", NO_DELETE_LIMIT)
         writer.create_files("delivery/photo", "offer", "one", "two")
         writer.sync()
-        await_same_tree(here, there)
+        await_idle(here, there)
         pause(here, there, is_paused=True)
         owner = Person(tmp_path / "owner", here, "/docs", NO_DELETE_LIMIT)
         whole, photo, offer, one = (
@@ -283,7 +284,7 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
         writer.write("offer", "for Jones")
         writer.sync()
         pause(here, there, is_paused=False)
-        await_same_tree(here, there)
+        await_idle(here, there)
         assert here.read("/docs/offer") == b"for Jones"
         assert (whole("photo"), photo(), offer(), one()) == (None, None, None, None)
         history = here.get("/versions/history/docs/done/photo")

@@ -9,7 +9,8 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run
-from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 
 AUTO = ("--tls", "auto")
@@ -22,7 +23,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with NodeProcess(folder / "a", *AUTO, "--name", "nas") as a:
         joining = (*AUTO, "--name", "far", "--fingerprint", a.fingerprint or "")
         with a.start_peer(folder / "b", *joining) as b:
-            await_peer_connections(a, b)
+            await_idle(a, b)
             yield a, b
 
 
@@ -62,9 +63,11 @@ def test_an_added_address_belongs_to_the_node_that_answers_and_any_node_removes_
     a, b = cluster
     reply = add(a, b.url)
     assert (reply["node_id"], reply["warning"]) == (b.node_id, None)
-    wait_until(lambda: urls(b).get(b.url) == "far")
+    await_idle(a, b)
+    assert urls(b).get(b.url) == "far"
     remove(b, b.url)
-    wait_until(lambda: b.url not in urls(a))
+    await_idle(a, b)
+    assert b.url not in urls(a)
 
 
 def test_an_address_that_is_silent_or_of_another_cluster_is_added_with_a_warning(

@@ -9,7 +9,7 @@ import pytest
 from tests.support.aeordb import AeorDB, serving
 from tests.support.commands.processes import SOON
 from tests.support.cycles import random_bytes
-from tests.support.nodes import NodeProcess, await_peer_connections, is_active, wait_until
+from tests.support.nodes import NodeProcess, is_active, wait_until
 
 
 class Two:
@@ -67,7 +67,7 @@ def joined(folder: Path) -> Iterator[Two]:
     with NodeProcess(folder / "a", *SOON) as ours, serving(AeorDB()) as theirs:
         theirs.join(ours.url, ours.key or "", theirs.url)
         theirs.peers[0].state = "active"
-        await_peer_connections(ours)
+        wait_until(lambda: is_active(ours))
         yield Two(ours, theirs)
 
 
@@ -281,13 +281,13 @@ def test_our_node_joins_an_aeordb_node(tmp_path: Path) -> None:
             (peer,) = theirs.peers
             assert peer.address.endswith(f":{ours.port}")
             peer.address, peer.state = ours.url, "active"
-            await_peer_connections(ours)
+            wait_until(lambda: is_active(ours))
             ours.put("/answer", b"from us")
             Two(ours, theirs).settle()
             assert ours.read("/hello") == b"from AeorDB"
             assert theirs.read("/answer") == b"from us"
             ours.restart()
-            await_peer_connections(ours)
+            wait_until(lambda: is_active(ours))
 
 
 def test_large_clock_skew_keeps_the_peer_in_its_honeymoon(tmp_path: Path) -> None:

@@ -14,33 +14,27 @@ from tests.support.commands.processes import (
     put_back,
     put_back_late,
 )
-from tests.support.nodes import (
-    NodeProcess,
-    await_peer_connections,
-    await_same_tree,
-    is_active,
-    pair,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, is_active, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 
 def test_restored_node_catches_up_and_replicates_its_new_writes(tmp_path: Path) -> None:
     with pair(tmp_path, "--sync-interval", "2") as (a, b):
         a.put("/old", b"1")
-        await_same_tree(a, b)
+        await_idle(a, b)
         a.put("/gone")
         copy = backup(a)
         a.delete("/gone")
         a.put("/old", b"2")
         a.put("/since", b"s")
-        await_peer_connections(a, b)
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         put_back(a, copy)
         # Write immediately, with counters that the node may already have used before the restore.
         a.put("/again", b"a")
-        await_peer_connections(a, b)
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         for node in (a, b):
             assert [node.read(path) for path in ("/old", "/since", "/again")] == [b"2", b"s", b"a"]
             assert node.read("/gone") is None
@@ -74,6 +68,7 @@ def test_backup_older_than_the_tombstone_retention_waits_for_a_decision(tmp_path
         assert b.request("POST", "/sync/absence", json={"files": "delete"}).status_code == 409
         # A file that was edited in the meantime is new work, and is kept.
         whole = {"/kept", "/since", "/written", "/gone"}
+        # The new tombstone may expire before the nodes are idle.
         wait_until(lambda: a.paths() == b.paths() == whole)
         b.post("/files/restore", path="/docs/gone")
 
@@ -83,7 +78,8 @@ def test_deciding_to_keep_brings_back_files_whose_tombstones_expired(tmp_path: P
         wait_until(lambda: absence(b).get("files") == 2)
         b.post("/sync/absence", files="keep")
         whole = {"/kept", "/since", "/gone", "/docs/gone"}
-        wait_until(lambda: a.paths() == b.paths() == whole)
+        await_idle(a, b)
+        assert a.paths() == b.paths() == whole
         assert not absence(b)
 
 
@@ -97,7 +93,8 @@ def test_new_node_need_not_wait_for_a_node_that_was_isolated_for_long(tmp_path: 
         a.post("/sync/absence", files="keep")  # the other node is gone permanently
         with a.start_peer(tmp_path / "new", *SHORT) as new:
             assert "alone for a long time" not in new.log
-            wait_until(lambda: new.read("/kept"))
+            await_idle(a, new)
+            assert new.read("/kept")
 
 
 def test_restored_node_that_ran_alone_still_needs_a_decision_when_peers_return(
@@ -105,10 +102,11 @@ def test_restored_node_that_ran_alone_still_needs_a_decision_when_peers_return(
 ) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         a.put("/gone")
-        await_same_tree(a, b)
+        await_idle(a, b)
         copy = backup(b)
         a.delete("/gone")
-        wait_until(lambda: not b.paths())
+        await_idle(a, b)
+        assert not b.paths()
         wait_until(lambda: not a.get("/files/deleted")["items"])
         a.stop()
         put_back(b, copy)
@@ -126,7 +124,8 @@ def test_filtered_member_allows_tombstone_expiry_and_its_old_backup_needs_a_deci
         b.request_json("PATCH", f"/sync/peers/{a.node_id}", json=terms)
         for path in ("/gone", "/docs/gone", "/docs/kept"):
             a.put(path)
-        wait_until(lambda: b.paths() == {"/docs/gone", "/docs/kept"})
+        await_idle(a, b)
+        assert b.paths() == {"/docs/gone", "/docs/kept"}
         copy = backup(b)
         for path in ("/gone", "/docs/gone"):
             a.delete(path)
@@ -141,28 +140,31 @@ def test_node_that_was_switched_off_for_long_resumes_automatically(tmp_path: Pat
     with pair(tmp_path, *SHORT) as (a, b):
         for path in ("/gone", "/kept"):
             a.put(path)
-        await_same_tree(a, b)
+        await_idle(a, b)
         b.stop()
         a.delete("/gone")
         time.sleep(4)
         b.start()
-        wait_until(lambda: b.paths() == {"/kept"} and is_active(b))
+        await_idle(a, b)
+        assert b.paths() == {"/kept"}
+        assert is_active(b)
         assert not absence(b)
 
 
 def test_cluster_that_was_entirely_offline_for_long_resumes_automatically(tmp_path: Path) -> None:
     with pair(tmp_path, *SHORT) as (a, b):
         a.put("/x")
-        await_same_tree(a, b)
+        await_idle(a, b)
         a.stop()
         b.stop()
         time.sleep(4)
         a.start()
         assert absence(a)["files"] is None
         b.start()
-        await_peer_connections(a, b)
+        await_idle(a, b)
         b.put("/y")
-        wait_until(lambda: a.paths() == {"/x", "/y"})
+        await_idle(a, b)
+        assert a.paths() == {"/x", "/y"}
 
 
 @pytest.mark.parametrize("what", ["moved", "unpacked over"])
@@ -197,8 +199,8 @@ def is_ready(node: NodeProcess) -> bool:
 def write_files(a: NodeProcess, b: NodeProcess) -> None:
     for path, body in FILES.items():
         a.put(path, body)
-    await_peer_connections(b)
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
 
 
 def has_files(node: NodeProcess) -> bool:
@@ -207,7 +209,7 @@ def has_files(node: NodeProcess) -> bool:
 
 def leave(node: NodeProcess) -> None:
     """Make a node hand over all its data, then kill it."""
-    await_peer_connections(node)
+    wait_until(lambda: is_active(node))
     node.request_json("PUT", "/sync/leaving")
     wait_until(lambda: node.get("/sync/leaving")["done"])
     node.kill()

@@ -6,13 +6,9 @@ from contextlib import ExitStack
 import pytest
 
 from aeorsync.config.settings import Exit
-from tests.support.nodes import (
-    NodeProcess,
-    await_peer_connections,
-    await_same_tree,
-    pause,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, pause, wait_until
+from tests.support.patches import FAST_KDF, patched
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
 
@@ -34,7 +30,7 @@ def home(stack, tmp_path):
 def far(stack, home, tmp_path):
     flags = (*AUTO, "--fingerprint", home.fingerprint)
     made = stack.enter_context(home.start_peer(tmp_path / "far", *flags))
-    await_peer_connections(home, made)
+    await_idle(home, made)
     return made
 
 
@@ -47,22 +43,15 @@ def succeed(device, *words):
 def logged_in(stack, tmp_path, name, node, *flags, url=None):
     url = url or node.url
     device = stack.enter_context(FolderProcess(tmp_path, name, f"{url}/docs", node.key, *flags))
-    device.environment["AEORSYNC_PASSPHRASE"] = "green meadow"
+    device.environment |= {"AEORSYNC_PASSPHRASE": "green meadow", **patched(FAST_KDF)}
     succeed(device, "login", url, "--key", node.key, "--fingerprint", node.fingerprint)
     del device.environment["AEORSYNC_KEY"]
     return device
 
 
-def patch_python(process, folder, module, assignment):
-    """Set a constant of a module in the processes that are started from now on."""
-    folder.mkdir(exist_ok=True)
-    (folder / "sitecustomize.py").write_text(f"import {module} as m; m.{assignment}")
-    process.environment["PYTHONPATH"] = str(folder)
-
-
-def start_as_if_alone_for_long(node, tmp_path):
+def start_as_if_alone_for_long(node):
     """Start a node that no longer expects its peers, and so does not know that it lags."""
-    patch_python(node, tmp_path, "aeorsync.cluster.peers.lag", "RECONNECT_GRACE_MS = 0")
+    node.environment |= patched("import aeorsync.cluster.peers.lag as m; m.RECONNECT_GRACE_MS = 0")
     node.start()
 
 
@@ -88,7 +77,8 @@ def test_lagging_node_never_deletes_or_rolls_back_files_of_a_device(
     succeed(laptop, "addresses", "try", far.url)
     write(laptop, dict.fromkeys(["same", "edited", "theirs", "deleted", "moved", "old/x"], "1"))
     assert laptop.once().returncode == desktop.once().returncode == 0
-    await_same_tree(home, far)
+    await_idle(home, far)
+    assert have_same_tree(home, far)
 
     # The second node misses the changes of both devices.
     if knows_it_lags:
@@ -106,10 +96,10 @@ def test_lagging_node_never_deletes_or_rolls_back_files_of_a_device(
     assert expected["theirs"] == "2"
 
     laptop.start()
-    wait_until(lambda: any(one["event"] == "pass-ended" for one in laptop.events()), 25)
+    await_idle(home, laptop)
     home.kill()
     if not knows_it_lags:
-        start_as_if_alone_for_long(far, tmp_path)
+        start_as_if_alone_for_long(far)
     before = far.get("/sync/status")["root_hash"]
     write(laptop, {"away": "3", "edited": "3"})
     expected |= {"away": "3", "edited": "3"}
@@ -120,9 +110,10 @@ def test_lagging_node_never_deletes_or_rolls_back_files_of_a_device(
     home.start()
     if knows_it_lags:
         pause(home, far, is_paused=False)
-    await_peer_connections(home, far)
+    await_idle(home, far)
     assert laptop.stop() == 0
-    await_same_tree(home, far)
+    await_idle(home, far)
+    assert have_same_tree(home, far)
     for device in (laptop, desktop):
         done = device.once()
         assert (done.returncode, contents(device)) == (0, expected), done.stdout + laptop.tail(40)
@@ -138,7 +129,8 @@ def test_lagging_node_does_not_roll_back_a_folder_that_only_downloads(
     succeed(mirror, "addresses", "try", far.url)
     write(desktop, {"edited": "1", "deleted": "1"})
     assert desktop.once().returncode == mirror.once().returncode == 0
-    await_same_tree(home, far)
+    await_idle(home, far)
+    assert have_same_tree(home, far)
     far.kill()
     expected = {"edited": "2", "new/file": "2"}
     write(desktop, expected)
@@ -146,13 +138,14 @@ def test_lagging_node_does_not_roll_back_a_folder_that_only_downloads(
     assert desktop.once().returncode == mirror.once().returncode == 0
 
     home.kill()
-    start_as_if_alone_for_long(far, tmp_path)
+    start_as_if_alone_for_long(far)
     done = mirror.once()
     assert done.returncode != Exit.NODE_UNREACHABLE
     assert contents(mirror) == expected, done.stdout
 
     # A watching client resumes by itself when the node has caught up.
-    patch_python(mirror, tmp_path / "patch", "aeorsync.folder.session", "_HELD_RECHECK_S = 1")
+    recheck_soon = "import aeorsync.folder.session as m; m._HELD_RECHECK_S = 1"
+    mirror.environment |= patched(FAST_KDF, recheck_soon)
     mirror.start()
     wait_until(lambda: any(one["event"] == "pass-ended" for one in mirror.events()), 25)
     assert contents(mirror) == expected, mirror.tail()
@@ -161,7 +154,7 @@ def test_lagging_node_does_not_roll_back_a_folder_that_only_downloads(
     write(desktop, {"later": "3"})
     assert desktop.once().returncode == 0
     wait_until(lambda: contents(mirror) == expected, 25)
-    wait_until(lambda: not mirror.status()["problems"], 25)
+    wait_until(lambda: not mirror.note()["problems"], 25)
     assert mirror.status()["state"] != "held", mirror.status()
 
 
@@ -171,7 +164,8 @@ def test_watching_client_learns_a_new_address_and_leaves_a_silent_one(stack, tmp
     laptop = logged_in(stack, tmp_path, "laptop", home, url=inside_url)
     home.put("/docs/first", b"1")
     laptop.start()
-    wait_until(lambda: "first" in contents(laptop), 25)
+    await_idle(home, laptop)
+    assert "first" in contents(laptop)
     (cache,) = (laptop.state / "aeorsync" / "addresses").glob("*.json")
     name = outside_url.replace("127.0.0.1", "localhost")
     home.request_json("POST", "/addresses", json={"url": name})
@@ -193,7 +187,8 @@ def test_commands_use_another_node_unless_they_concern_the_named_one(stack, tmp_
     tried = json.loads(succeed(laptop, "addresses", "try", far.url, "--json"))
     assert (tried["url"], tried["node_id"]) == (far.url, far.node_id)
     home.put("/docs/a", b"a")
-    await_same_tree(home, far)
+    await_idle(home, far)
+    assert have_same_tree(home, far)
 
     home.kill()
     assert succeed(laptop, "cat", "/docs/a") == "a"

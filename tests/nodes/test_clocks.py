@@ -7,7 +7,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.clock import skewed
-from tests.support.nodes import NodeProcess, await_same_tree, pair, root_of, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, pair, root_of, wait_until
 
 DAY = 86_400
 
@@ -29,7 +30,7 @@ def test_changes_made_while_a_clock_was_wrong_reach_all_nodes(tmp_path: Path, da
     with pair(tmp_path) as (a, b):
         for name in ("edited", "deleted", "moved"):
             a.put(f"/{name}", b"before")
-        await_same_tree(a, b)
+        await_idle(a, b)
         with another_time(a, days * DAY):
             a.put("/new")
             a.put("/edited", b"during")

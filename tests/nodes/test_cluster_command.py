@@ -7,14 +7,15 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, told
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair
 from tests.support.ports import free_port
 
 
 @pytest.fixture
 def node(nodes: Pair) -> NodeProcess:
     """The node that the commands connect to."""
-    await_peer_connections(*nodes)
+    await_idle(*nodes)
     return nodes[0]
 
 

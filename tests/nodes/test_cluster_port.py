@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, wait_until
 from tests.support.ports import free_port
 
 TOKEN, ADMIN, SECOND = "open sesame", "for admins", "close sesame"
@@ -101,7 +102,7 @@ def linked(folder: Path) -> Iterator[Pair]:
     with start(folder / "a") as node, NodeProcess(folder / "b") as other:
         body = {"address": other.url, "key": other.key}
         node.request_json("POST", "/sync/joining", json=body)
-        await_peer_connections(node)
+        await_idle(node, other)
         yield node, other
 
 

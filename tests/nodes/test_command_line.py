@@ -11,6 +11,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import COMMAND, Run, aeorsync, told
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL
 from tests.support.seeded import seeded_bytes
@@ -340,10 +341,11 @@ def test_a_move_replaces_no_folder_and_nothing_that_it_moved_itself(run: Run) ->
         assert run("cat", path).stdout == path.encode()
 
 
-def test_files_are_searched_by_names_and_contents(run: Run) -> None:
+def test_files_are_searched_by_names_and_contents(node: NodeProcess, run: Run) -> None:
     run("put", "-", "/searched/annual report.txt", give=b"nothing of it")
     run("put", "-", "/searched/notes.txt", give=b"where the annual report is")
-    wait_until(lambda: told(run("search", "annual", "--json"))["indexed"] == 1)
+    run("search", "annual")  # the first search creates the index
+    await_idle(node)
     found = told(run("search", "annual", "report", "--in", "/searched", "--json"))
     assert [(item["entry"]["path"], item["found_in"]) for item in found["items"]] == [
         ("/searched/annual report.txt", "name"),

@@ -6,7 +6,8 @@ from urllib.parse import urlsplit
 from tests.support.commands.machines import accept
 from tests.support.commands.processes import SOON
 from tests.support.commands.search import find, paths
-from tests.support.nodes import NodeProcess, Pair, await_same_tree, pair, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair
 
 
 def status(node: NodeProcess, url: str, key: str | None = None) -> int:
@@ -19,7 +20,9 @@ def test_cluster_search_covers_every_folder_of_a_device_and_no_other(nodes: Pair
     for path in ("/notes/a.txt", "/photos/b.txt", "/taxes/c.txt"):
         a.put(path, b"a word")
     key = accept(a, "/photos", accept(a, "/notes").key).key
-    wait_until(lambda: all(len(paths(find(one, "word"))) == 3 for one in (a, b)))
+    find(a, "word", nodes="all")  # the first search creates the indexes
+    await_idle(a, b)
+    assert all(len(paths(find(one, "word"))) == 3 for one in (a, b))
     assert sorted(paths(find(a, "word", key))) == ["/notes/a.txt", "/photos/b.txt"]
     found = find(a, "word", key, nodes="all")
     assert sorted(paths(found)) == ["/notes/a.txt", "/photos/b.txt"]
@@ -33,7 +36,8 @@ def test_what_a_device_made_on_a_node_that_missed_the_revocation_ends_on_all_nod
         a.put("/notes/a")
         a.put("/photos/a")
         laptop = accept(a, "/notes")
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         b.stop()
         a.request_json("DELETE", f"/devices/{laptop.key_id}")
         a.stop()
@@ -50,7 +54,8 @@ def test_what_a_device_made_on_a_node_that_missed_the_revocation_ends_on_all_nod
         uses.append((urlsplit(link["url"]).path, ""))
         assert all(status(b, *use) < 400 for use in uses)
         a.start()
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         assert all(status(node, *use) in {401, 404, 410} for node in (a, b) for use in uses)
 
 

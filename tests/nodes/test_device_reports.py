@@ -11,7 +11,9 @@ from aeorsync import __version__
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRegistry
 from tests.support.commands.processes import hidden_pair
-from tests.support.nodes import NodeProcess, Pair, await_same_tree, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, wait_until
+from tests.support.patches import FAST_KDF, patched
 from tests.tools.folders.clients import FolderProcess
 
 
@@ -40,7 +42,7 @@ def test_every_state_of_a_watching_client_is_shown_on_the_other_node(
     home, other = nodes
     laptop.start()
     await_state(other, laptop, "in-sync")
-    await_same_tree(home, other)
+    await_idle(home, other)
     seqs = [node.get("/sync/status")["seq"] for node in nodes]
     ((record, _),) = FolderRegistry(laptop.state / "aeorsync").all()
     with pause.request_pause(record.folder):
@@ -105,6 +107,7 @@ def test_part_of_a_private_folder_is_reported_as_its_root(
     nodes: Pair, laptop: FolderProcess, tmp_path: Path
 ) -> None:
     laptop.environment["AEORSYNC_PASSPHRASE"] = "a long enough passphrase"
+    laptop.environment |= patched(FAST_KDF)
     (laptop.root / "hush").mkdir()
     assert laptop.once("--private").returncode == 0
     done = laptop.aeorsync("sync", str(tmp_path / "hush"), laptop.url + "/hush")

@@ -21,8 +21,9 @@ from tests.support.commands.machines import (
     nas,
 )
 from tests.support.commands.processes import COMMAND
+from tests.support.idle import await_idle
 from tests.support.namespaces import NamespacePair
-from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
+from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal
 
@@ -240,7 +241,7 @@ def test_a_code_logs_in_and_lets_a_node_join(
     joining = ("--join", nas.url, "--join-token", invited(nas, is_for_node=True))
     with NodeProcess(tmp_path / "b", "--tls", "auto", *joining) as b:
         b.key = nas.key
-        await_peer_connections(b)
+        await_idle(nas, b)
         b.restart()  # the code is used up, and no longer needed
 
 

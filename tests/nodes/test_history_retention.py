@@ -8,13 +8,8 @@ import pytest
 from aeorsync.core.hashing import content_hash
 from tests.support.clock import skewed
 from tests.support.commands.processes import SOON, Run, told
-from tests.support.nodes import (
-    NodeProcess,
-    await_peer_connections,
-    await_same_tree,
-    pair,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, pair, wait_until
 from tests.support.seeded import seeded_bytes
 from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
@@ -48,7 +43,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
         old.put("/docs/saved", b"later")
         write_history(old)
         with old.start_peer(tmp_path / "new", *SOON) as new:
-            await_peer_connections(old, new)
+            await_idle(old, new)
             left = run("cluster", "leave", "--remove", "--yes", *old.client_flags)
             assert b"other nodes have all of its data" in left.stdout
             old.kill()
@@ -65,8 +60,8 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
     with tmpfs(tmp_path / "disk", "48m") as disk, NodeProcess(tmp_path / "old", *SOON) as old:
         write_history(old)
         with old.start_peer(disk / "new", *SOON) as new:
-            await_peer_connections(old, new)
-            await_same_tree(old, new)
+            await_idle(old, new)
+            assert have_same_tree(old, new)
             (disk / "slack").write_bytes(bytes(2_500_000))
             fill_disk(disk / "other")
             remove_files(disk / "slack")
@@ -149,10 +144,11 @@ def test_every_acknowledged_version_is_kept_on_every_route_and_node(tmp_path: Pa
             assert dav(method, f"/dav/{method}").is_success
         a.delete("/f")
         a.put("/f", bodies[5])
-        await_same_tree(a, b)
+        await_idle(a, b)
         b.put("/f", bodies[6])
         b.put("/f", b"last")
         hashes = {content_hash(body).hex() for body in bodies}
         for node in (a, b):
             kept = partial(node.get, "/versions/history/f")
-            wait_until(lambda kept=kept: hashes <= {one["content_hash"] for one in kept()["kept"]})
+            await_idle(a, b)
+            assert hashes <= {one["content_hash"] for one in kept()["kept"]}

@@ -17,6 +17,7 @@ from aeorsync.core.auth.tokens import ROOT, SigningKey, mint
 from aeorsync.wire.limits import MAX_CHUNK_HASHES, MAX_CHUNKS_BODY, MIB
 from aeorsync.wire.sync import IDS_TYPE
 from tests.support.commands.processes import peer_token
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, root_of, wait_until
 from tests.support.raw_http import request_head, resident_bytes, send_raw
 from tests.support.seeded import seeded_uuid
@@ -122,7 +123,7 @@ def test_applied_write_is_not_reported_as_rejected(
     answer = send_raw(
         node, request_head(node, "PUT /files/done", "Content-Length: 2") + b"ab" + b"GARBAGE\r\n"
     )
-    time.sleep(0.2)  # the write may complete after the response
+    await_idle(node)  # the write may complete after the response
     is_there = client.get("/files/done").status_code == 200
     assert is_there == (status_of(answer) == 201)
 

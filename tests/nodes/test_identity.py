@@ -10,11 +10,11 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRegistry, StatusRecord
 from tests.support.commands.processes import Run, aeorsync, refused_start, told
+from tests.support.idle import await_idle
 from tests.support.nodes import (
     NO_TLS,
     NodeProcess,
-    await_peer_connections,
-    await_same_tree,
+    is_active,
     pair,
     service,
     wait_until,
@@ -98,7 +98,8 @@ def test_node_with_an_imported_key_does_not_fetch_the_old_key_by_joining(tmp_pat
         import_key(new_key(tmp_path), a.data)
         a.start()
         b.start()
-        await_peer_connections(a, b)
+        await_idle(a, b)
+        assert is_active(b)
 
 
 # A lost root key
@@ -115,7 +116,7 @@ def works(node: NodeProcess, key: str) -> bool:
 def test_the_old_keys_are_refused_and_the_new_one_works_on_every_node(tmp_path: Path) -> None:
     with pair(tmp_path) as (a, b):
         old = a.key or ""
-        await_same_tree(a, b)
+        await_idle(a, b)
         token = a.request("POST", "/auth/token", json={"api_key": old}).json()["token"]
         reset(a.data, "--yes", code=Exit.DATA_LOCKED)
         a.stop()
@@ -124,12 +125,13 @@ def test_the_old_keys_are_refused_and_the_new_one_works_on_every_node(tmp_path: 
         assert new["revoked"] == 1
         a.start()
         a.key = b.key = new["root_key"]
-        wait_until(lambda: works(b, new["root_key"]))
+        await_idle(a, b)
+        assert works(b, new["root_key"])
         for node in (a, b):
             assert works(node, new["root_key"])
             assert not works(node, old)
             assert not works(node, token)
-        await_peer_connections(a, b)
+        await_idle(a, b)
         assert new["root_key"] not in a.log + b.log + done.stderr
 
 

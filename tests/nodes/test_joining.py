@@ -18,11 +18,11 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.aeordb import AeorDB, serving
 from tests.support.commands.processes import SOON, start_command
+from tests.support.idle import await_idle
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
-    await_peer_connections,
-    await_same_tree,
+    have_same_tree,
     is_active,
     pair,
     root_of,
@@ -60,7 +60,9 @@ def test_node_with_files_joins_another_cluster_only_with_merge(
         a.start()
         assert (a.paths(), a.peers()) == ({"/ours"}, [])
         a.restart(*SOON, *other.join_flags, "--merge")
-        wait_until(lambda: is_active(a) and a.paths() == other.paths() == {"/ours", "/theirs"})
+        await_idle(a, other)
+        assert is_active(a)
+        assert a.paths() == other.paths() == {"/ours", "/theirs"}
         with other.client(own) as client:
             assert client.get("/files/ours").status_code == 200
             kept = [item["name"] for item in client.get("/versions/snapshots").json()["items"]]
@@ -72,13 +74,15 @@ def test_node_with_files_joins_another_cluster_only_with_merge(
 def test_empty_node_joins_without_confirmation(tmp_path: Path, other: NodeProcess) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a:
         a.restart(*SOON, *other.join_flags)
-        await_same_tree(a, other)
+        await_idle(a, other)
+        assert have_same_tree(a, other)
 
 
 def test_member_may_join_any_node_of_its_own_cluster_without_confirmation(tmp_path: Path) -> None:
     with pair(tmp_path, *SOON) as (a, b), a.start_peer(tmp_path / "c", *SOON) as c:
         a.put("/x")
-        wait_until(lambda: b.paths() == c.paths() == {"/x"})
+        await_idle(a, b, c)
+        assert b.paths() == c.paths() == {"/x"}
         c.restart(*SOON, *b.join_flags)
         # The node also starts while the join target is down, since it has joined that node before.
         c.stop()
@@ -154,13 +158,13 @@ def test_joining_again_is_optional_and_adds_no_duplicate_peer_at_a_new_address(
         b.restart()
         b.flags = ()
         b.restart()
-        await_peer_connections(a, b)
+        await_idle(a, b)
         assert len(a.peers()) == len(b.peers()) == 1
 
         other = a.url.replace("127.0.0.1", "localhost")
         b.port, b.flags = free_port(), ("--join", other, "--join-token", a.key or "")
         b.restart()
-        await_peer_connections(a, b)
+        await_idle(a, b)
         assert [one["address"] for one in a.peers()] == [f"http://localhost:{b.port}"]
         assert [one["address"] for one in b.peers()] == [other]
 
@@ -191,8 +195,8 @@ def test_running_node_joins_or_is_left_unchanged(tmp_path: Path) -> None:
         # The response means that the join is durable: the node is a member after any crash.
         b.kill()
         b.start()
-        await_peer_connections(a, b)
-        wait_until(lambda: a.paths() == b.paths() == {"/ours", "/theirs"})
+        await_idle(a, b)
+        assert a.paths() == b.paths() == {"/ours", "/theirs"}
         for node, key in product((a, b), (a.key, b.key)):
             assert node.request("GET", "/files/ours", key).text == "/ours"
         again = join(b, a).json()
@@ -206,13 +210,14 @@ def test_the_node_without_peers_adopts_the_signing_key_of_the_cluster(tmp_path: 
         # A node that is restarting may not respond at all.
         with suppress(httpx.TransportError):
             assert not b.request("GET", "/system/ready").is_success
-        await_peer_connections(a, b)
+        await_idle(a, b)
         with NodeProcess(tmp_path / "c", *SOON) as c:
             a.put("/x")
             reply = join(a, c).json()
             assert (reply["node_id"], reply["is_restarting"]) == (c.node_id, False)
-            await_peer_connections(c)
-            wait_until(lambda: c.paths() == {"/x"} and root_of(a) == root_of(b) == root_of(c))
+            await_idle(a, b, c)
+            assert c.paths() == {"/x"}
+            assert root_of(a) == root_of(b) == root_of(c)
 
 
 class Forgetful(Relay):
@@ -243,8 +248,8 @@ def test_join_keeps_its_filter_even_if_the_response_is_lost(
         wire.captured = bytearray()
         assert join(a, other, address=wire.url, merge=True, **only).status_code == 503
         assert a.link(other)["sync_paths"] == ["/public/**"]
-        await_peer_connections(other)
-        wait_until(lambda: other.read("/public/x"))
+        await_idle(a, other)
+        assert other.read("/public/x")
         assert other.read("/secret") is None
 
 
@@ -274,11 +279,13 @@ def test_all_nodes_know_all_names_including_those_of_offline_nodes(tmp_path: Pat
     with NodeProcess(tmp_path / "a", *SOON, "--name", "alpha") as a:
         with a.start_peer(tmp_path / "b", *SOON, "--name", "beta") as b:
             a.change(b, label="mum's")
-            wait_until(lambda: names(a) == names(b) == {a.node_id: "alpha", b.node_id: "beta"})
+            await_idle(a, b)
+            assert names(a) == names(b) == {a.node_id: "alpha", b.node_id: "beta"}
             assert (link(a), link(b)) == (("beta", "mum's"), ("alpha", None))
         assert names(a)[b.node_id] == "beta"
         with a.start_peer(tmp_path / "c", *SOON, AEORSYNC_NAME="gamma") as c:
-            wait_until(lambda: names(c).get(b.node_id) == "beta")
+            await_idle(a, b, c)
+            assert names(c).get(b.node_id) == "beta"
         with NodeProcess(tmp_path / "b", *SOON, "--name", "bravo"):
             wait_until(lambda: names(a)[b.node_id] == "bravo")
 
@@ -293,7 +300,9 @@ def test_duplicate_node_name_is_refused_on_join_but_gets_a_suffix_on_restart(
         assert refused.value.code == Exit.JOIN_REFUSED
         assert not (tmp_path / "b").exists()
         with NodeProcess(tmp_path / "b", *joining, "attic") as b:
-            wait_until(lambda: names(a).get(b.node_id) == "attic")
+            await_idle(a, b)
+            assert names(a).get(b.node_id) == "attic"
         # A node that is renamed at a restart must still start, so its name gets a suffix.
         with NodeProcess(tmp_path / "b", *SOON, "--name", "nas") as b:
-            wait_until(lambda: names(a)[b.node_id] == f"nas-{str(b.node_id)[-4:]}")
+            await_idle(a, b)
+            assert names(a)[b.node_id] == f"nas-{str(b.node_id)[-4:]}"

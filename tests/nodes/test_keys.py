@@ -9,7 +9,8 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, aeorsync, told
-from tests.support.nodes import NodeProcess, Pair, await_same_tree, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, have_same_tree
 
 READ = [{"/docs/**": "-r--l---"}]
 
@@ -18,7 +19,7 @@ READ = [{"/docs/**": "-r--l---"}]
 def nodes(nodes: Pair) -> Pair:
     nodes[0].put("/docs/a.txt")
     nodes[0].put("/b.txt")
-    await_same_tree(*nodes)
+    await_idle(*nodes)
     return nodes
 
 
@@ -33,42 +34,50 @@ def refresh(node: NodeProcess, token: str) -> httpx.Response:
 def test_a_key_made_on_one_node_works_on_the_other_until_it_is_revoked(nodes: Pair) -> None:
     a, b = nodes
     made = a.post("/auth/keys", rules=READ)
-    wait_until(lambda: status(b, made["key"]) == 200)
+    await_idle(a, b)
+    assert status(b, made["key"]) == 200
     assert status(b, made["key"], "/files/b.txt") == 404
     assert b.request("DELETE", f"/auth/keys/{made['key_id']}").status_code == 200
     assert status(b, made["key"]) == 401
-    wait_until(lambda: status(a, made["key"]) == 401)
+    await_idle(a, b)
+    assert status(a, made["key"]) == 401
 
 
 def test_user_deactivated_on_one_node_is_rejected_on_the_other(nodes: Pair) -> None:
     a, b = nodes
     ada = a.post("/system/users", username="ada", rules=READ)
     made = a.post("/auth/keys", user_id=ada["user_id"])
-    wait_until(lambda: status(b, made["key"]) == 200)
+    await_idle(a, b)
+    assert status(b, made["key"]) == 200
     url = f"/system/users/{ada['user_id']}"
     b.request_json("PATCH", url, json={"is_active": False})
     assert status(b, made["key"]) == 401
-    wait_until(lambda: status(a, made["key"]) == 401)
+    await_idle(a, b)
+    assert status(a, made["key"]) == 401
     a.request_json("PATCH", url, json={"is_active": True})
-    wait_until(lambda: status(b, made["key"]) == 200)
+    await_idle(a, b)
+    assert status(b, made["key"]) == 200
     a.request_json("DELETE", url)
     assert status(a, made["key"]) == 401
-    wait_until(lambda: status(b, made["key"]) == 401)
+    await_idle(a, b)
+    assert status(b, made["key"]) == 401
 
 
 def test_refresh_token_works_on_any_node_and_reuse_revokes_its_chain_on_all(nodes: Pair) -> None:
     a, b = nodes
     made = a.post("/auth/keys", rules=READ)
     first = a.post("/auth/token", api_key=made["key"], include_refresh=True)["refresh_token"]
-    await_same_tree(a, b)
+    await_idle(a, b)
     second = refresh(b, first).json()
     assert status(b, second["token"]) == 200
     assert status(b, second["token"], "/files/b.txt") == 404
     third = refresh(b, second["refresh_token"]).json()["refresh_token"]
     # Send an old token to the other node once that node has received the new ones.
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     assert refresh(a, first).status_code == 401
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     assert refresh(b, third).status_code == 401
     assert refresh(a, third).status_code == 401
     assert status(b, made["key"]) == 200
@@ -93,9 +102,11 @@ def test_a_session_that_ended_on_one_node_ends_on_all(nodes: Pair) -> None:
     ).cookies.values()
     cookies = {f"aeorsync-{node.port}": token for node in nodes}
     with httpx.Client(cookies=cookies, headers=page, verify=a.trust, trust_env=False) as browser:
-        wait_until(lambda: browser.get(f"{b.url}/files/").status_code == 200)
+        await_idle(a, b)
+        assert browser.get(f"{b.url}/files/").status_code == 200
         browser.delete(f"{a.url}/console/session")
-        wait_until(lambda: browser.get(f"{b.url}/files/").status_code == 401)
+        await_idle(a, b)
+        assert browser.get(f"{b.url}/files/").status_code == 401
 
 
 # Commands

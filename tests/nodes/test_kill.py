@@ -18,7 +18,8 @@ from aeorsync.wire.blobs import CommitRequest
 from tests.api.blob_calls import FRAMES, file_entry, framed_body
 from tests.support.balancer import Balancer
 from tests.support.commands.processes import aeorsync
-from tests.support.nodes import NodeProcess, Pair, await_same_tree, pair, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 KILLS = 6
@@ -72,7 +73,8 @@ def test_no_acknowledged_write_is_lost_to_kills(tmp_path: Path) -> None:
             writer.is_over.set()
         for writer in writers:
             writer.join()
-        await_same_tree(*nodes)
+        await_idle(*nodes)
+        assert have_same_tree(*nodes)
         acknowledged = {path: body for w in writers for path, body in w.acknowledged.items()}
         assert len(acknowledged) > 20
         for node in nodes:
@@ -165,14 +167,17 @@ def test_retry_at_another_node_does_not_repeat_the_change(nodes: Pair) -> None:
     a, b = nodes
     with Balancer([a.port, b.port]) as line, Client(line.url, a.key) as client:
         client.put("/file", b"x")
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         lose = line.drops_response = Loser()
         lock = client.put("/lock", b"mine", base="", on_conflict="refuse")
         assert not lock.conflict
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         lose.is_on = True
         client.move("/file", "/moved")
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         first, second = (port for _, path, port in line.requests if path.startswith("/files/lock"))
         assert first != second
         for node in (a, b):
@@ -200,7 +205,8 @@ def test_large_files_and_folders_upload_through_a_round_robin_balancer(
         client.put("/bytes", large[1:])
         aeorsync("put", tmp_path / "source", "/folder", "--url", line.url, "--key", a.key)
 
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     for node in nodes:
         assert node.read("/from-disk") == large
         assert node.read("/bytes") == large[1:]

@@ -13,12 +13,12 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.advice import find_recommended_command
 from tests.support.commands.processes import SOON, Run, absence, aeorsync, backup, peer_token, told
+from tests.support.idle import await_idle
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
     Pair,
-    await_peer_connections,
-    await_same_tree,
+    have_same_tree,
     is_active,
     mesh,
     pair,
@@ -50,15 +50,18 @@ def test_tombstone_expires_everywhere_once_all_members_have_acknowledged_it(
     a, b, c = trio
     a.put("/gone", b"x")
     c.put("/kept", b"x")
-    wait_until(lambda: all(node.read("/gone") and node.read("/kept") for node in trio))
+    await_idle(*trio)
+    assert all(node.read("/gone") and node.read("/kept") for node in trio)
     b.delete("/gone")
     wait_until(lambda: trash(a) == trash(b) == trash(c) == ["/gone"])
     wait_until(lambda: all(trash(node) == [] for node in trio))
     assert [node.read("/gone") for node in trio] == [None] * 3
     assert all(item["acknowledged_at"] for item in a.members().values())
-    await_same_tree(*trio)
+    await_idle(*trio)
     c.restart()
-    wait_until(lambda: is_active(c) and root_of(a) == root_of(b) == root_of(c))
+    await_idle(*trio)
+    assert is_active(c)
+    assert root_of(a) == root_of(b) == root_of(c)
     assert [node.read("/gone") for node in trio] == [None] * 3
     assert [node.read("/kept") for node in trio] == [b"x"] * 3
 
@@ -68,7 +71,9 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
 ) -> None:
     a, b, c = trio
     a.put("/gone", b"x")
-    wait_until(lambda: c.read("/gone") and b.read("/gone"))
+    await_idle(*trio)
+    assert c.read("/gone")
+    assert b.read("/gone")
     c.stop()
     b.delete("/gone")
     wait_until(lambda: trash(a) == ["/gone"])
@@ -96,7 +101,9 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
     assert caught.value.code == Exit.JOIN_REFUSED
     shutil.rmtree(c.data)
     c.start()
-    wait_until(lambda: is_active(c) and root_of(a) == root_of(c))
+    await_idle(a, c)
+    assert is_active(c)
+    assert root_of(a) == root_of(c)
     assert c.node_id != old
     assert not c.read("/gone")
     assert a.members()[c.node_id]["removed_at"] is None
@@ -128,7 +135,8 @@ def leave(data: Path, code: int = 0) -> str:
 def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: Path) -> None:
     with pair(tmp_path, *SOON) as (a, b):
         b.put("/docs/plan")
-        wait_until(lambda: a.paths() == b.paths() != set())
+        await_idle(a, b)
+        assert a.paths() == b.paths() != set()
         a.request_json("DELETE", f"/sync/members/{b.node_id}")
         wait_until(lambda: try_put(b, "/new").status_code == 403)
         for _ in range(2):
@@ -149,19 +157,21 @@ def test_a_removed_node_refuses_changes_and_comes_back_with_its_files(tmp_path: 
         b.put("/alone")
         b.restart(*SOON, *a.join_flags, "--merge")
         assert b.node_id != old
-        wait_until(lambda: a.paths() == b.paths() >= {"/docs/plan", "/alone"})
+        await_idle(a, b)
+        assert a.paths() == b.paths() >= {"/docs/plan", "/alone"}
 
 
 def test_joining_a_node_that_left_does_not_count_its_former_cluster_members(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path, *SOON) as (a, b):
-        wait_until(lambda: a.node_id in b.members())
+        assert a.node_id in b.members()
         b.stop()
         leave(b.data)
         b.restart(*SOON)
         with b.start_peer(tmp_path / "new", *SOON) as new:
-            wait_until(lambda: root_of(b) == root_of(new))
+            await_idle(b, new)
+            assert root_of(b) == root_of(new)
             assert new.members().keys() == {b.node_id, new.node_id}
             for node in (b, new):
                 asked = partial(
@@ -175,7 +185,8 @@ def test_copy_of_a_data_folder_becomes_a_separate_node_beside_the_original(
 ) -> None:
     with pair(tmp_path, *SOON) as (a, b):
         b.put("/docs/plan")
-        wait_until(lambda: a.paths() == b.paths() != set())
+        await_idle(a, b)
+        assert a.paths() == b.paths() != set()
         copy = backup(b)
         leave(copy)
         with a.start_peer(copy, *SOON, "--merge") as clone:
@@ -183,7 +194,8 @@ def test_copy_of_a_data_folder_becomes_a_separate_node_beside_the_original(
             assert clone.node_id != b.node_id
             clone.put("/from-the-clone")
             whole = {"/original", "/from-the-clone", "/docs/plan"}
-            wait_until(lambda: a.paths() == b.paths() == clone.paths() >= whole)
+            await_idle(a, b, clone)
+            assert a.paths() == b.paths() == clone.paths() >= whole
 
 
 def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
@@ -193,7 +205,8 @@ def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
         policy = {"path": "/photos", "writers": [writer.node_id]}
         a.request_json("PUT", "/sync/policies", json=policy)
         writer.put("/photos/a")
-        wait_until(lambda: "/photos/a" in c.paths())
+        await_idle(a, writer, c)
+        assert "/photos/a" in c.paths()
         here = a.client_flags
         name = str(writer.node_id)
         asked = run("cluster", "remove", name, *here, code=2).stderr.decode()
@@ -237,8 +250,10 @@ def test_node_that_leaves_continues_alone_with_all_its_files(tmp_path: Path) -> 
     with pair(tmp_path, *flags) as (a, b):
         a.put("/x")
         b.put("/y")
-        wait_until(lambda: a.paths() == {"/x", "/y"})
-        wait_until(lambda: b.paths() == {"/x", "/y"} and is_active(a))
+        await_idle(a, b)
+        assert a.paths() == {"/x", "/y"}
+        assert b.paths() == {"/x", "/y"}
+        assert is_active(a)
         leave(b.data, Exit.DATA_LOCKED)
         b.stop()
         left = b.node_id
@@ -265,9 +280,10 @@ def test_node_that_leaves_continues_alone_with_all_its_files(tmp_path: Path) -> 
         b.flags = (*b.flags, "--merge")
         b.start()
         # Files that only one side deleted are back.
-        wait_until(
-            lambda: is_active(a) and is_active(b) and a.paths() == b.paths() == {"/x", "/y"}
-        )
+        await_idle(a, b)
+        assert is_active(a)
+        assert is_active(b)
+        assert a.paths() == b.paths() == {"/x", "/y"}
         assert b.node_id != left
         there = b.get("/sync/members")["items"]
         assert sum(not one["removed_at"] for one in there) == 2
@@ -279,7 +295,7 @@ def tidied_up(folder: Path) -> Iterator[Pair]:
     with pair(folder, *SOON) as (a, b):
         for name in ("both", "a-tidied", "b-tidied"):
             a.put(f"/{name}", name.encode())
-        await_same_tree(a, b)
+        await_idle(a, b)
         b.stop()
         leave(b.data)
         a.request_json("DELETE", f"/sync/members/{b.node_id}")
@@ -304,8 +320,10 @@ def test_deletions_made_while_separated_are_applied_only_after_confirmation(
         wait_until(lambda: absence(b).get("files") == 1)
         b.post("/sync/absence", files=choice)
         whole = {"/both", "/b-tidied"} | ({"/a-tidied"} if choice == "keep" else set())
-        wait_until(lambda: a.paths() == b.paths() == whole)
-        wait_until(lambda: is_active(a) and root_of(a) == root_of(b))
+        await_idle(a, b)
+        assert a.paths() == b.paths() == whole
+        assert is_active(a)
+        assert root_of(a) == root_of(b)
         assert a.get("/sync/conflicts")["items"] == []
 
 
@@ -358,7 +376,8 @@ def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
         second.put("/new")
 
         write(first, 2)
-        wait_until(lambda: b"/data" in run("policies", "list", *here).stdout)
+        await_idle(first, second)
+        assert b"/data" in run("policies", "list", *here).stdout
         refused = run("cluster", "leave", *here, code=1)
         assert b"/data/** needs 2 nodes, and without this one there are 1" in refused.stderr
         assert not second.get(_LEAVING)["leaving"]
@@ -371,9 +390,9 @@ def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
 def test_star_topology_reconnects_when_its_hub_leaves(tmp_path: Path, run: Run) -> None:
     flags = ("--topology", "explicit", *SOON)
     with pair(tmp_path, *flags) as (hub, a), hub.start_peer(tmp_path / "c", *flags) as b:
-        await_peer_connections(hub, a, b)
+        await_idle(hub, a, b)
         a.put("/before")
-        await_same_tree(a, b)
+        await_idle(a, b)
         run("cluster", "leave", "--remove", "--yes", *hub.client_flags)
         hub.stop()
         a.put("/a")
@@ -383,12 +402,13 @@ def test_star_topology_reconnects_when_its_hub_leaves(tmp_path: Path, run: Run) 
 
 def test_a_node_that_left_brings_no_old_members_into_a_third_cluster(tmp_path: Path) -> None:
     with pair(tmp_path, *SOON) as (a, b), NodeProcess(tmp_path / "c", *SOON) as c:
-        wait_until(lambda: a.node_id in b.members())
+        assert a.node_id in b.members()
         b.stop()
         leave(b.data)
         a.request_json("DELETE", f"/sync/members/{b.node_id}")
         b.restart(*SOON, *c.join_flags, "--merge")
-        await_same_tree(b, c)
+        await_idle(b, c)
+        assert have_same_tree(b, c)
         assert c.members().keys() == b.members().keys() == {b.node_id, c.node_id}
         asked = partial(c.request, "PUT", "/files/a", headers={"X-Consistency": "quorum"})
         wait_until(lambda: asked(content=b"x").is_success)
@@ -400,6 +420,7 @@ def test_a_node_that_left_brings_no_old_members_into_a_third_cluster(tmp_path: P
         def present(node: NodeProcess) -> set[int]:
             return {number for number, one in node.members().items() if not one["removed_at"]}
 
-        wait_until(lambda: all(present(node) == everybody for node in (a, b, c)))
-        await_same_tree(a, b, c)
+        await_idle(a, b, c)
+        assert all(present(node) == everybody for node in (a, b, c))
+        assert have_same_tree(a, b, c)
         assert c.get("/sync/conflicts")["items"] == []

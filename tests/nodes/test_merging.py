@@ -2,7 +2,8 @@
 
 from pathlib import Path
 
-from tests.support.nodes import NodeProcess, await_same_tree, pair, pause, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, pair, pause
 
 
 def conflicts(node: NodeProcess) -> list[str]:
@@ -14,7 +15,7 @@ def test_two_nodes_merge_edits_made_while_apart_and_leave_an_undone_merge_alone(
         a.request_json("PUT", "/sync/policies", json={"path": "/", "conflicts": "merge"})
         for path in ("/note", "/overlap", "/probe"):
             a.put(path, b"a\nb\nc\n")
-        await_same_tree(a, b)
+        await_idle(a, b)
         pause(a, b, is_paused=True)
         for node, texts in ((a, (b"?\nb\nc\n", b"A\nb\nc\n")), (b, (b"a\nb\n?\n", b"a\nb\nC\n"))):
             for text in texts:
@@ -22,19 +23,21 @@ def test_two_nodes_merge_edits_made_while_apart_and_leave_an_undone_merge_alone(
             node.put("/overlap", node.url.encode())
         b.restart()
         pause(a, b, is_paused=False)
-        wait_until(lambda: a.read("/note") == b.read("/note") == b"A\nb\nC\n")
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert a.read("/note") == b.read("/note") == b"A\nb\nC\n"
+        assert have_same_tree(a, b)
         assert conflicts(a) == conflicts(b) == ["/overlap"]
 
         version = b.request("GET", "/files/note").headers["x-aeorsync-version"]
         b.post("/sync/conflicts/note", undo=version)
-        await_same_tree(a, b)
+        await_idle(a, b)
         a.restart()
         # Once a later conflict is merged, the node has had its chance to merge this one.
         base = {"X-AeorSync-Base": a.request("GET", "/files/probe").headers["etag"]}
         for text in (b"A\nb\nc\n", b"a\nb\nC\n"):
             a.request_json("PUT", "/files/probe", content=text, headers=base)
-        wait_until(lambda: b.read("/probe") == b"A\nb\nC\n")
+        await_idle(a, b)
+        assert b.read("/probe") == b"A\nb\nC\n"
         for node in (a, b):
             asked = {"pick": "merge", "by_policy": True}
             reply = node.request("POST", "/sync/conflicts/note", json=asked)

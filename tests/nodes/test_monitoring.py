@@ -12,15 +12,8 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from tests.support.commands.processes import hidden_pair
-from tests.support.nodes import (
-    NodeProcess,
-    Pair,
-    await_peer_connections,
-    await_same_tree,
-    is_active,
-    pair,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, is_active, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 """Cycles that the node ran itself. Cycles run by its peer are reported slightly later."""
@@ -54,22 +47,15 @@ def metric(node: NodeProcess, name: str, **labels: str) -> float:
     return sum(samples)
 
 
-def rest(nodes: Pair) -> None:
-    """Wait until both nodes are in sync and no cycle is running."""
-    await_same_tree(*nodes)
-    wait_until(lambda: not any(history(node, status="running") for node in nodes))
-
-
 def cycles_of(nodes: Pair, *paths: tuple[str, bytes]) -> list[dict[str, Any]]:
     """Write files on the first node, and return the resulting cycles of the second."""
-    rest(nodes)
+    await_idle(*nodes)
     a, b = nodes
     last = pulls(b)[0]["id"]
     for path, body in paths:
         assert a.request("PUT", f"/files{path}", content=body).status_code == 201
-    rest(nodes)
-    wait_until(lambda: pulls(b)[0]["id"] > last)
-    rest(nodes)
+    await_idle(*nodes)
+    assert pulls(b)[0]["id"] > last
     return [row for row in pulls(b) if row["id"] > last]
 
 
@@ -99,9 +85,9 @@ def test_history_counts_the_files_and_bytes_of_each_cycle(nodes: Pair) -> None:
 
 
 def test_idle_pair_is_in_sync_and_stays_healthy(nodes: Pair) -> None:
-    rest(nodes)
+    await_idle(*nodes)
     good = {"healthy": True, "unhealthyNodes": [], "laggyNodes": [], "avgLagMs": 0}
-    wait_until(lambda: nodes[1].get("/sync/health") == good)
+    assert nodes[1].get("/sync/health") == good
     before = len(pulls(nodes[1]))
     time.sleep(1.5)
     assert nodes[1].get("/sync/health") == good
@@ -111,7 +97,7 @@ def test_idle_pair_is_in_sync_and_stays_healthy(nodes: Pair) -> None:
 
 def test_event_stream_reports_completed_cycles(nodes: Pair) -> None:
     a, b = nodes
-    rest(nodes)
+    await_idle(*nodes)
     path = "/system/events?events=syncs_completed"
     with a.client() as writer, b.client() as client, client.stream("GET", path) as events:
         lines = events.iter_lines()
@@ -129,7 +115,7 @@ def test_event_stream_reports_completed_cycles(nodes: Pair) -> None:
 
 def test_health_and_metrics_report_a_peer_that_dies_and_returns(nodes: Pair) -> None:
     a, b = nodes
-    rest(nodes)
+    await_idle(*nodes)
     a.kill()
     wait_until(lambda: not is_active(b))
     wait_until(lambda: b.get("/sync/health")["unhealthyNodes"] == [a.node_id], 60)
@@ -138,15 +124,15 @@ def test_health_and_metrics_report_a_peer_that_dies_and_returns(nodes: Pair) -> 
     assert metric(b, "peer_lag_seconds") >= 10
     assert metric(b, "peer_state", state="active") == 0
     a.start()
-    wait_until(lambda: b.get("/sync/health")["healthy"])
-    wait_until(lambda: metric(b, "peer_lag_seconds") == 0)
+    await_idle(a, b)
+    assert b.get("/sync/health")["healthy"]
+    assert metric(b, "peer_lag_seconds") == 0
     assert metric(b, "peer_state", state="active") == 1
 
 
 def test_cycle_interrupted_by_kill_9_is_marked_failed_at_the_next_start(nodes: Pair) -> None:
     a, b = nodes
-    await_peer_connections(b)
-    rest(nodes)
+    await_idle(a, b)
     # Freeze the peer, so that a cycle with it cannot finish.
     a.process.send_signal(signal.SIGSTOP)
     try:
@@ -162,7 +148,8 @@ def test_cycle_interrupted_by_kill_9_is_marked_failed_at_the_next_start(nodes: P
     [row] = [row for row in history(b) if row["id"] == running["id"]]
     assert (row["status"], row["error"]) == ("failed", "the node stopped")
     assert history(b, status="failed", peer=a.node_id)[0]["id"] == row["id"]
-    wait_until(lambda: history(b)[0]["id"] > row["id"])
+    await_idle(a, b)
+    assert history(b)[0]["id"] > row["id"]
 
 
 def test_damaged_ledger_does_not_stop_a_node(node: NodeProcess) -> None:
@@ -195,7 +182,8 @@ def test_sender_and_receiver_record_matching_history_rows(tmp_path: Path) -> Non
         for number in range(5):
             a.put(f"/{number}", seeded_bytes(10_000))
         assert b.post("/sync/trigger")["peers_synced"] == 1
-        wait_until(lambda: changes(a, "push"))
+        await_idle(a, b)
+        assert changes(a, "push")
         [taken], [given] = changes(b, "pull"), changes(a, "push")
         assert (given["files"], given["status"]) == (taken["files"], "success")
         assert taken["files"] >= 5
@@ -209,7 +197,8 @@ def test_sender_and_receiver_record_matching_history_rows(tmp_path: Path) -> Non
 
         b.put("/pushed", seeded_bytes(10_000))
         assert b.post("/sync/trigger?direction=push")["peers_synced"] == 1
-        wait_until(lambda: changes(a, "pull"))
+        await_idle(a, b)
+        assert changes(a, "pull")
         [given], [taken] = changes(b, "push"), changes(a, "pull")
         assert [given[name] for name in FACTS] == [taken[name] for name in FACTS]
         assert len(changes(a, "push")) == len(changes(b, "pull")) == 1
@@ -248,7 +237,8 @@ def test_pull_is_monitored_stopped_and_resumed(tmp_path: Path) -> None:
         assert 2 * SIZE <= progress["bytes_done"] < SIZE * FILES
 
         assert stop(b) == {"stopped": [{"node_id": a.node_id, "direction": "pull"}]}
-        wait_until(lambda: history(b, status="partial"))
+        await_idle(b)
+        assert history(b, status="partial")
         assert peer_of(b)["progress"] is None
         assert stop(b) == b.post("/sync/stop") == {"stopped": []}
         assert b.request("POST", "/sync/stop?peer=5").status_code == 404
@@ -295,7 +285,8 @@ def test_frozen_node_is_marked_failed_and_recovers_without_suspecting_its_peer(
         def is_(node: NodeProcess, presence: str) -> bool:
             return peer_of(node)["presence"] == presence
 
-        wait_until(lambda: is_(a, "active") and is_(b, "active"))
+        assert is_(a, "active")
+        assert is_(b, "active")
         b.process.send_signal(signal.SIGSTOP)
         began = time.monotonic()
         wait_until(lambda: is_(a, "suspected"))

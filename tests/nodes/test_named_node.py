@@ -9,7 +9,9 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.remote.address_cache import AddressCache, Route
-from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, pause
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, pause
+from tests.support.patches import FAST_KDF, patched
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
 
@@ -32,8 +34,10 @@ def home(stack, tmp_path):
 @pytest.fixture
 def laptop(stack, tmp_path, home):
     device = stack.enter_context(FolderProcess(tmp_path, "laptop", f"{home.url}/docs", home.key))
-    (tmp_path / "sitecustomize.py").write_text(AS_IF_REMOTE)
-    device.environment |= {"PYTHONPATH": str(tmp_path), "AEORSYNC_PASSPHRASE": "green meadow"}
+    device.environment |= {
+        "AEORSYNC_PASSPHRASE": "green meadow",
+        **patched(AS_IF_REMOTE, FAST_KDF),
+    }
     del device.environment["AEORSYNC_KEY"]
     succeed(device, "login", home.url, "--key", home.key, "--fingerprint", home.fingerprint)
     return device
@@ -44,7 +48,7 @@ def far(stack, tmp_path, home, laptop):
     """A second node, which the laptop has used last."""
     flags = (*AUTO, "--fingerprint", home.fingerprint)
     made = stack.enter_context(home.start_peer(tmp_path / "far", *flags))
-    await_peer_connections(home, made)
+    await_idle(home, made)
     route = Route(home.node_id, made.url, made.node_id)
     cache_of(laptop, home).update(lambda known: known.with_route(home.url, route))
     return made
@@ -62,19 +66,20 @@ def succeed(device, *words):
 
 def test_private_convert_keeps_files_that_the_node_used_last_lacks(home, far, laptop):
     home.put("/docs/both", b"1")
-    await_same_tree(home, far)
+    await_idle(home, far)
     pause(home, far, is_paused=True)
     home.put("/docs/only-home", b"2")
     done = laptop.aeorsync("private", "convert", str(laptop.root), "/docs", "--yes")
     pause(home, far, is_paused=False)
-    await_same_tree(home, far)
+    await_idle(home, far)
+    assert have_same_tree(home, far)
     assert succeed(laptop, "cat", "/docs/only-home") == "2"
     assert done.returncode in {Exit.OK, Exit.PROBLEMS}, done.stderr
 
 
 def test_invite_waits_on_the_node_that_issued_the_code(stack, tmp_path, home, far, laptop):
     home.put("/docs/a", b"1")
-    await_same_tree(home, far)
+    await_idle(home, far)
     command = [sys.executable, "-m", "aeorsync", "invite", "/docs"]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
     invite = stack.enter_context(subprocess.Popen(command, env=laptop.environment, **pipes))

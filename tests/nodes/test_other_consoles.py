@@ -6,7 +6,8 @@ from typing import Any
 import httpx
 
 from tests.support.commands.processes import SOON
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, pair, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 CLUSTER = "/api/console/cluster"
@@ -44,9 +45,10 @@ def test_replication_is_monitored_stopped_and_restarted_through_the_console_api(
     assert tell(b, "stop").json()["status"] == "not_running"
     b.change(a, bandwidth_limit=0)
     assert tell(b, "replicate", {"peer": "west", "direction": "pull"}).status_code == 200
-    wait_until(lambda: b.read("/slow") == body)
+    await_idle(a, b)
+    assert b.read("/slow") == body
 
-    wait_until(lambda: ask(b, "stats")["total_bytes_synced"] >= len(body))
+    assert ask(b, "stats")["total_bytes_synced"] >= len(body)
     stats = ask(b, "stats")
     assert (stats["total_nodes"], stats["active_replications"]) == (1, 0)
     assert stats["average_bandwidth"] > 0
@@ -61,7 +63,8 @@ def test_nodes_are_added_changed_and_removed_by_name(tmp_path: Path) -> None:
         [node] = ask(b, "nodes")["nodes"]
         assert (node["name"], node["enabled"], node["status"]) == ("gone", False, "offline")
         assert tell(b, "nodes/add", {**nowhere, "enabled": True}).json()["status"] == "success"
-        wait_until(lambda: ask(b, "nodes")["nodes"][0]["status"] == "online")
+        await_idle(a, b)
+        assert ask(b, "nodes")["nodes"][0]["status"] == "online"
         for _ in range(2):
             assert tell(b, "nodes/remove", {"name": "gone"}).json()["status"] == "success"
         assert ask(b, "nodes") == {"nodes": []}
@@ -127,7 +130,8 @@ def test_failed_operation_leaves_no_unfiltered_peer_connection(tmp_path: Path) -
     with pair(tmp_path, "--topology", "explicit") as (a, b):
         b.change(a, label="west wing")
         assert "Successfully" in done(b, "update_node", hostname="west wing")["message"]
-        wait_until(lambda: a.members()[b.node_id]["addresses"])
+        await_idle(a, b)
+        assert a.members()[b.node_id]["addresses"]
         # Once b is stopped, a recognizes only the addresses that b has announced so far.
         announced = a.members()[b.node_id]["addresses"][0]
         a.request_json("DELETE", f"/sync/peers/{b.node_id}")
@@ -153,8 +157,8 @@ def test_cluster_is_built_and_dismantled_with_harper_operations(tmp_path: Path) 
 
         reply = done(a, "add_node", **let_in(b))
         assert reply == {"message": f"Successfully added '{host(b)}' to cluster"}
-        await_peer_connections(a, b)
-        wait_until(lambda: a.paths() == b.paths() == {"/a", "/b"})
+        await_idle(a, b)
+        assert a.paths() == b.paths() == {"/a", "/b"}
         shown = done(a, "cluster_status")
         [connection] = shown["connections"]
         assert (shown["type"], shown["node_name"], shown["is_enabled"]) == (
@@ -168,8 +172,8 @@ def test_cluster_is_built_and_dismantled_with_harper_operations(tmp_path: Path) 
         connections = [let_in(b), let_in(c)]
         reply = done(a, "configure_cluster", connections=connections)
         assert reply == {"message": "Cluster successfully configured."}
-        await_peer_connections(c)
-        wait_until(lambda: c.paths() == {"/a", "/b"})
+        await_idle(a, b, c)
+        assert c.paths() == {"/a", "/b"}
         # By now a node may have learned the host name that its peer advertises, so compare ports.
         routes = done(a, "cluster_get_routes")
         assert [route["port"] for route in routes] == [b.port, c.port]
@@ -180,14 +184,16 @@ def test_cluster_is_built_and_dismantled_with_harper_operations(tmp_path: Path) 
         assert reply == {"message": f"Successfully updated '{host(c)}'"}
         assert done(a, "cluster_status")["connections"][1]["subscriptions"] == [wish]
         c.put("/dev/docs/x")
-        wait_until(lambda: "/dev/docs/x" in a.paths())
+        await_idle(a, c)
+        assert "/dev/docs/x" in a.paths()
 
         reply = done(a, "remove_node", hostname=host(c))
         assert reply == {"message": f"Successfully removed '{host(c)}' from cluster"}
         assert done(a, "cluster_get_routes") == routes[:1]
         assert operate(a, "remove_node", hostname=host(c)).status_code == 404
         a.put("/later")
-        wait_until(lambda: "/later" in b.paths())
+        await_idle(a, b)
+        assert "/later" in b.paths()
         assert "/later" not in c.paths()
 
 

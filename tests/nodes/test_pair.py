@@ -5,14 +5,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from tests.support.nodes import (
-    NodeProcess,
-    Pair,
-    await_peer_connections,
-    await_same_tree,
-    pair,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair
 from tests.support.relay import Relay
 from tests.support.seeded import seeded_bytes
 
@@ -26,7 +20,8 @@ def test_file_content_and_metadata_replicate(nodes: Pair) -> None:
     body = seeded_bytes(1_000_000)
     headers = {"X-AeorSync-Mtime": "1234567890123.5", "X-AeorSync-Mode": "755"}
     a.request_json("PUT", "/files/kept/tool.bin", content=body, headers=headers)
-    wait_until(lambda: b.read("/kept/tool.bin") == body)
+    await_idle(a, b)
+    assert b.read("/kept/tool.bin") == body
 
     here, there = (node.request("HEAD", "/files/kept/tool.bin").headers for node in nodes)
     for name in ("etag", "x-aeordb-created"):
@@ -40,17 +35,20 @@ def test_folders_symlinks_renames_and_deletes_replicate(nodes: Pair) -> None:
     a.post("/files/mkdir", path="/empty/folder")
     a.request_json("PUT", "/links/shortcut", json={"target": "old/name.txt"})
     a.put("/old/name.txt", b"content")
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     assert b.get("/links/shortcut")["target"] == "old/name.txt"
     assert b.read("/shortcut") == b"content"
     assert [item["name"] for item in b.get("/files/empty/")["items"]] == ["folder"]
 
     b.request_json("PATCH", "/files/old", json={"to": "/new"})
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     assert (a.read("/new/name.txt"), a.read("/old/name.txt")) == (b"content", None)
 
     a.delete("/new/name.txt")
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     assert b.read("/new/name.txt") is None
 
 
@@ -71,7 +69,7 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
     with pair(tmp_path) as (a, b):
         for name in ("both", "delete-a", "delete-b", "same", "renamed", "kind"):
             a.put(f"/{name}", b"base")
-        await_same_tree(a, b)
+        await_idle(a, b)
         b.stop()
         for name in ("both", "delete-b", "created", "kind"):
             a.put(f"/{name}", b"by a")
@@ -86,7 +84,7 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
         b.delete("/delete-b")
         b.request_json("PUT", "/links/kind", json={"target": "elsewhere"})
         a.start()
-        await_same_tree(a, b)
+        await_idle(a, b)
 
         expected = {
             "/both": "ConcurrentModify",
@@ -110,7 +108,8 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
         b.post("/sync/conflicts/both", pick="loser")
         for path in expected.keys() - {"/both"}:
             b.post(f"/sync/resolve{path}", pick="winner")
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         assert a.read("/both") == b.read("/both") == b"by a"
         assert conflict_types(a) == conflict_types(b) == {}
 
@@ -129,12 +128,13 @@ def test_scattered_edits_of_a_large_file_transfer_only_small_deltas(tmp_path: Pa
         joining = ("--join", relay.url, "--join-token", a.key or "")
         with NodeProcess(tmp_path / "b", *joining) as b:
             b.key = a.key
-            await_peer_connections(b)
+            await_idle(a, b)
             a.put("/f", old)
-            await_same_tree(a, b)
+            await_idle(a, b)
             before = relay.bytes_forwarded + relay.bytes_returned
             a.put("/f", bytes(new))
-            await_same_tree(a, b)
+            await_idle(a, b)
+            assert have_same_tree(a, b)
             assert relay.bytes_forwarded + relay.bytes_returned - before < 25_000
             assert b.read("/f") == new
 
@@ -157,7 +157,8 @@ def test_author_of_a_file_is_known_on_every_node(nodes: Pair) -> None:
     a, b = nodes
     with a.client(key(a, "ada")) as ada, a.client(key(a, "bob")) as bob:
         first = ada.put("/files/x/plan", content=b"one").raise_for_status()
-        wait_until(lambda: author(b, "/x/plan") == "ada")
+        await_idle(a, b)
+        assert author(b, "/x/plan") == "ada"
         said = b.get("/versions/history/x/plan")["history"][0]["author"]
         assert said["username"] == "root"
         # The same bytes from another user create no new version, so Ada remains the author.
@@ -186,7 +187,8 @@ def test_each_side_of_a_conflict_has_its_author(nodes: Pair) -> None:
             return [one["author"]["label"] for one in said]
 
         assert sides(a) == ["dan", "cyd"]
-        wait_until(lambda: sides(b) == ["dan", "cyd"])
+        await_idle(a, b)
+        assert sides(b) == ["dan", "cyd"]
         cyd.post("/sync/conflicts/c", json={"pick": "winner"}).raise_for_status()
         said = a.get("/versions/history/c")
         assert said["history"][0]["author"]["label"] == "dan"
@@ -227,7 +229,8 @@ def test_tasks_schedules_and_lifecycle_settings_survive_a_crash(tmp_path: Path) 
     with NodeProcess(tmp_path / "a", "--cors-origins", preflight["Origin"]) as node:
         assert node.request("OPTIONS", "/files/a", headers=preflight).status_code == 204
         task = node.post("/system/tasks/gc")
-        wait_until(lambda: status_of(node, task) == "completed")
+        await_idle(node)
+        assert status_of(node, task) == "completed"
         node.post("/system/cron", id="often", task_type="verify", schedule="*/5 * * * *")
         node.request("DELETE", "/system/cron/cleanup").raise_for_status()
         node.request_json("PUT", "/system/lifecycle", json={"snapshot_writes_enabled": False})
@@ -244,5 +247,6 @@ def test_retention_settings_replicate_but_schedules_stay_local(nodes: Pair) -> N
     a.post("/system/cron", id="x", task_type="snapshot", schedule="0 1 1 1 *")
     a.request_json("PUT", "/system/lifecycle", json={"snapshot_retention": {"auto_months": 2}})
 
-    wait_until(lambda: b.get("/system/lifecycle")["snapshot_retention"]["auto_months"] == 2)
+    await_idle(a, b)
+    assert b.get("/system/lifecycle")["snapshot_retention"]["auto_months"] == 2
     assert [one["id"] for one in b.get("/system/cron")["items"]] == ["cleanup", "gc"]

@@ -17,11 +17,14 @@ from aeorsync.config.folder_list import list_folders, user_pauses
 from aeorsync.config.folder_status import ClientState, FolderStatus
 from aeorsync.config.free_space import free_space
 from aeorsync.config.values import Exit
+from aeorsync.core.private.slots import Kdf
 from aeorsync.errors import ConflictError
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.download.free_space import FreedSpace
 from aeorsync.folder.ledger.registry import FolderState
+from tests.support.fast_kdf import derive_keys
 from tests.support.nodes import NodeProcess, wait_until
+from tests.support.patches import FAST_KDF, patched
 from tests.tools.folders.clients import FolderProcess
 
 
@@ -223,6 +226,8 @@ def test_after_a_crash_in_free_space_a_client_with_the_old_settings_deletes_noth
     service: Service, monkeypatch: pytest.MonkeyPatch, flags: str
 ) -> None:
     service.environment["AEORSYNC_PASSPHRASE"] = "correct horse battery staple"
+    service.environment |= patched(FAST_KDF)
+    monkeypatch.setattr(Kdf, "derive_keys", derive_keys)
     service.configure(docs=flags)
     for name in "abc":
         service.save(f"docs/old/{name}", name.encode())

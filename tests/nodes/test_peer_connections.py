@@ -9,14 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests.support.commands.processes import SOON, pull_twice, seconds_until
-from tests.support.nodes import (
-    NodeProcess,
-    Pair,
-    await_peer_connections,
-    await_same_tree,
-    pair,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_until
 from tests.support.ports import free_port
 from tests.support.relay import Relay
 from tests.support.seeded import seeded_bytes
@@ -34,7 +28,8 @@ def test_healthy_peer_connection_becomes_active_and_reports_clock_statistics(nod
     b.change(a, enabled=False)
     assert (b.link(a)["state"], b.link(a)["reason"]) == ("disconnected", "paused")
     b.change(a, enabled=True)
-    wait_until(lambda: b.link(a)["state"] == "active")
+    await_idle(a, b)
+    assert b.link(a)["state"] == "active"
     for where in (b.link(a), b.get("/sync/status")["peers"][0]):
         assert abs(where["clock_offset_ms"]) < 1000
         assert 0 <= where["round_trip_ms"] < 1000
@@ -62,7 +57,8 @@ def test_data_received_uncompressed_is_still_stored_compressed(nodes: Pair) -> N
     body = b"text" * 200_000 + seeded_bytes(300_000)
     b.change(a, compression="none")
     a.put("/plain", body)
-    wait_until(lambda: b.read("/plain") == body)
+    await_idle(a, b)
+    assert b.read("/plain") == body
     b.change(a, compression=None)
     packs = sum(path.stat().st_size for path in b.data.glob("packs/*"))
     assert packs < sum(path.stat().st_size for path in a.data.glob("packs/*")) + 500_000
@@ -75,7 +71,8 @@ def test_lifting_a_bandwidth_limit_applies_to_transfers_in_progress(nodes: Pair)
     a.put("/crawling", body)
     wait_until(lambda: b.get("/sync/status")["peers"][0]["progress"])
     b.change(a, bandwidth_limit=0)
-    wait_until(lambda: b.read("/crawling") == body, 20)
+    await_idle(a, b)
+    assert b.read("/crawling") == body
 
 
 def test_removing_a_peer_removes_the_connection_on_both_nodes(tmp_path: Path) -> None:
@@ -85,11 +82,11 @@ def test_removing_a_peer_removes_the_connection_on_both_nodes(tmp_path: Path) ->
         assert answer == both
         assert a.peers() == b.peers() == []
         a.put("/after", b"1")
-        time.sleep(0.3)
+        await_idle(a, b)
         assert b.read("/after") is None
         a.post("/sync/peers", address=b.url)
         b.post("/sync/peers", address=a.url)
-        await_same_tree(a, b)
+        await_idle(a, b)
         b.kill()
         answer = a.request_json("DELETE", f"/sync/peers/{b.node_id}")
         assert (answer["removed"], answer["peer_told"]) == (True, False)
@@ -108,18 +105,19 @@ def test_a_change_goes_through_a_chain_and_no_chunk_comes_back(tmp_path: Path) -
         b = stack.enter_context(a.start_peer(tmp_path / "b", *flags, port=port))
         c = stack.enter_context(b.start_peer(tmp_path / "c", *CHAIN))
         everybody = (a, b, c)
-        await_peer_connections(*everybody)
+        await_idle(*everybody)
         assert [len(node.peers()) for node in everybody] == [1, 2, 1]
-        await_same_tree(*everybody)
+        await_idle(*everybody)
         before = wire.bytes_returned
         a.put("/chain", body)
-        wait_until(lambda: c.read("/chain") == body)
-        await_same_tree(*everybody)
-        time.sleep(0.5)
+        await_idle(*everybody)
+        assert c.read("/chain") == body
+        assert have_same_tree(*everybody)
         assert wire.bytes_returned - before < 20_000
         seq = a.get("/sync/status")["seq"]
         c.put("/back", body[::-1])
-        wait_until(lambda: a.read("/back") == body[::-1])
+        await_idle(*everybody)
+        assert a.read("/back") == body[::-1]
         assert wire.bytes_returned - before > len(body)
         assert a.get("/sync/status")["seq"] == seq + 1
 
@@ -147,13 +145,15 @@ def test_edge_node_connected_with_a_filter_never_receives_excluded_files(
     terms = {"address": f"http://127.0.0.1:{port}", "label": "CDN Edge", "sync_paths": PUBLIC}
     origin.request_json("POST", "/sync/peers", json=terms)
     with origin.start_peer(tmp_path / "edge", port=port) as edge:
-        await_peer_connections(origin, edge)
-        wait_until(lambda: edge.read("/public/a"))
+        await_idle(origin, edge)
+        assert edge.read("/public/a")
         origin.put("/private/b")
         origin.put("/public/b")
         edge.put("/public/edge")
         edge.put("/other/edge")
-        wait_until(lambda: edge.read("/public/b") and origin.read("/public/edge"))
+        await_idle(origin, edge)
+        assert edge.read("/public/b")
+        assert origin.read("/public/edge")
         pull_twice(edge, origin)
         public = {"/public/a", "/public/b", "/public/edge"}
         assert edge.paths() == public | {"/other/edge"}
@@ -165,13 +165,14 @@ def test_filter_can_be_set_widened_and_narrowed_on_a_connected_edge_node(
     origin: NodeProcess, tmp_path: Path
 ) -> None:
     with origin.start_peer(tmp_path / "edge") as edge:
-        await_peer_connections(origin, edge)
-        wait_until(lambda: edge.read("/private/a"))
+        await_idle(origin, edge)
+        assert edge.read("/private/a")
         origin.change(edge, sync_paths=PUBLIC)
         origin.put("/private/late")
         origin.put("/more/late")
         origin.put("/public/late")
-        wait_until(lambda: edge.read("/public/late"))
+        await_idle(origin, edge)
+        assert edge.read("/public/late")
         assert edge.paths() == {"/public/a", "/private/a", "/public/late"}
         origin.delete("/private/a")
         pull_twice(edge, origin)
@@ -190,7 +191,7 @@ def test_folder_switching_between_origin_and_edge_keeps_filtered_files_and_edits
     origin: NodeProcess, tmp_path: Path
 ) -> None:
     with origin.start_peer(tmp_path / "edge") as edge:
-        await_peer_connections(origin, edge)
+        await_idle(origin, edge)
         origin.change(edge, sync_paths=PUBLIC)
         origin.put("/private/b")
         wait_until(lambda: edge.link(origin)["keeps_back"])
@@ -222,7 +223,7 @@ def test_peer_connection_inherits_node_settings_until_they_are_overridden(tmp_pa
             link = b.link(a)
             return link["compression"], link["bandwidth_limit"], link["inherited"]
 
-        await_peer_connections(b)
+        await_idle(a, b)
         assert shown_terms() == ("gzip", 300, ["compression", "bandwidth_limit"])
         shown = b.get(f"{CONSOLE}/status")
         assert (shown["compression"], shown["bandwidth_limit"]) == ("gzip", 300)
@@ -235,7 +236,7 @@ def test_peer_connection_inherits_node_settings_until_they_are_overridden(tmp_pa
         b.change(a, compression=None, bandwidth_limit=None)
         assert shown_terms() == ("none", 200, ["compression", "bandwidth_limit"])
 
-        await_peer_connections(b)
+        await_idle(a, b)
         began = time.monotonic()
         a.put("/slow", bytes(400_000))
         wait_until(lambda: b.read("/slow") == bytes(400_000))
@@ -249,10 +250,12 @@ def test_with_auto_sync_off_files_sync_on_request_but_keys_sync_immediately(
         a.put("/theirs", b"1")
         b.put("/ours", b"2")
         made = a.post("/auth/keys", rules=[{"/**": "-r--l---"}])
-        wait_until(lambda: b.request("GET", "/files/", made["key"]).status_code == 200)
+        await_idle(a, b)
+        assert b.request("GET", "/files/", made["key"]).status_code == 200
         time.sleep(2.5)  # two sync intervals, in which no file may arrive
         a.request_json("DELETE", f"/auth/keys/{made['key_id']}")
-        wait_until(lambda: b.request("GET", "/files/", made["key"]).status_code == 401)
+        await_idle(a, b)
+        assert b.request("GET", "/files/", made["key"]).status_code == 401
         assert b.read("/theirs") is a.read("/ours") is None
         link = b.link(a)
         assert (link["state"], link["auto_sync"]) == ("active", False)
@@ -267,4 +270,5 @@ def test_with_auto_sync_off_files_sync_on_request_but_keys_sync_immediately(
         assert a.read("/ours") == b"2"
         a.put("/later", b"3")
         assert b.post(f"{CONSOLE}/replicate", direction="pull")["status"] == "success"
-        wait_until(lambda: b.read("/later") == b"3")
+        await_idle(a, b)
+        assert b.read("/later") == b"3"

@@ -11,15 +11,9 @@ from typing import Any
 import pytest
 
 from tests.support.commands.processes import SOON
+from tests.support.idle import await_idle
 from tests.support.name_server import NAME, NameServer
-from tests.support.nodes import (
-    NodeProcess,
-    await_peer_connections,
-    await_same_tree,
-    is_active,
-    pair,
-    wait_until,
-)
+from tests.support.nodes import NodeProcess, have_same_tree, is_active, pair, wait_until
 from tests.support.ports import REFUSING_URL, free_port
 
 
@@ -42,14 +36,18 @@ def test_nodes_that_joined_in_a_chain_keep_syncing_when_the_first_is_killed(
         a = stack.enter_context(NodeProcess(tmp_path / "a", *SOON))
         b = stack.enter_context(a.start_peer(tmp_path / "b", *SOON))
         c = stack.enter_context(b.start_peer(tmp_path / "c", *SOON))
-        wait_until(lambda: is_linked(a, b, c))
+        await_idle(a, b, c)
+        assert is_linked(a, b, c)
         a.kill()
         b.put("/after", b"1")
-        wait_until(lambda: c.read("/after") == b"1")
+        await_idle(b, c)
+        assert c.read("/after") == b"1"
         # A node that joins later learns of the dead node too, and of those it did not join
         # directly.
         d = stack.enter_context(c.start_peer(tmp_path / "d", *SOON))
-        wait_until(lambda: is_active(d) and d.node_id in {one["node_id"] for one in b.peers()})
+        await_idle(b, c, d)
+        assert is_active(d)
+        assert d.node_id in {one["node_id"] for one in b.peers()}
         a.start()
         wait_until(lambda: is_linked(a, b, c, d))
 
@@ -69,7 +67,7 @@ def test_srv_records_connect_nodes_and_a_dns_failure_changes_nothing(tmp_path: P
         flags = ("--config", str(config), "--peers-srv-interval", "1")
         c = stack.enter_context(NodeProcess(tmp_path / "c", *auth, *flags))
         c.key = a.key
-        await_peer_connections(c)
+        wait_until(lambda: is_active(c))
         assert srv(c) == {
             "name": NAME,
             "addresses": sorted([REFUSING_URL, a.url]),
@@ -132,7 +130,8 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
     with pair(folder) as (a, b), a.start_peer(folder / "c") as c:
         b.post("/sync/peers", address=c.url)
         c.post("/sync/peers", address=b.url)
-        wait_until(lambda: is_linked(a, b, c))
+        await_idle(a, b, c)
+        assert is_linked(a, b, c)
         yield [a, b, c]
 
 
@@ -154,7 +153,9 @@ def test_node_announces_its_new_address_to_its_peers(nodes: Nodes) -> None:
     wait_until(lambda: is_linked(*nodes), SOON_S)
     assert (a.link(b)["label"], a.link(b)["excludes"]) == ("west", ["/not-here/**"])
     b.put("/from-there", b"2")
-    wait_until(lambda: c.read("/from-there") and b.read("/while-away"))
+    await_idle(*nodes)
+    assert c.read("/from-there")
+    assert b.read("/while-away")
     a.change(b, excludes=None)
 
 
@@ -167,7 +168,8 @@ def test_two_nodes_that_swap_addresses_reconnect_to_each_other_and_to_a_third(
     a.port, b.port = b.port, a.port
     start(a, b)
     wait_until(lambda: is_linked(*nodes), SOON_S)
-    await_same_tree(*nodes)
+    await_idle(*nodes)
+    assert have_same_tree(*nodes)
 
 
 def test_two_nodes_that_both_move_find_each_other_through_a_third(nodes: Nodes) -> None:
@@ -188,7 +190,8 @@ def test_nodes_that_all_move_together_find_each_other_through_their_settings(nod
         node.flags = ("--peers", ",".join(other.url for other in nodes))
     start(*nodes)
     wait_until(lambda: is_linked(*nodes), SOON_S)
-    await_same_tree(*nodes)
+    await_idle(*nodes)
+    assert have_same_tree(*nodes)
 
 
 @contextmanager

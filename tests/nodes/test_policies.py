@@ -10,7 +10,8 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from tests.support.commands.processes import SOON, Run, backup, pull_twice, put_back, told
-from tests.support.nodes import NodeProcess, await_same_tree, mesh, pair, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, mesh, pair, wait_until
 from tests.support.seeded import seeded_bytes
 from tests.support.synced_folders import SyncedFolder
 
@@ -35,13 +36,17 @@ def test_only_writers_replicate_changes_and_a_new_writer_sends_its_earlier_ones(
 ) -> None:
     with pair(tmp_path, *SOON) as (a, b):
         b.put("/photos/early")
-        wait_until(lambda: a.read("/photos/early"))
+        await_idle(a, b)
+        assert a.read("/photos/early")
         say(a, "/photos", writers=[a.node_id])
-        wait_until(lambda: knows(b, "/photos/**"))
+        await_idle(a, b)
+        assert knows(b, "/photos/**")
         b.put("/photos/mine")
         b.put("/notes/mine")
         a.put("/photos/theirs")
-        wait_until(lambda: a.read("/notes/mine") and b.read("/photos/theirs"))
+        await_idle(a, b)
+        assert a.read("/notes/mine")
+        assert b.read("/photos/theirs")
         pull_twice(a, b)
         assert a.paths() == {"/photos/early", "/photos/theirs", "/notes/mine"}
         assert b.paths() == a.paths() | {"/photos/mine"}
@@ -59,7 +64,8 @@ def test_replica_only_changes_do_not_spread_even_through_a_synced_folder(tmp_pat
     with pair(tmp_path, *SOON) as (a, b):
         for name in ("keep", "gone", "edited"):
             a.put(f"/n/{name}")
-        wait_until(lambda: b.paths() == a.paths())
+        await_idle(a, b)
+        assert b.paths() == a.paths()
         b.request_json("PATCH", f"/sync/members/{b.node_id}", json={"replica_only": True})
         folder = SyncedFolder(tmp_path / "folder", b, "/n", Options())
         folder.sync()
@@ -68,7 +74,8 @@ def test_replica_only_changes_do_not_spread_even_through_a_synced_folder(tmp_pat
         b.put("/n/new", b"by b")
         assert folder.sync().failures == ()
         a.put("/theirs")
-        wait_until(lambda: b.read("/theirs"))
+        await_idle(a, b)
+        assert b.read("/theirs")
         pull_twice(a, b)
         folder.node = a
         for _ in range(2):
@@ -89,13 +96,16 @@ def test_status_explains_files_that_a_new_node_lacks_because_their_writer_is_gon
     ):
         nas.put("/photos/one")
         say(nas, "/photos", writers=[nas.node_id])
-        wait_until(lambda: old.read("/photos/one") and knows(old, "/photos/**"))
+        await_idle(nas, old)
+        assert old.read("/photos/one")
+        assert knows(old, "/photos/**")
         nas.stop()
         here = old.client_flags
         run("cluster", "remove", "nas", "--yes", *here)
         with old.start_peer(tmp_path / "new", "--name", "new") as new:
             old.put("/notes")
-            wait_until(lambda: new.read("/notes"))
+            await_idle(old, new)
+            assert new.read("/notes")
             assert not new.read("/photos/one")
             there = new.client_flags
             text = run("cluster", "status", *there).stdout.decode()
@@ -134,7 +144,8 @@ def test_policies_are_set_listed_and_removed_by_commands(run: Run, node: NodePro
 def test_role_given_at_startup_cannot_be_overridden_and_is_known_to_peers(tmp_path: Path) -> None:
     closed = ("--reject-local-writes", "on")
     with NodeProcess(tmp_path / "a") as a, a.start_peer(tmp_path / "b", *closed) as b:
-        wait_until(lambda: a.members().get(b.node_id, {}).get("reject_local_writes"))
+        await_idle(a, b)
+        assert a.members().get(b.node_id, {}).get("reject_local_writes")
         assert not a.members()[a.node_id]["reject_local_writes"]
         url = f"/sync/members/{b.node_id}"
         answer = a.request("PATCH", url, json={"reject_local_writes": False})
@@ -148,7 +159,8 @@ def test_role_given_at_startup_cannot_be_overridden_and_is_known_to_peers(tmp_pa
         for enabled in (False, True):  # this way, a request starts the peer connection
             b.change(a, enabled=enabled)
         a.put("/theirs")
-        wait_until(lambda: b.read("/theirs"))
+        await_idle(a, b)
+        assert b.read("/theirs")
         assert b.link(a)["sync_status"]["last_error"] is None
 
 
@@ -168,10 +180,12 @@ def nodes(tmp_path: Path) -> Iterator[Nodes]:
 def spread(nodes: Nodes, copies: int, bodies: dict[str, bytes]) -> None:
     """Store files in a folder whose policy requires this many copies."""
     nodes[0].request_json("PUT", "/sync/policies", json={"path": "/data", "copies": copies})
-    wait_until(lambda: all(knows(node, "/data/**") for node in nodes))
+    await_idle(*nodes)
+    assert all(knows(node, "/data/**") for node in nodes)
     for path, body in bodies.items():
         nodes[0].put(path, body)
-    await_same_tree(*nodes)
+    await_idle(*nodes)
+    assert have_same_tree(*nodes)
 
 
 def some_files(count: int) -> dict[str, bytes]:

@@ -13,11 +13,15 @@ from functools import partial
 from pathlib import Path
 
 from aeorsync import Client
+from aeorsync.core.private.slots import Kdf
 from aeorsync.folder.ledger.private_key import FILE
 from tests.support import second_reader
 from tests.support.commands.private_folders import NAME, TEXT, home, is_on_the_node
 from tests.support.commands.processes import COMMAND, aeorsync
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.fast_kdf import derive_keys
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess
+from tests.support.patches import FAST_KDF, patched
 from tests.support.terminal import Terminal
 from tests.tools.folders.trees import look
 
@@ -49,9 +53,11 @@ def test_two_devices_sync_a_private_folder_that_the_node_cannot_read(node, tmp_p
         one.start()
         (other.root / f"{NAME}-2").write_text(TEXT)
         assert other.once().returncode == 0
-        wait_until((one.root / f"{NAME}-2").exists)
+        await_idle(node, one)
+        assert (one.root / f"{NAME}-2").exists()
         (one.root / NAME).unlink()
-        wait_until(lambda: any(event.get("event") == "deleted" for event in one.events()))
+        await_idle(node, one)
+        assert any(event.get("event") == "deleted" for event in one.events())
     assert "deleted locally" in other.once().stdout
     assert not is_on_the_node(node, NAME)
     assert not is_on_the_node(node, TEXT)
@@ -96,7 +102,7 @@ PASSPHRASE = "grüne Wiese"
 
 
 def test_the_second_reader_reads_what_the_client_wrote(node: NodeProcess, tmp_path: Path) -> None:
-    one = home(node, tmp_path, "one", PASSPHRASE)
+    one = home(node, tmp_path, "one", PASSPHRASE, has_real_kdf=True)
     contents = {
         "empty": b"",
         "sixteen letters.": b"needs no zeros",
@@ -162,11 +168,14 @@ def test_server_side_restores_skip_a_private_folder_and_report_it(
         assert (one.root / "a.txt").read_text() == "tuesday"
 
 
-def test_passphrase_is_prompted_for_while_a_file_is_piped_to_standard_input(node, environment):
+def test_passphrase_is_prompted_for_while_a_file_is_piped_to_standard_input(
+    node, environment, monkeypatch
+):
+    monkeypatch.setattr(Kdf, "derive_keys", derive_keys)
     with Client(node.url, node.key) as client:
         client.make_private("/diary", passphrase="open sesame")
         line = f"echo text | {shlex.join(COMMAND)} put - /diary/a"
-        with Terminal(["sh", "-c", line], environment) as terminal:
+        with Terminal(["sh", "-c", line], environment | patched(FAST_KDF)) as terminal:
             terminal.await_text("Passphrase of /diary (not shown): ", 120)
             terminal.type("open sesame\n")
             terminal.await_text("1 file stored", 120)

@@ -19,7 +19,8 @@ from aeorsync.config.settings import Exit
 from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import aeorsync
 from tests.support.forward_proxy import ForwardProxy
-from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.proxies import KINDS, documented_config, running_proxy
 from tests.support.seeded import seeded_bytes
 from tests.tools.folders.clients import FolderProcess
@@ -179,10 +180,12 @@ def test_nodes_are_peers_through_a_proxy(place: Place, tmp_path: Path) -> None:
     a, name = place.node, f"/{tmp_path.name}"
     with NodeProcess(tmp_path / "b", *joining, *trusting) as b:
         b.key = a.key
-        await_peer_connections(b)
+        await_idle(a, b)
         a.put("/there", b"there" * 100_000)
         b.put(name, b"here" * 100_000)
-        wait_until(lambda: b.read("/there") == b"there" * 100_000 and a.read(name))
+        await_idle(a, b)
+        assert b.read("/there") == b"there" * 100_000
+        assert a.read(name)
         a.request_json("DELETE", f"/sync/members/{b.node_id}")
 
 
@@ -296,7 +299,8 @@ def test_watched_folder_receives_changes_through_a_forward_proxy(
         with folder, node.client() as client:
             folder.await_state("in-sync")
             client.put("/files/notes/news", content=b"x").raise_for_status()
-            wait_until((folder.root / "news").exists, 10)
+            await_idle(node, folder)
+            assert (folder.root / "news").exists()
         assert proxy.requests
 
 
@@ -313,7 +317,7 @@ def test_nodes_tunnel_tls_through_a_proxy_only_if_there_is_no_direct_route(
         joining = ("--join", f"https://{host}:{a.port}", "--join-token", a.key or "")
         with NodeProcess(tmp_path / "b", *joining, *flags, HTTPS_PROXY=proxy.address) as b:
             b.key = a.key
-            await_peer_connections(b)
+            wait_until(lambda: is_active(b))
         assert set(proxy.requests) == ({f"CONNECT {host}:{a.port}"} if host == BEHIND else set())
 
 

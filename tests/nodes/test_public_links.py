@@ -5,7 +5,8 @@ from pathlib import Path
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, told
-from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, wait_until
 
 
 def curl(*words: str, data: bytes = b"") -> bytes:
@@ -16,23 +17,26 @@ def curl(*words: str, data: bytes = b"") -> bytes:
 
 def test_public_link_works_on_every_node(tmp_path: Path, node: NodeProcess, run: Run) -> None:
     with node.start_peer(tmp_path / "b") as other, node.client() as client:
-        await_peer_connections(other)
+        await_idle(node, other)
         client.put("/files/docs/plan.txt", content=b"Monday").raise_for_status()
         client.post("/files/mkdir", json={"path": "/inbox"}).raise_for_status()
 
         made = told(run("share", "/docs", "--password", "--json", give=b"sesame\n"))
         assert set(made) == {"url", "key_id", "path", "title", "hand_in", "expires_at"}
         file = made["url"].replace(node.url, other.url) + "/plan.txt"
-        wait_until(lambda: curl("-u", ":sesame", file) == b"Monday")
+        await_idle(node, other)
+        assert curl("-u", ":sesame", file) == b"Monday"
         assert b"AUTH_REQUIRED" in curl(file)
 
         inbox = told(run("share", "/inbox", "--hand-in", "--json"))["url"]
         place = inbox.replace(node.url, other.url) + "/a.txt"
         wait_until(lambda: b"handed_in" in curl("-T", "-", place, data=b"mine"))
-        wait_until(lambda: client.get("/files/inbox/a.txt").content == b"mine")
+        await_idle(node, other)
+        assert client.get("/files/inbox/a.txt").content == b"mine"
 
         assert b"1 public link updated" in run("mv", "/docs", "/old").stdout
-        wait_until(lambda: curl("-u", ":sesame", file) == b"Monday")
+        await_idle(node, other)
+        assert curl("-u", ":sesame", file) == b"Monday"
         items = told(run("share", "--list", "--json"))["items"]
         shown = [(one["path"], one["url"], one["state"]) for one in items]
         assert shown == [("/old", made["url"], "open"), ("/inbox", inbox, "open")]
@@ -43,7 +47,8 @@ def test_public_link_works_on_every_node(tmp_path: Path, node: NodeProcess, run:
         assert b"LAST USED" in listed
 
         run("keys", "revoke", "docs")
-        wait_until(lambda: b"ENDED" in curl(file))
+        await_idle(node, other)
+        assert b"ENDED" in curl(file)
 
 
 def test_download_counts_replicate_and_survive_a_restart(
@@ -56,9 +61,11 @@ def test_download_counts_replicate_and_survive_a_restart(
     url = node.request("POST", "/auth/keys", json={"public_link": {"path": "/a"}}).json()["url"]
     with node.start_peer(tmp_path / "b") as other:
         url = url.replace(node.url, other.url)
-        wait_until(lambda: curl("-H", "Accept: application/json", url).count(b'"size":1') == 1)
+        await_idle(node, other)
+        assert curl("-H", "Accept: application/json", url).count(b'"size":1') == 1
         assert curl(url, url, url) == b"111"
-        wait_until(lambda: downloads(node) == 3)
+        await_idle(node, other)
+        assert downloads(node) == 3
         assert curl(url, url, url) == b"111"
         other.restart()
         assert downloads(other) == 6

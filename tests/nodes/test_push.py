@@ -8,7 +8,7 @@ import pytest
 
 from aeorsync.cluster.connections import loops
 from tests.support.commands.processes import hidden_pair, seconds_until
-from tests.support.nodes import NodeProcess, Pair, await_same_tree, wait_until
+from tests.support.nodes import NodeProcess, Pair, have_same_tree, wait_until
 from tests.support.seeded import seeded_bytes
 
 
@@ -29,7 +29,7 @@ def test_changes_replicate_in_both_directions_through_a_firewall(nodes: Pair) ->
     a.put("/from/a.txt", b"a")
     wait_until(lambda: a.read("/from/b.bin") == body)
     wait_until(lambda: b.read("/from/a.txt") == b"a")
-    await_same_tree(*nodes)
+    wait_until(lambda: have_same_tree(*nodes))
     assert state_of(a)["state"] == "disconnected"
     wait_until(lambda: state_of(b)["last_push_at"] is not None)
     assert state_of(b)["push_error"] is None
@@ -45,7 +45,7 @@ def test_changes_replicate_in_both_directions_through_a_firewall(nodes: Pair) ->
     wait_until(is_pushed_without_grace_period)  # a busy machine may delay any one attempt
     b.delete("/from/b.bin")
     wait_until(lambda: a.read("/from/b.bin") is None)
-    await_same_tree(*nodes)
+    wait_until(lambda: have_same_tree(*nodes))
 
 
 def test_manually_triggered_push_finishes_before_the_response(nodes: Pair) -> None:
@@ -78,7 +78,7 @@ def test_kills_during_a_push_leave_no_partial_file_and_the_next_push_resumes(
             victim.start()
         b.change(a, bandwidth_limit=0)
         wait_until(lambda: a.read("/big") == body)
-        await_same_tree(a, b)
+        wait_until(lambda: have_same_tree(a, b))
         # Only the data in flight when the receiver was killed was sent twice.
         assert packed(a) < left + 1.02 * len(body)
 

@@ -15,14 +15,9 @@ from aeorsync.storage.data_folder import DataFolder, open_repository
 from tests.support.advice import find_recommended_command
 from tests.support.commands.processes import SOON, Run, absence, told
 from tests.support.commands.recommended import advice, make_conflict
-from tests.support.nodes import (
-    NodeProcess,
-    Pair,
-    await_peer_connections,
-    await_same_tree,
-    pair,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_until
+from tests.support.patches import patched
 from tests.support.ports import REFUSING_URL
 
 
@@ -62,9 +57,10 @@ def test_recommended_command_connects_a_node_without_peers(run: Run, two: Pair) 
         run("peers", "remove", str(b.node_id), "--url", a.url)
         hint = run(*words, "--url", a.url, code=code)
         run(*advice(hint, "peers add", **{"http://host:6830": b.url}))
-        await_peer_connections(a)
+        await_idle(a, b)
         a.put(f"/{words[-1]}")
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
     assert b.paths() == {"/status", "/list", "/push"}
 
 
@@ -121,7 +117,7 @@ def test_node_with_the_only_copies_and_too_few_peers_leaves_as_recommended(
     paths = [f"/films/{number}" for number in range(30)]
     for path in paths:
         b.put(path, path.encode() * 1000)
-    await_same_tree(a, b)
+    await_idle(a, b)
     asked = run("cluster", "remove", str(b.node_id), "--url", a.url, code=Exit.USAGE)
     warning = asked.stderr.decode().partition(" alone (")[2]
     run(*find_recommended_command(warning, "cluster leave", ITS_URL=b.url))
@@ -172,25 +168,25 @@ def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
     b.stop()
     run(*find_recommended_command(reason, "leave", DATA=b.data), "--yes")
     join_as_recommended(reason, b, a)
-    wait_until(lambda: a.read("/only here"))
+    await_idle(a, b)
+    assert a.read("/only here")
 
 
 def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
     run: Run, tmp_path: Path
 ) -> None:
     # Stop the first node from waiting a minute before it treats a second process as a copy.
-    patch = "from aeorsync.cluster.members import roster\nroster.LATE_REQUEST_GRACE_S = -1\n"
-    (tmp_path / "sitecustomize.py").write_text(patch)
+    patch = "from aeorsync.cluster.members import roster\nroster.LATE_REQUEST_GRACE_S = -1"
     with (
-        NodeProcess(tmp_path / "a", *SOON, PYTHONPATH=str(tmp_path)) as a,
+        NodeProcess(tmp_path / "a", *SOON, **patched(patch)) as a,
         a.start_peer(tmp_path / "b", *SOON) as b,
     ):
         b.put("/before")
-        await_same_tree(a, b)
+        await_idle(a, b)
         b.stop()
         shutil.copytree(b.data, tmp_path / "my copy")
         b.start()
-        await_peer_connections(a, b)
+        await_idle(a, b)
         with NodeProcess(tmp_path / "my copy", *SOON) as copy:
             copy.key = a.key
             refused, reason = write_refusal(copy), copy.link(a)["reason"]
@@ -199,11 +195,12 @@ def test_copy_of_a_running_node_becomes_a_separate_node_as_recommended(
             copy.stop()
             run(*leave, "--yes")
             join_as_recommended(reason, copy, a)
-            await_peer_connections(copy)
+            await_idle(a, b, copy)
             copy.put("/from the copy")
             b.put("/from the original")
             expected = {"/before", "/from the copy", "/from the original"}
-            wait_until(lambda: all(one.paths() >= expected for one in (a, b, copy)))
+            await_idle(a, b, copy)
+            assert all(one.paths() >= expected for one in (a, b, copy))
             assert a.members().keys() == {a.node_id, b.node_id, copy.node_id}
 
 

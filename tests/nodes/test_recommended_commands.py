@@ -12,7 +12,8 @@ from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, absence, put_back_late, told
 from tests.support.commands.recommended import advice, diary, make_conflict, there
 from tests.support.fast_kdf import quick_stretch
-from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, wait_until
 
 __all__ = ["diary", "quick_stretch", "there"]
 
@@ -180,7 +181,7 @@ def test_removed_peer_is_added_again_on_the_node_that_had_it(
     run: Run, node: NodeProcess, there: tuple[str, str], tmp_path: Path
 ) -> None:
     with node.start_peer(tmp_path / "peer") as peer:
-        await_peer_connections(node, peer)
+        await_idle(node, peer)
         run(*advice(run("peers", "remove", str(node.peers()[0]["node_id"]), *there), "peers add"))
         assert [one["node_id"] for one in node.peers()] == [peer.get("/sync/status")["node_id"]]
 
@@ -209,4 +210,5 @@ def test_recommended_command_keeps_or_deletes_files_deleted_during_an_absence(
         monkeypatch.setenv("AEORSYNC_KEY", a.key or "")
         wait_until(lambda: absence(b).get("files") == 2)
         run(*advice(run("status", "--url", b.url), f"peers decide {choice}"))
-        wait_until(lambda: a.paths() == b.paths() == {"/kept", "/since", *kept})
+        await_idle(a, b)
+        assert a.paths() == b.paths() == {"/kept", "/since", *kept}

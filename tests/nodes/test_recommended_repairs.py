@@ -16,8 +16,9 @@ from tests.support.advice import find_recommended_command
 from tests.support.commands.processes import Run, told
 from tests.support.commands.recommended import advice, diary, plain, refusal, there
 from tests.support.fast_kdf import quick_stretch
+from tests.support.idle import await_idle
 from tests.support.mounts import mounted
-from tests.support.nodes import NodeProcess, await_peer_connections, wait_until
+from tests.support.nodes import NodeProcess
 
 __all__ = ["diary", "plain", "quick_stretch", "there"]
 
@@ -194,7 +195,7 @@ def test_recommended_leave_commands_target_the_named_node_not_the_default_server
         join = advice(run("cluster", "info"), "cluster join")
         run(*join, *peer.client_flags, AEORSYNC_JOIN_TOKEN=node.key or "")
         peer.key = node.key
-        await_peer_connections(node, peer)
+        await_idle(node, peer)
         asked = run("cluster", "remove", str(peer.node_id), code=Exit.USAGE)
         leave = advice(asked, "cluster leave", ITS_URL=peer.url)
         run(*leave)
@@ -202,7 +203,8 @@ def test_recommended_leave_commands_target_the_named_node_not_the_default_server
         run(*find_recommended_command(refused, "cluster leave"), "--url", peer.url)
         peer.put("/accepted")
         run(*advice(run(*leave), "cluster leave --remove"), "--yes")
-        wait_until(lambda: node.members()[peer.node_id]["removed_at"])
+        await_idle(node)
+        assert node.members()[peer.node_id]["removed_at"]
         node.put("/still a member")
 
 

@@ -13,11 +13,11 @@ from aeorsync.storage.store.base import Commit
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.tree.views import NodeCache
 from tests.support.commands.processes import SOON
+from tests.support.idle import await_idle
 from tests.support.nodes import (
     NodeProcess,
     Pair,
-    await_peer_connections,
-    await_same_tree,
+    have_same_tree,
     is_active,
     pair,
     root_of,
@@ -38,8 +38,8 @@ def both(nodes: Pair) -> None:
     for node in nodes:
         if node.process.poll() is not None:
             node.start()
-    await_peer_connections(nodes[0], nodes[1])
-    await_same_tree(*nodes)
+    await_idle(nodes[0], nodes[1])
+    assert have_same_tree(*nodes)
 
 
 def repair(node: NodeProcess, query: str = "") -> dict[str, Any]:
@@ -74,19 +74,21 @@ def test_repair_restores_entries_lost_on_both_nodes(nodes: Pair) -> None:
     a, b = nodes
     for at in range(120):
         a.put(f"/r/file{at:03d}", b"text %d" % at)
-    await_same_tree(*nodes)
+    await_idle(*nodes)
+    assert have_same_tree(*nodes)
     a.stop()
     b.stop()
     lose(b, "/r/file007", "/r/file070")
     lose(a, "/r/file090")
     a.start()
     b.start()
-    await_peer_connections(a, b)
+    await_idle(a, b)
     result = repair(b, f"?peer={a.node_id}")
     assert result["ok"], result
     assert result["node_id"] == a.node_id
     assert result["round_trips"] <= 6
-    await_same_tree(*nodes)
+    await_idle(*nodes)
+    assert have_same_tree(*nodes)
     assert b.read("/r/file070") == b"text 70"
     assert a.read("/r/file090") == b"text 90"
     again = repair(b)
@@ -97,11 +99,12 @@ def test_silently_lost_entries_are_restored_automatically(nodes: Pair) -> None:
     a, b = nodes
     for at in range(10):
         a.put(f"/s/file{at:03d}", b"text %d" % at)
-    await_same_tree(*nodes)
+    await_idle(*nodes)
+    assert have_same_tree(*nodes)
     b.stop()
     lose(b, "/s/file002", "/s/file007")
     b.start()
-    await_same_tree(*nodes)
+    wait_until(lambda: have_same_tree(*nodes))
     assert b.read("/s/file007") == b"text 7"
 
 
@@ -109,12 +112,13 @@ def test_a_damaged_chunk_is_read_from_the_peer_and_healed(nodes: Pair) -> None:
     a, b = nodes
     body = seeded_bytes(3_000_000)
     a.put("/large", body)
-    await_same_tree(*nodes)
+    await_idle(*nodes)
+    assert have_same_tree(*nodes)
     a.stop()
     for spot in (1_000, 1_500_000, 2_900_000):
         damage(a, body[spot : spot + 500])
     a.start()
-    await_peer_connections(a)
+    await_idle(a, b)
     assert a.read("/large") == body
     part = a.request("GET", "/files/large", headers={"Range": "bytes=1400000-1600000"})
     assert part.content == body[1_400_000:1_600_001]
@@ -144,11 +148,12 @@ def test_repair_fetches_damaged_chunks_from_a_peer(nodes: Pair) -> None:
     a, b = nodes
     body = seeded_bytes(60_000)
     a.put("/precious", body)
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     a.stop()
     damage(a, body[1_000:1_500])
     a.start()
-    await_peer_connections(a)
+    await_idle(a, b)
 
     found = a.post("/system/repair")
     assert found["damaged_chunks"] == found["recovered_chunks"]

@@ -12,7 +12,8 @@ from aeorsync.errors import UnavailableError
 from tests.support.commands.processes import Run, told
 from tests.support.commands.recommended import make_conflict
 from tests.support.fast_kdf import quick_stretch
-from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, pair, pause
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, is_active, pair, pause
 
 __all__ = ["quick_stretch"]
 
@@ -20,7 +21,7 @@ __all__ = ["quick_stretch"]
 @pytest.fixture(scope="module")
 def peer(node: NodeProcess, tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     with node.start_peer(tmp_path_factory.mktemp("peer") / "data", "--name", "attic") as made:
-        await_peer_connections(node, made)
+        await_idle(node, made)
         yield made
 
 
@@ -29,7 +30,8 @@ def linked(node: NodeProcess, peer: NodeProcess) -> Iterator[NodeProcess]:
     """The other node. Its peer connections are resumed after the test."""
     yield peer
     pause(node, peer, is_paused=False)
-    await_peer_connections(node, peer)
+    await_idle(node, peer)
+    assert is_active(peer)
 
 
 def test_a_move_that_fails_halfway_names_what_was_moved(run: Run, node: NodeProcess) -> None:
@@ -97,7 +99,8 @@ def test_withdrawing_access_names_the_nodes_that_still_grant_it(
     first, second = f"{tmp_path.name}-1", f"{tmp_path.name}-2"
     for name in (first, second):
         added = told(run("users", "add", name, "--read", "/", "--with-key", name, "--json"))
-    await_same_tree(node, linked)
+    await_idle(node, linked)
+    assert have_same_tree(node, linked)
     assert run(*withdrawal.format(first).split()).stderr == b""
     pause(node, linked, is_paused=True)
     done = run(*withdrawal.format(second).split())

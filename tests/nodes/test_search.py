@@ -14,7 +14,8 @@ from aeorsync.client.model import Change
 from aeorsync.errors import AeorError
 from tests.search import samples
 from tests.support.commands.search import find, paths
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections, mesh, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, mesh, wait_until
 from tests.support.relay import Relay
 
 
@@ -22,12 +23,12 @@ def test_cluster_search_returns_only_files_that_the_caller_may_read(nodes: Pair)
     a, b = nodes
     for path in ("/open/a.txt", "/open/b.txt", "/closed/c.txt"):
         a.put(path, f"the word is in {path}".encode())
-    wait_until(lambda: len(paths(find(b, "word"))) == 3)
-    # Only the other node has this one's bytes: the first search here comes before they do.
-    wait_until(lambda: find(a, "word", nodes="all")["indexed"] == 1)
+    find(a, "word", nodes="all")  # the first search creates the indexes
+    await_idle(a, b)
+    assert len(paths(find(b, "word"))) == 3
     found = find(a, "word", nodes="all")
     assert paths(found) == ["/closed/c.txt", "/open/a.txt", "/open/b.txt"]
-    assert found["unanswered"] == []
+    assert (found["indexed"], found["unanswered"]) == (1, [])
     assert found["items"][0]["score"] == round(2 / 61, 5)
     guest = a.post("/auth/keys", rules=[{"/open/**": "-r--l---"}])["key"]
     found = find(a, "word", guest, nodes="all")
@@ -40,7 +41,7 @@ def test_node_with_search_disabled_is_reported_as_unanswered(tmp_path: Path) -> 
         NodeProcess(tmp_path / "a", "--name", "a") as a,
         a.start_peer(tmp_path / "b", "--name", "b", "--search", "off") as b,
     ):
-        await_peer_connections(a, b)
+        await_idle(a, b)
         a.put("/a.txt", b"word")
         wait_until(lambda: find(a, "word", nodes="all")["unanswered"][0]["name"] == "b")
         [silent] = find(a, "word", nodes="all")["unanswered"]
@@ -56,11 +57,14 @@ def test_index_survives_a_restart_and_is_removed_when_search_is_disabled(tmp_pat
         node.put("/a.txt", b"a word")
         node.put("/broken.pdf", b"no document")
         node.put("/b.odt", samples.odt("a word"))
-        wait_until(lambda: paths(find(node, "word")) == ["/a.txt", "/b.odt"])
+        find(node, "word")
+        await_idle(node)
+        assert paths(find(node, "word")) == ["/a.txt", "/b.odt"]
         assert node.stop() == 0
         node.start()
         node.put("/c.txt", b"another word")
-        wait_until(lambda: len(paths(find(node, "word"))) == 3)
+        await_idle(node)
+        assert len(paths(find(node, "word"))) == 3
         state = node.get("/sync/status")["search"]
         assert [failure["path"] for failure in state["failures"]] == ["/broken.pdf"]
         assert node.stop() == 0
@@ -163,7 +167,7 @@ def test_writes_on_other_nodes_are_reported_once_across_disconnects(
         c.delete(f"{names[4]}")
         moved = {"to": f"{names[5]}-moved"}
         c.request_json("PATCH", f"/files{names[5]}", json=moved)
-        wait_until(partial(a.read, moved["to"]))
+        await_idle(a, b, c)
         relay.restore()
         there |= {*names[:4], *names[6:], moved["to"]}
         wait_until(partial(listener.has, there))

@@ -10,7 +10,7 @@ import uvloop
 from aeorsync import AsyncClient
 from tests.support.commands.processes import seconds_until
 from tests.support.namespaces import SERVER, SERVER_LINK_LOCAL, NamespacePair
-from tests.support.nodes import NodeProcess, await_peer_connections, is_active, wait_until
+from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.relay import Relay
 from tests.tools.folders.clients import FolderProcess
 
@@ -111,7 +111,7 @@ def test_peer_behind_a_dead_connection_is_inactive_and_syncs_after_recovery(
             paths = (f"/{number}" for number in count())
 
             def is_pulled_soon() -> bool:
-                await_peer_connections(b)
+                wait_until(lambda: is_active(b))
                 relay.blackhole_connections()
                 a.put(path := next(paths))
                 return seconds_until(lambda: b.read(path)) < SOON_S

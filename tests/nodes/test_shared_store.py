@@ -17,7 +17,7 @@ from tests.support.buckets import S3Server
 from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import aeorsync, refused_start
 from tests.support.commands.shared_sites import KEYS, Site, database, site
-from tests.support.nodes import NodeFailedError, NodeProcess, await_same_tree, wait_until
+from tests.support.nodes import NodeFailedError, NodeProcess, have_same_tree, wait_until
 from tests.support.ports import free_port
 from tests.support.postgres import PostgresServer, running_postgres
 from tests.support.seeded import seeded_bytes
@@ -212,7 +212,7 @@ def test_two_processes_keep_their_files_in_a_real_bucket(
                 for path in list(bodies)[:10]:
                     reader.delete(path).raise_for_status()
                     del bodies[path]
-                await_same_tree(one, other)
+                wait_until(lambda: have_same_tree(one, other))
                 writer.post("/system/gc?deleted=true", timeout=120).raise_for_status()
         one.restart()
         for path, body in bodies.items():

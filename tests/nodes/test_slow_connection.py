@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 from tests.support.seeded import seeded_bytes
@@ -40,7 +41,8 @@ def test_small_files_overtake_a_large_transfer_and_the_status_stays_waiting(
         far.start()
         near.start()
         (far.root / "first").write_text("1")
-        wait_until(lambda: reads(near.root / "first", b"1"))
+        await_idle(node, far, near)
+        assert reads(near.root / "first", b"1")
         for source, sink, name in ((far, near, "up"), (near, far, "down")):
             line.rate, film = RATE, seeded_bytes(FILM)
             (source.root / name).write_bytes(film)
@@ -106,7 +108,8 @@ def test_continuously_written_log_syncs_every_few_seconds(keeper: Keeper) -> Non
         a.start()
         b.start()
         (a.root / "first").write_text("1")
-        wait_until(lambda: reads(b.root / "first", b"1"))
+        await_idle(a, b)
+        assert reads(b.root / "first", b"1")
         seen: set[bytes] = set()
         told = []
         with (a.root / "log").open("w") as log:

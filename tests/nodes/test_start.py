@@ -17,7 +17,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.storage.store.database import Database
 from tests.support.commands.processes import aeorsync, refused_start, start_command
-from tests.support.nodes import NodeProcess, await_peer_connections, service, wait_until
+from tests.support.nodes import NodeProcess, is_active, service, wait_until
 from tests.support.ports import free_port
 
 
@@ -128,7 +128,7 @@ def test_service_retries_the_join_until_the_cluster_is_reachable(tmp_path: Path)
         with service(tmp_path / "b", "--join", a.url, log=log, **token):
             wait_until(lambda: "retrying" in log.read_text())
             a.start()
-            await_peer_connections(a)
+            wait_until(lambda: is_active(a))
 
 
 def test_a_node_starts_without_any_standard_stream(tmp_path: Path) -> None:
@@ -196,7 +196,7 @@ def test_stop_finishes_requests_in_progress_and_ends_event_streams(tmp_path: Pat
             def body() -> Iterator[bytes]:
                 yield b"first half, "
                 node.process.send_signal(signal.SIGTERM)
-                time.sleep(0.5)
+                wait_until(lambda: '"event": "stopping"' in node.log)
                 yield b"second half"
 
             answer = node.request("PUT", "/files/slow", content=body())

@@ -16,6 +16,7 @@ import pytest
 from aeorsync.cli.sync import runner
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, aeorsync
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 from tests.support.relay import Relay
@@ -228,15 +229,18 @@ def test_watched_folders_stay_in_sync_across_a_server_restart(tmp_path: Path) ->
         one.start()
         other.start()
         (one.root / "a.txt").write_text("one")
-        wait_until((other.root / "a.txt").exists)
+        await_idle(node, one, other)
+        assert (other.root / "a.txt").exists()
         (other.root / "a.txt").write_text("two")
-        wait_until(lambda: (one.root / "a.txt").read_text() == "two")
+        await_idle(node, one, other)
+        assert (one.root / "a.txt").read_text() == "two"
         assert one.status()["is_running"]
         node.kill()
         (one.root / "b.txt").write_text("while it was away")
         wait_until(lambda: any(event["event"] == "offline" for event in one.events()))
         node.start()
-        wait_until((other.root / "b.txt").exists, 60)
+        await_idle(node, one, other)
+        assert (other.root / "b.txt").exists()
         assert one.stop() == 0
         assert other.interrupt() == 130
         assert not one.status()["is_running"]

@@ -16,7 +16,8 @@ from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.config.settings import Exit
 from tests.support.clock import skewed
 from tests.support.commands.processes import Done, Run, aeorsync, told
-from tests.support.nodes import NodeProcess, await_same_tree
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree
 from tests.support.private import OPTIONS, PrivateFolderSetup
 from tests.support.seeded import seeded_bytes
 from tests.support.synced_folders import SyncedFolder
@@ -218,9 +219,10 @@ def test_activity_includes_changes_of_other_nodes_and_survives_a_restart(tmp_pat
         user = here.post("/system/users", username="Bo Lindqvist", rules=[{"**": "crudl---"}])
         key = here.post("/auth/keys", label="laptop", user_id=user["user_id"])["key"]
         with here.start_peer(tmp_path / "b") as there, there.client(key) as bo:
-            await_same_tree(here, there)
+            await_idle(here, there)
             bo.put("/files/docs/a.txt", content=b"a").raise_for_status()
-            await_same_tree(here, there)
+            await_idle(here, there)
+            assert have_same_tree(here, there)
         here.restart()
         [entry] = here.get("/versions/timeline/docs", details="true")["entries"]
     [detail] = entry["details"]

@@ -13,13 +13,8 @@ from aeorsync.config.settings import Exit
 from aeorsync.remote.trust import load_trust
 from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import peer_token, refused_start
-from tests.support.nodes import (
-    NodeProcess,
-    await_peer_connections,
-    await_same_tree,
-    pair,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, pair, wait_until
 
 HERE = "127.0.0.1"
 
@@ -64,10 +59,11 @@ def test_two_nodes_form_a_cluster_and_sync_over_https(
         second.key = first.key
         second.trust = load_trust(ours.file)
         second.trust.check_hostname = False
-        await_peer_connections(first, second)
+        await_idle(first, second)
         first.put("/from-a", b"a" * 300_000)
         second.put("/from-b", b"b")
-        await_same_tree(first, second)
+        await_idle(first, second)
+        assert have_same_tree(first, second)
         assert (second.read("/from-a"), first.read("/from-b")) == (b"a" * 300_000, b"b")
         assert [peer["address"][:5] for peer in first.peers()] == ["https"]
         first.request_json("DELETE", f"/sync/peers/{second.node_id}")
@@ -133,9 +129,9 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
         with NodeProcess(tmp_path / "b", *joining, "--fingerprint", a.fingerprint or "") as b:
             b.key = a.key
             assert b.fingerprint == a.fingerprint
-            await_peer_connections(a, b)
+            await_idle(a, b)
             a.put("/x")
-            await_same_tree(a, b)
+            await_idle(a, b)
             listed = {item["node_id"]: item for item in a.get("/sync/certificates")["items"]}
             assert [item["revoked_at"] for item in listed.values()] == [None, None]
             assert all(item["serial"] for item in listed.values())
@@ -161,8 +157,8 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
             (b.data / "node.pem").unlink()
             time.sleep(1)  # keys are ordered by their creation time in whole seconds
             b.start()
-            await_peer_connections(a, b)
-            await_same_tree(a, b)
+            await_idle(a, b)
+            assert have_same_tree(a, b)
 
 
 def test_peer_connections_follow_when_all_nodes_switch_to_https_together(tmp_path: Path) -> None:
@@ -172,7 +168,7 @@ def test_peer_connections_follow_when_all_nodes_switch_to_https_together(tmp_pat
             node.flags = AUTO
         for node in (a, b):
             node.start()
-        await_peer_connections(a, b)
+        await_idle(a, b)
         (peer,) = a.peers()
         assert peer["address"] in {b.url, f"https://localhost:{b.port}"}
         with pytest.raises(httpx.RemoteProtocolError):

@@ -11,7 +11,8 @@ from textual.widgets import DataTable, RichLog, Static
 from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog, ConflictList
 from aeorsync.config.settings import TargetNode
 from tests.support.commands.processes import COMMAND, SOON, Run
-from tests.support.nodes import NodeProcess, Pair, await_peer_connections
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair
 from tests.support.terminal import Terminal
 
 Play = Callable[[Pilot[None], ClusterView], Awaitable[None]]
@@ -24,7 +25,7 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
         NodeProcess(folder / "a", *SOON, "--name", "[red]nas") as a,
         a.start_peer(folder / "b", *SOON) as b,
     ):
-        await_peer_connections(a, b)
+        await_idle(a, b)
         yield a, b
 
 

@@ -8,14 +8,8 @@ import pytest
 from aeorsync.core.hashing import chunk_id, content_hash
 from tests.support.commands.processes import Run, aeorsync
 from tests.support.cycles import random_bytes
-from tests.support.nodes import (
-    NodeProcess,
-    Pair,
-    await_peer_connections,
-    await_same_tree,
-    pair,
-    wait_until,
-)
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, Pair, have_same_tree, pair, wait_until
 from tests.support.seeded import seeded_bytes
 
 
@@ -53,37 +47,43 @@ def test_snapshot_replicates_and_can_be_restored_on_the_other_node(nodes: Pair) 
     a, b = nodes
     a.put("/x", b"1")
     a.put("/y", b"gone later")
-    await_same_tree(a, b)
+    await_idle(a, b)
     made = a.post("/versions/snapshots", name="s")
-    wait_until(lambda: b.get("/versions/snapshots")["items"] == [made])
+    await_idle(a, b)
+    assert b.get("/versions/snapshots")["items"] == [made]
     b.put("/x", b"2")
     b.delete("/y")
     assert b.read("/x?snapshot=s") == b"1"
     assert b.read(f"/y?version={made['root_hash']}") == b"gone later"
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     assert a.read("/x") == b"2"
     b.post("/versions/restore", name="s")
-    wait_until(lambda: a.read("/y") == b"gone later")
+    await_idle(a, b)
+    assert a.read("/y") == b"gone later"
     assert a.read("/x") == b"1"
     assert a.get("/sync/conflicts")["items"] == []
     b.request_json("DELETE", "/versions/snapshots/s")
-    wait_until(lambda: a.read("/x?snapshot=s") is None)
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert a.read("/x?snapshot=s") is None
+    assert have_same_tree(a, b)
 
 
 def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(nodes: Pair) -> None:
     a, b = nodes
     for name in ("x", "y", "z"):
         a.put(f"/{name}", b"before")
-    await_same_tree(a, b)
+    await_idle(a, b)
     a.post("/versions/forks", name="f")
-    wait_until(lambda: b.get("/versions/forks")["items"])
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert b.get("/versions/forks")["items"]
+    assert have_same_tree(a, b)
     assert b.get("/versions/forks")["items"][0]["available"] is True
     a.put("/x?fork=f", b"by a")
     b.put("/y?fork=f", b"by b")
     b.delete("/z?fork=f")
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     for node in (a, b):
         assert node.read("/x?fork=f") == b"by a"
         assert node.read("/y?fork=f") == b"by b"
@@ -93,7 +93,8 @@ def test_a_fork_is_written_on_two_nodes_and_promoted_with_a_conflict(nodes: Pair
     a.put("/y", b"meanwhile")
     promoted = a.post("/versions/forks/f/promote")
     assert (promoted["changed"], promoted["conflicts"]) == (3, 1)
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     assert b.get("/versions/forks")["items"] == []
     assert b.read("/x") == b"by a"
     assert b.read("/z") is None
@@ -107,18 +108,20 @@ def test_write_to_a_fork_that_is_promoted_on_another_node_is_not_lost(
 ) -> None:
     a, b = nodes
     a.put("/x", b"before")
-    await_same_tree(a, b)
+    await_idle(a, b)
     a.post("/versions/forks", name="f")
     a.put("/x?fork=f", b"forked")
-    wait_until(lambda: b.get("/versions/forks")["items"])
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert b.get("/versions/forks")["items"]
+    assert have_same_tree(a, b)
     a.kill()
     b.put("/late?fork=f", b"late")
     b.kill()
     a.start()
     a.post("/versions/forks/f/promote")
     b.start()
-    await_same_tree(a, b)
+    await_idle(a, b)
+    assert have_same_tree(a, b)
     for node in (a, b):
         assert node.read("/x") == b"forked"
         assert node.read("/late") is None
@@ -135,7 +138,7 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
     with pair(tmp_path) as (a, b):
         for text in (given, b"shown"):
             a.request_json("PUT", f"/files{path}", content=text, headers={"X-AeorSync-Base": '""'})
-        await_same_tree(a, b)
+        await_idle(a, b)
         b.stop()
         answer = said(a, "conflicts", "resolve", path, "--pick", "winner")
         assert "version 1 (5 bytes" in answer
@@ -144,22 +147,25 @@ def test_discarded_conflict_version_is_restored_on_a_node_that_was_offline(tmp_p
         aeorsync("gc", "-D", a.data)
         a.start()
         b.start()
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
 
         assert "given up" in said(b, "history", path)
         [named] = [line for line in answer.splitlines() if "aeorsync restore" in line]
         assert "is restored" in said(b, *shlex.split(named)[1:])
-        wait_until(lambda: a.read(path) == b.read(path) == given)
+        await_idle(a, b)
+        assert a.read(path) == b.read(path) == given
         assert a.get("/sync/conflicts")["items"] == b.get("/sync/conflicts")["items"] == []
 
         # A node that joined later never had the data, and fetches it from its peers.
         with a.start_peer(tmp_path / "c") as c:
-            await_peer_connections(c)
-            await_same_tree(a, c)
+            await_idle(a, b, c)
+            assert have_same_tree(a, c)
             replaced = c.get(f"/versions/history{path}")["kept"]
             [shown] = [one["version"] for one in replaced if one["size"] == len(b"shown")]
             said(c, "restore", path, "--version", shown)
-            wait_until(lambda: a.read(path) == b"shown")
+            await_idle(a, b, c)
+            assert a.read(path) == b"shown"
 
 
 # Purging
@@ -189,7 +195,7 @@ def test_purge_leaves_no_trace_of_a_secret_on_any_node(nodes: Pair, run: Run) ->
         for body in (OLDER, SECRET):
             assert client.put("/files/docs/secret", content=body).status_code == 201
         assert client.post("/versions/snapshots", json={"name": "monday"}).status_code == 201
-    await_same_tree(a, b)
+    await_idle(a, b)
     b.stop()
     a.put("/docs/other", b"new")
     assert traces(a.data) != []

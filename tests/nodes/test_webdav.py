@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.nodes import NodeProcess, await_same_tree, pair
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, have_same_tree, pair
 
 SUITES = {"basic": 16, "copymove": 13, "props": 30, "locks": 41, "http": 4}
 
@@ -59,12 +60,15 @@ def test_versions_read_by_a_key_are_remembered_across_restarts_and_nodes(tmp_pat
         a.restart()
         for path in paths:
             a.put(path, b"ada")
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         assert b.request("GET", "/dav/read-twice").content == b"ada"
         b.restart()
         b.put("/later")  # replicates after the reads
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         for node, path in zip((a, b, a), paths, strict=True):
             assert node.request("PUT", f"/dav{path}", content=b"bob").status_code == 204
-        await_same_tree(a, b)
+        await_idle(a, b)
+        assert have_same_tree(a, b)
         assert {one["path"] for one in a.get("/sync/conflicts")["items"]} == {"/here", "/there"}

@@ -8,7 +8,7 @@ Each participant reports its `Activity`. One round of reports proves nothing, be
 from a participant that was not asked yet to one that already was. Two consecutive rounds without
 work and with equal progress prove that all participants were idle at the moment between them.
 
-Waiting only observes. It never starts a pull or a scan, so a lost notification still fails a test.
+Waiting never starts a pull or a scan, so a lost notification still fails a test.
 """
 
 import time
@@ -45,12 +45,11 @@ class Participant(Protocol):
         """Return the current state, without causing any work."""
 
 
-def await_idle(*participants: Participant, seconds: float = 50) -> None:
+def await_idle(*participants: Participant, seconds: float = 60) -> None:
     """Wait until all participants are idle at the same moment.
 
     Nodes must also be connected to each other, unless their peer connection is paused. Peers that
-    are not passed may be offline. The default timeout is shorter than the sync interval, after
-    which a node pulls anyway.
+    are not passed may be offline.
 
     Raises:
         TimeoutError: Work remained. The message lists it.

@@ -6,6 +6,10 @@ The probe looks at where each task of the event loop is suspended. A task is bus
 at a place that is listed here, so new background work counts as busy until it is added.
 Work that only a periodic timer starts counts from the moment when it begins. This applies to
 purges, rebalancing, fetching snapshot trees, the scan for exposed keys and device reports.
+
+The probe changes one thing: it restarts the sync interval of waiting peer connections. With a
+short interval on a busy machine, some pull would otherwise always be running. A periodic pull
+could also hide a lost notification.
 """
 
 import asyncio
@@ -46,7 +50,6 @@ _WAITING_PLACES: Final = {
     "DeviceReports.persist",
     "EventSourceResponse.__call__",
     "EventSourceResponse._listen_for_exit_signal",
-    "FullPullTimer.wait",
     "LeaderElection.follow_other_processes",
     "LeaderElection.run",
     "MissedDeletionGuard.run",
@@ -115,6 +118,7 @@ _HAS_DELAYED_WORK: Final[dict[str, Callable[..., object]]] = {
     "ConflictMerger.run": _has_conflicts_to_merge,
     "CycleReporter.run": lambda reporter, **_: reporter._has_some.is_set(),
     "DavReads.run": lambda reads, **_: reads._has_pending.is_set(),
+    "FullPullTimer.wait": lambda timer, **_: timer.postpone(),
     "LinkUsageBuffer.flush_periodically": lambda usage, **_: usage._has_buffered.is_set(),
     "Mesh.run": _is_joining_mesh,
     "NodeSession._pull_relayed_changes": lambda session, **_: session._has_relayed.is_set(),

@@ -314,7 +314,7 @@ def have_same_tree(*nodes: NodeProcess) -> bool:
 
 
 def await_peer_connections(*nodes: NodeProcess) -> None:
-    """Wait until all peer connections of these nodes are active."""
+    """Wait for active peer connections, where `await_idle` cannot: under load, or under Wine."""
     wait_until(lambda: all(map(is_active, nodes)))
 
 

@@ -16,7 +16,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import aeorsync
-from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, wait_until
+from tests.support.nodes import NodeProcess, await_peer_connections, have_same_tree, wait_until
 from tests.support.windows_node import WindowsNode
 from tests.support.wine import WindowsUser, windows_path
 
@@ -160,7 +160,7 @@ def test_a_windows_node_joins_a_linux_cluster_over_tls_and_reloads(
         joined.key = linux.key
         await_peer_connections(linux, joined)
         joined.put("/from-windows", LARGE[::-1])
-        await_same_tree(linux, joined)
+        wait_until(lambda: have_same_tree(linux, joined))
         wait_until(lambda: joined.read("/from-linux") == LARGE)
         wait_until(lambda: linux.read("/from-windows") == LARGE[::-1])
 

@@ -9,8 +9,9 @@ from aeorsync.client.private.conversion import Conversion
 from aeorsync.config.settings import Exit
 from aeorsync.errors import ConflictError
 from tests.support.commands.processes import pull_twice, told
+from tests.support.idle import await_idle
 from tests.support.library.private_folders import contents
-from tests.support.nodes import await_peer_connections, pair
+from tests.support.nodes import pair
 from tests.support.seeded import seeded_bytes
 from tests.tools.folders.trees import look
 
@@ -145,7 +146,7 @@ def test_files_written_on_an_offline_node_are_encrypted_by_the_next_run(run, roo
         words = "private", "convert", "docs", f"{a.url}/docs", "--yes", "--key", a.key
         assert b"same command again" in run(*words, code=Exit.PROBLEMS).stdout
         b.start()
-        await_peer_connections(a, b)
+        await_idle(a, b)
         pull_twice(a, b)
         run(*words)
         private = client.private("/docs", passphrase="sesame")

@@ -2,6 +2,7 @@
 
 from random import Random
 
+from tests.support.patches import FAST_KDF, patched
 from tests.tools.folders.clients import FolderProcess
 
 
@@ -16,9 +17,11 @@ def fill(folder, size=300_000):
 NAME, TEXT = "a-telling-name", "what nobody else may read"
 
 
-def home(node, tmp_path, name, passphrase=None):
+def home(node, tmp_path, name, passphrase=None, *, has_real_kdf=False):
     folder = FolderProcess(tmp_path, name, f"{node.url}/{tmp_path.name}", node.key)
     folder.environment.pop("AEORSYNC_PASSPHRASE", None)
+    if not has_real_kdf:
+        folder.environment |= patched(FAST_KDF)
     if passphrase is not None:
         folder.environment["AEORSYNC_PASSPHRASE"] = passphrase
     return folder

@@ -19,13 +19,13 @@ import pytest
 from aeorsync.cli.entry import main
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, mint
 from aeorsync.storage.data_folder import DataFolder
+from tests.support.idle import await_idle
 from tests.support.namespaces import NamespacePair
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
     Pair,
-    await_peer_connections,
-    await_same_tree,
+    is_active,
     pair,
     wait_until,
 )
@@ -57,7 +57,7 @@ def hidden_pair(folder: Path) -> Iterator[Pair]:
     """Start two nodes, the second as if behind a firewall: only it can reach the first."""
     nowhere = ("--advertise-url", f"http://127.0.0.1:{free_port()}")
     with NodeProcess(folder / "a") as a, a.start_peer(folder / "b", *nowhere) as b:
-        await_peer_connections(b)
+        wait_until(lambda: is_active(b))
         yield a, b
 
 
@@ -214,9 +214,9 @@ def put_back_late(folder: Path) -> Iterator[Pair]:
     with pair(folder, *SHORT) as (a, b):
         for path in ("/gone", "/docs/gone", "/kept"):
             a.put(path)
-        await_same_tree(a, b)
+        await_idle(a, b)
         copy = backup(b)
-        await_peer_connections(a, b)
+        await_idle(a, b)
         for path in ("/gone", "/docs/gone"):
             a.delete(path)
         wait_until(lambda: b.paths() == {"/kept"} and b.get("/files/deleted")["items"])

@@ -25,7 +25,8 @@ from typing import Final
 
 import httpx
 
-from tests.support.nodes import NodeProcess, await_peer_connections
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess
 from tests.tools.folders import actors
 from tests.tools.folders.actors import Editor
 from tests.tools.folders.clients import FolderProcess
@@ -135,7 +136,7 @@ class World:
         for name in "bcd"[: self._size.servers - 1]:
             server = self._stack.enter_context(first.start_peer(self._work / f"server-{name}"))
             servers.append(server)
-            await_peer_connections(server)
+            await_idle(*servers)
         return servers
 
     def _start_clients(self) -> list[FolderProcess]:
