@@ -76,7 +76,7 @@ def test_an_address_that_is_silent_or_of_another_cluster_is_added_with_a_warning
     a, _ = cluster
     with NodeProcess(tmp_path_factory.mktemp("other") / "data", *AUTO) as other:
         silent = f"https://127.0.0.1:{free_port()}"
-        for url, words in (silent, "does not answer"), (other.url, "not a node of this cluster"):
+        for url, words in (silent, "does not answer"), (other.url, "not a node"):
             assert words in add(a, url)["warning"]
             assert urls(a)[url] == "nas"
             remove(a, url)

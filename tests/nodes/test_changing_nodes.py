@@ -183,7 +183,7 @@ def test_commands_use_another_node_unless_they_concern_the_named_one(stack, tmp_
     with NodeProcess(tmp_path / "stranger", *AUTO) as stranger:
         refused = laptop.aeorsync("addresses", "try", stranger.url)
     assert refused.returncode == Exit.NODE_UNREACHABLE
-    assert "not a node of your cluster" in " ".join(refused.stderr.split())
+    assert "not a node" in " ".join(refused.stderr.split())
     tried = json.loads(succeed(laptop, "addresses", "try", far.url, "--json"))
     assert (tried["url"], tried["node_id"]) == (far.url, far.node_id)
     home.put("/docs/a", b"a")

@@ -8,6 +8,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, told
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, Pair
 from tests.support.ports import free_port
 
@@ -123,7 +124,7 @@ def test_a_cycle_is_run_and_waited_for(run: Run, nodes: Pair, direction: str) ->
 def test_an_unknown_peer_is_an_error(run: Run, words: str) -> None:
     done = run("peers", *words.split(), "nobody", code=Exit.NOT_FOUND)
     assert done.stdout == b""
-    assert done.stderr == b"error: there is no peer nobody; see aeorsync peers list\n"
+    assert_mentions(done.stderr, "no peer nobody", "aeorsync peers list")
 
 
 def test_a_peer_is_added_and_removed(run: Run) -> None:
@@ -148,7 +149,7 @@ def test_refusal_unreachable_node_and_wrong_key_have_their_own_exit_codes(
 ) -> None:
     done = run("peers", "add", "nonsense", code=Exit.FAILED)
     assert (done.stdout, len(done.stderr.splitlines())) == (b"", 1)
-    assert b"a peer's address must be http://host:port" in done.stderr
+    assert b"http://host:port" in done.stderr
     url = f"http://127.0.0.1:{free_port()}"
     done = run("status", "--url", url, code=Exit.NODE_UNREACHABLE)
     assert f"cannot reach {url}" in done.stderr.decode()

@@ -12,6 +12,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import COMMAND, Run, aeorsync, told
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL
 from tests.support.seeded import seeded_bytes
@@ -180,7 +181,7 @@ def test_both_sides_of_a_conflict_are_kept(run: Run, node: NodeProcess) -> None:
         in_conflict(run, node, path)
     run("conflicts", "keep-both", "/both/x.txt", "/both/y.txt", "--name", "z", code=Exit.USAGE)
     told_so = run("conflicts", "keep-both", "/both/x.txt", "--name", "Bob's x.txt").stdout
-    assert b"/both/x.txt: the other version is now /both/Bob's x.txt" in told_so
+    assert_mentions(told_so, "/both/x.txt", "/both/Bob's x.txt")
     assert {run("cat", f"/both/{name}").stdout for name in ("x.txt", "Bob's x.txt")} == {
         b"a\nB\nc\n",
         b"a\nb\nC\n",

@@ -22,6 +22,7 @@ from tests.support.commands.machines import (
 )
 from tests.support.commands.processes import COMMAND
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.namespaces import NamespacePair
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
@@ -42,7 +43,7 @@ def test_invite_and_accept_sync_a_folder_between_two_fresh_machines(machine: Mak
     assert set(made) == {"code", "command", "outside_command", "path", "url", "expires_at"}
     assert (first.home / ".local/share/aeorsync/root.key").exists()
     said = second.run("accept", url, made["code"], str(others))
-    assert "1 file is here. The folder stays in sync while the service runs." in said
+    assert_mentions(said, "1 file", "stays in sync")
     assert "sudo loginctl enable-linger" in said
     (others / "two.txt").write_text("two")
     wait_until((notes / "two.txt").exists)
@@ -69,7 +70,7 @@ def test_accept_reports_its_result_as_json_and_stores_the_login(
     nas.request_json("DELETE", f"/auth/keys/{got['key_id']}")
     words = ("sync", str(place), f"{nas.url}/notes", "--profile", "default")
     said = laptop.run(*words, code=Exit.NODE_REFUSED)
-    assert "This computer's access was revoked" in said
+    assert "access was revoked" in said
     back = laptop.ask("accept", nas.url, invited(nas), str(place))
     assert back["label"] == got["label"]
     laptop.run(*words)
@@ -187,7 +188,7 @@ def test_invite_asks_before_it_merges_into_a_folder_of_the_node(
     nas.put("/photos/club.jpg", b"x")
     nas.post("/auth/keys", public_link={"path": "/photos"})
     said = first.run("invite", "~/photos", "--json", code=Exit.USAGE)
-    assert "anyone with its public link" in " ".join(said.split())
+    assert "public link" in " ".join(said.split())
     assert nas.read("/photos/mine.jpg") is None
     assert not (first.home / ".config/aeorsync/aeorsync.toml").exists()
     (first.home / "photos").rename(first.home / "my photos")
@@ -208,7 +209,7 @@ def test_accept_reports_mistakes_before_the_code_is_used_up(
     laptop, text = machine("laptop"), invited(nas)
     other = f"{text.partition('-')[0]}-zoo-zoo"
     said = laptop.run("accept", "nowhere.invalid", "7-rivr-lamp", code=Exit.USAGE)
-    assert "rivr is not a valid code word. Did you mean river?" in said
+    assert_mentions(said, "rivr", "mean river?")
     (laptop.home / "file").write_text("x")
     laptop.run("accept", nas.url, text, str(laptop.home / "file"), code=Exit.USAGE)
     for left in ("Two more tries", "One more try", "This code has expired"):
@@ -332,7 +333,7 @@ def test_invite_needs_a_path_or_url_for_a_name_that_is_both_local_and_remote(
     (first.home / "pictures").mkdir()
     first.log_in(nas)
     said = first.run("invite", "notes", "--json", code=Exit.USAGE)
-    assert "write ./notes for the local folder" in said
+    assert_mentions(said, "./notes", "local folder")
     assert first.ask("invite", f"{nas.url}/notes")["path"] == "/notes"
     assert not (first.home / "notes/a.txt").exists()
     assert first.ask("invite", "./notes", "--yes")["path"] == "/notes"

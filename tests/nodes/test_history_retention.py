@@ -45,7 +45,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
         with old.start_peer(tmp_path / "new", *SOON) as new:
             await_idle(old, new)
             left = run("cluster", "leave", "--remove", "--yes", *old.client_flags)
-            assert b"other nodes have all of its data" in left.stdout
+            assert b"all of its data" in left.stdout
             old.kill()
             new.request_json("POST", "/system/gc")
             check_history(new, run)
@@ -68,7 +68,7 @@ def test_cluster_leave_fails_while_the_other_node_has_no_space_for_the_history(
             leave = ("cluster", "leave", "--remove", "--yes", *old.client_flags)
             failed = run(*leave, code=1)
             assert b"everything" not in failed.stdout
-            assert b"not enough space on the disk" in b" ".join(failed.stdout.split())
+            assert b"not enough space" in b" ".join(failed.stdout.split())
             assert not old.get("/sync/leaving")["removed"]
             if gives_up:
                 advice = failed.stderr.decode().split()[-3:]

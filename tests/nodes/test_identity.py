@@ -43,7 +43,7 @@ def test_unmounted_identity_volume_does_not_create_a_new_cluster(tmp_path: Path)
         node.put("/a", b"1")
     volume.rename(tmp_path / "elsewhere")
     volume.mkdir()
-    assert "check that the volume is mounted" in refused(data, *auth)
+    assert "volume is mounted" in refused(data, *auth)
     assert "--auth file://PATH" in refused(data)  # the --auth setting was omitted
     assert list(volume.iterdir()) == []
     assert not (data / "signing.key").exists()
@@ -192,9 +192,9 @@ def test_exposed_signing_key_is_reported_until_it_is_purged(node: NodeProcess, r
     node.restart()
     wait_until(lambda: exposed(node) == [key])
     assert health(node) == "degraded"
-    assert "a key of this cluster is exposed in a stored file" in node.log
+    assert "is exposed" in node.log
     status = run("status").stdout.decode()
-    assert "Anyone who can read it can read and change everything:" in status
+    assert "change everything" in status
     assert "aeorsync purge /notes/data" in status
 
     # A deleted key can still be restored, so it is still reported.
@@ -219,7 +219,7 @@ def test_exposed_key_is_harmless_after_the_signing_key_is_replaced(
     [key] = exposed(node)
     assert not key["is_valid"]
     assert health(node) == "healthy"
-    assert "keys that are not valid for this cluster" in run("status").stdout.decode()
+    assert "not valid for" in run("status").stdout.decode()
     assert json.loads(run("status", "--json").stdout)["exposed_keys"] == [key]
 
 

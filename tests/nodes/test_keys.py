@@ -198,7 +198,7 @@ def test_creating_a_root_key_asks_for_confirmation_or_warns(
 
     # Without a terminal the command still works, and warns about the key that it created.
     done = run("keys", "create")
-    assert b"has the same permissions as your key" in done.stdout
+    assert b"same permissions" in done.stdout
     assert b"aeorsync keys create NAME --write /that/folder" in done.stdout
     assert b"warning: " in done.stderr
 

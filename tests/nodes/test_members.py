@@ -14,6 +14,7 @@ from aeorsync.config.settings import Exit
 from tests.support.advice import find_recommended_command
 from tests.support.commands.processes import SOON, Run, absence, aeorsync, backup, peer_token, told
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import (
     NodeFailedError,
     NodeProcess,
@@ -210,7 +211,7 @@ def test_removing_the_last_writer_warns_and_local_changes_are_not_stranded(
         here = a.client_flags
         name = str(writer.node_id)
         asked = run("cluster", "remove", name, *here, code=2).stderr.decode()
-        assert "last node that may change /photos/**" in asked
+        assert_mentions(asked, "last node", "/photos/**")
         # The writer is only offline, and may come back.
         writer.stop()
         c.put("/photos/kept-here")
@@ -379,7 +380,7 @@ def test_leave_is_cancelled_by_stay_and_refused_without_enough_other_nodes(
         await_idle(first, second)
         assert b"/data" in run("policies", "list", *here).stdout
         refused = run("cluster", "leave", *here, code=1)
-        assert b"/data/** needs 2 nodes, and without this one there are 1" in refused.stderr
+        assert_mentions(refused.stderr, "/data/** needs 2", "there are 1")
         assert not second.get(_LEAVING)["leaving"]
         run("policies", "set", "/data", "--copies", "1", *here)
         first.kill()

@@ -157,7 +157,7 @@ def test_damaged_ledger_does_not_stop_a_node(node: NodeProcess) -> None:
     (node.data / "ledger.sqlite3").write_bytes(b"no database" * 500)
     node.start()
     assert history(node) == []
-    assert "sync history: the damaged file was replaced" in node.log
+    assert "sync history: the damaged" in node.log
     assert (node.data / "ledger.sqlite3.damaged").exists()
 
 

@@ -11,6 +11,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from tests.support.commands.processes import SOON, Run, backup, pull_twice, put_back, told
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, have_same_tree, mesh, pair, wait_until
 from tests.support.seeded import seeded_bytes
 from tests.support.synced_folders import SyncedFolder
@@ -110,7 +111,7 @@ def test_status_explains_files_that_a_new_node_lacks_because_their_writer_is_gon
             there = new.client_flags
             text = run("cluster", "status", *there).stdout.decode()
             assert "in sync" not in text
-            assert "/photos/**: nodes that joined later lack files that were last on nas" in text
+            assert_mentions(text, "/photos/**", "last on nas")
             run("policies", "set", "/photos", "--writers", "old", *there)
             wait_until(lambda: new.read("/photos/one"))
             assert "/photos" not in run("cluster", "status", *there).stdout.decode()

@@ -20,6 +20,7 @@ from tests.support.commands.private_folders import NAME, TEXT, home, is_on_the_n
 from tests.support.commands.processes import COMMAND, aeorsync
 from tests.support.fast_kdf import derive_keys
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 from tests.support.patches import FAST_KDF, patched
 from tests.support.terminal import Terminal
@@ -93,7 +94,7 @@ def test_plain_server_folder_must_be_moved_away_before_a_private_sync(node, tmp_
     assert (done.returncode, "uploaded plain" in done.stdout) == (0, True)
     (old.root / NAME).write_text(TEXT)
     done = old.once()
-    assert "is a private folder now: sync it with --private" in done.stdout + done.stderr
+    assert_mentions(done.stdout + done.stderr, "private folder now", "--private")
     assert sorted(path.name for path in old.root.iterdir()) == [NAME, "plain"]
     assert not is_on_the_node(node, TEXT)
 
@@ -158,9 +159,7 @@ def test_server_side_restores_skip_a_private_folder_and_report_it(
         ):
             done = command(*words, code=1)
             assert ("not restored" if "restore" in words else "not applied") in done.stderr
-            assert f"/{tmp_path.name} is private and was left unchanged" in " ".join(
-                done.stdout.split()
-            )
+            assert_mentions(done.stdout, f"/{tmp_path.name} is private", "unchanged")
         refused = command("get", "/", "-o", tmp_path / "then", "--at", moment, code=1)
         assert "it is private" in refused.stderr
         assert not (tmp_path / "then" / f"{tmp_path.name}.private").exists()

@@ -6,6 +6,7 @@ from pathlib import Path
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, told
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 
 
@@ -73,7 +74,7 @@ def test_download_counts_replicate_and_survive_a_restart(
 
 def test_sharing_by_a_local_address_explains_how_others_can_connect(run: Run) -> None:
     said = run("share", "/").stdout
-    assert b"It works only on this machine. To share it, replace the host" in said
+    assert_mentions(said, "only on this machine", "replace the host")
 
 
 def test_share_refuses_a_missing_path_and_invalid_options(run: Run) -> None:

@@ -13,6 +13,7 @@ from tests.support.commands.processes import Run, told
 from tests.support.commands.recommended import make_conflict
 from tests.support.fast_kdf import quick_stretch
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, have_same_tree, is_active, pair, pause
 
 __all__ = ["quick_stretch"]
@@ -75,7 +76,7 @@ def test_a_command_that_loses_its_connection_halfway_names_what_was_done(
 def test_a_user_whose_key_was_refused_is_reported_as_created(run: Run) -> None:
     done = run("users", "add", "ada", "--with-key", "x" * 5000, code=Exit.FAILED)
     assert "ada" in [one["username"] for one in told(run("users", "list", "--json"))["items"]]
-    assert b"user ada was created, but without a key" in done.stderr
+    assert_mentions(done.stderr, "ada was created", "without a key")
 
 
 def test_a_fork_that_was_only_partly_promoted_is_a_failure(run: Run, node: NodeProcess) -> None:

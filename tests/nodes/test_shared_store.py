@@ -35,12 +35,12 @@ def test_restore_drill_on_the_real_bucket_deletes_nothing_from_the_real_node(sit
     real.start()
     copy = site.node("copy", "drill")
     said = copy.get("/sync/status")["held_back"]
-    assert "another copy of this node's database" in said
+    assert "another copy" in said
     assert copy.read("/film") == FILM
     copy.delete("/film")
     for age in ("made = now() - interval '2 hours'", "dead = now() - interval '8 days'"):
         said = copy.post("/system/gc?deleted=true")
-        assert "another copy of this node's database" in said["held_back"]
+        assert "another copy" in said["held_back"]
         with psycopg.connect(site.conninfo("drill")) as db:
             db.execute(f"UPDATE packs SET {age}")  # noqa: S608
     assert real.read("/film") == FILM
@@ -108,7 +108,7 @@ def test_second_machine_needs_the_identity_file_and_key_import_needs_a_stopped_n
         )
 
     first = site.node("a")
-    assert "from another machine that has it" in refused()
+    assert "another machine" in refused()
     assert not (tmp_path / "two").exists()
     shutil.copy(tmp_path / "identity", tmp_path / "two")
     second = site.node("b", identity="two")

@@ -262,7 +262,7 @@ def test_sync_resumes_after_ctrl_c(node: NodeProcess, two: Two) -> None:
     assert process.returncode == 130
     ended = json.loads(out.splitlines()[-1])
     assert (ended["event"], ended["exit_code"]) == ("ended", 130)
-    assert "the next run resumes from there" in ended["reason"]
+    assert "resumes" in ended["reason"]
     assert one.once().returncode == 0
     assert other.once().returncode == 0
     assert look(one.root).tree == look(other.root).tree

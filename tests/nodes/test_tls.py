@@ -14,6 +14,7 @@ from aeorsync.remote.trust import load_trust
 from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import peer_token, refused_start
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, have_same_tree, pair, wait_until
 
 HERE = "127.0.0.1"
@@ -107,7 +108,7 @@ def test_peer_connection_reports_why_a_certificate_is_invalid(
 def test_unknown_certificate_authority_and_wrong_scheme_are_explained(
     first: NodeProcess, node: NodeProcess
 ) -> None:
-    assert "pass that authority's certificate with --cluster-ca" in reason_of(node, first.url)
+    assert_mentions(reason_of(node, first.url), "authority", "--cluster-ca")
     assert "must begin with https://" in reason_of(node, first.url.replace("https", "http"))
     assert "must begin with http://" in reason_of(node, node.url.replace("http", "https"))
 

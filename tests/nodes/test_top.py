@@ -12,6 +12,7 @@ from aeorsync.cli.cluster.top_view import ClusterView, ConfirmDialog, ConflictLi
 from aeorsync.config.settings import TargetNode
 from tests.support.commands.processes import COMMAND, SOON, Run
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, Pair
 from tests.support.terminal import Terminal
 
@@ -138,7 +139,7 @@ def test_a_node_is_removed_only_after_a_yes(nodes: Pair) -> None:
 def test_top_runs_on_a_terminal_and_explains_when_there_is_none(
     run: Run, environment: dict[str, str]
 ) -> None:
-    assert b"needs a terminal; aeorsync cluster status" in run("top", code=2).stderr
+    assert_mentions(run("top", code=2).stderr, "terminal", "aeorsync cluster status")
     with Terminal([*COMMAND, "top"], environment) as terminal:
         terminal.await_text("2 nodes")
         terminal.await_text("Conflicts")

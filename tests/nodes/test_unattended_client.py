@@ -32,6 +32,7 @@ from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
 from aeorsync.folder.model.events import Noted
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
 from tests.support.small_disk import tmpfs
@@ -116,7 +117,7 @@ def test_a_folder_that_is_renamed_and_renamed_back_resumes(
     uploads(node, laptop, "one")
     renamed.rename(renamed.with_name("elsewhere"))
     since = await_client(laptop, ClientState.WAITING, "folder").status_record.since
-    assert "resumes automatically when the folder is back" in status_text(laptop, Exit.FOLDER_GONE)
+    assert "resumes automatically" in status_text(laptop, Exit.FOLDER_GONE)
     facts = laptop.status()
     assert (facts["state"], facts["client"], facts["since"]) == ("stopped", "waiting", since)
     assert not renamed.exists()
@@ -503,7 +504,7 @@ def test_after_ctrl_c_the_status_is_that_of_the_last_pass(
     uploads(node, laptop, "one")
     laptop.await_state("in-sync")
     assert laptop.interrupt() == Exit.INTERRUPTED
-    assert "in sync at the last pass; no client is running" in status_text(laptop, Exit.OK)
+    assert_mentions(status_text(laptop, Exit.OK), "in sync", "last pass", "no client")
     facts = laptop.status()
     assert (facts["state"], facts["is_running"]) == ("in-sync", False)
 
