@@ -189,6 +189,7 @@ def test_released_names_are_still_importable(module: str) -> None:
     assert [name for name in RELEASED[module].split() if not hasattr(there, name)] == []
 
 
+@pytest.mark.starts_process
 def test_moved_name_is_the_same_object_and_unknown_modules_still_fail() -> None:
     program = "from aeorsync.wire import protocol, sync; assert protocol.Held is sync.Held"
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)

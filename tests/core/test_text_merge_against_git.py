@@ -21,6 +21,7 @@ pytestmark = pytest.mark.skipif(shutil.which("git") is None, reason="needs git")
 
 
 @pytest.mark.parametrize(("path", "ratio"), [(PROGRAM, 6), (NOTE, 10)])
+@pytest.mark.starts_process
 def test_every_merge_is_that_of_git_or_keeps_the_edits_of_a_note(
     tmp_path: Path, path: str, ratio: int
 ) -> None:
@@ -33,6 +34,7 @@ def test_every_merge_is_that_of_git_or_keeps_the_edits_of_a_note(
     assert counts[Outcome.NEITHER] > 50
 
 
+@pytest.mark.starts_process
 def test_an_edit_among_the_braces_between_two_rewritten_functions_is_refused(tmp_path: Path):
     bodies = (b"".join(b"f%d_%d\n" % (number, at) for at in range(10)) for number in range(40))
     base = b"".join(b"{\n%b}\n\n" % body for body in bodies)

@@ -190,6 +190,7 @@ def test_a_file_saved_during_a_replacement_race_is_kept(
     assert texts(root.path)["file"] == moments[-1]
 
 
+@pytest.mark.starts_process
 def test_a_write_while_the_modification_time_is_being_set_is_detected(
     a: Person, b: Person
 ) -> None:

@@ -42,7 +42,9 @@ NONE, NAME = b"x" * 32, b"n" * 32
 NODES = dict(sorted((node_id(b"body %d" % at), b"body %d" % at) for at in range(5)))
 
 
-@pytest.fixture(params=["embedded", "memory", "shared"])
+@pytest.fixture(
+    params=["embedded", "memory", pytest.param("shared", marks=pytest.mark.starts_process)]
+)
 def store(
     request: pytest.FixtureRequest, tmp_path: Path, clock: FakeClock
 ) -> Iterator[MovableStore]:

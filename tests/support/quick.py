@@ -11,7 +11,6 @@ the slowest module to `EXCLUDED`: ``./scripts/test --quick --durations 20`` show
 import os
 import subprocess
 from collections.abc import Generator
-from contextlib import AbstractContextManager
 from functools import cache
 from pathlib import Path
 from typing import Final, NoReturn
@@ -86,8 +85,14 @@ EXCLUDED: Final = (
     "storage/transfer/test_moving.py",
     # These take several seconds each.
     "core/private",
+    "core/test_merge_formats.py",
+    "core/test_placement.py",
+    "runtime/test_restricted_systems.py",
     "storage/maintenance",
+    "storage/snapshots/test_change_reader.py",
+    "storage/snapshots/test_directory_timeline.py",
     "storage/snapshots/test_exact_restore.py",
+    "storage/test_text_merges.py",
     "storage/test_version_properties.py",
 )
 
@@ -99,15 +104,6 @@ def is_collected(path: Path) -> bool:
         return False
     included = (TESTS / name for name in INCLUDED)
     return any(path.is_relative_to(one) or one.is_relative_to(path) for one in included)
-
-
-def skipping_processes() -> AbstractContextManager[object]:
-    """Return a context in which starting a process skips the current test."""
-
-    def skip(*_arguments: object) -> NoReturn:
-        pytest.skip("starts a process; runs without --quick")
-
-    return patch.object(subprocess.Popen, "_execute_child", skip)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -144,7 +140,7 @@ def refuse_process(*_arguments: object, **_options: object) -> NoReturn:
 def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     """Fail a test of the quick run if it, or one of its fixtures, starts a process."""
     # With TEST_STORE=shared, every test of the API starts PostgreSQL.
-    if not is_quick(item) or "TEST_STORE" in os.environ or not item.config.getoption("quick"):
+    if not is_quick(item) or "TEST_STORE" in os.environ:
         return (yield)
     with patch.object(subprocess.Popen, "__init__", refuse_process):
         return (yield)

@@ -18,6 +18,7 @@ def test_health_depends_on_the_used_share_of_the_disk(tmp_path: Path) -> None:
     assert disk_used_fraction(None) == 0 <= disk_used_fraction(tmp_path) <= 1
 
 
+@pytest.mark.starts_process
 def test_read_only_disk_is_unhealthy(tmp_path: Path) -> None:
     with mounted(tmp_path):
         assert disk_status(disk_used_fraction(tmp_path)) == "healthy"

@@ -139,6 +139,7 @@ def test_a_ledger_of_a_later_version_is_refused(ledger: Ledger) -> None:
         Ledger(ledger.path)
 
 
+@pytest.mark.starts_process
 def test_two_processes_cannot_hold_the_same_pair_lock(tmp_path: Path) -> None:
     lock = PairLock(tmp_path / "lock")
     with pytest.raises(BusyError):

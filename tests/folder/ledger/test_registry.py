@@ -4,12 +4,14 @@ import fcntl
 import threading
 from pathlib import Path
 
+import pytest
 from msgspec.structs import replace
 
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord, StoredProblem
 from tests.support.small_disk import fill_disk, tmpfs
 
 
+@pytest.mark.starts_process
 def test_the_status_record_is_updated_even_on_a_full_disk(tmp_path: Path) -> None:
     note = StatusRecord(local="/f", url="http://a:1", path="/")
     problems = [StoredProblem(f"file {number}", "disk", "No space left") for number in range(1000)]

@@ -68,6 +68,7 @@ def compare(folder: Path, paths: dict[str, bool], lists: dict[str, list[str]], f
 
 
 @pytest.mark.parametrize("lines", USUAL.values(), ids=USUAL)
+@pytest.mark.starts_process
 def test_common_patterns_match_as_in_git(tmp_path: Path, lines: list[str]) -> None:
     names = ("top.txt", "Top", "logs/keep.log", "logs/x.log", "logs/a/keep.log", "logs/a/b.txt")
     paths = dict.fromkeys(names, False) | {"logs": True, "logs/a": True}
@@ -75,6 +76,7 @@ def test_common_patterns_match_as_in_git(tmp_path: Path, lines: list[str]) -> No
 
 
 @pytest.mark.parametrize("seed", range(30))
+@pytest.mark.starts_process
 def test_generated_patterns_match_as_in_git(tmp_path: Path, seed: int) -> None:
     chance = Random(seed)
     paths = tree(chance)

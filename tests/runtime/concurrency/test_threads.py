@@ -77,6 +77,7 @@ def test_calls_are_queued_or_rejected_when_no_thread_can_be_started(
     assert (wait(behind, 10).not_done, pool._threads, made.called) == (set(), 1, False)
 
 
+@pytest.mark.starts_process
 def test_a_process_ends_when_its_calls_are_done() -> None:
     code = (
         "import threading, time; from aeorsync.runtime.concurrency.threads import *\n"

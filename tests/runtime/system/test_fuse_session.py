@@ -252,6 +252,7 @@ def test_each_missing_requirement_has_its_own_advice(tmp_path: Path, monkeypatch
             fuse.require_support()
 
 
+@pytest.mark.starts_process
 async def test_a_refused_mount_reports_the_reason(tmp_path: Path, monkeypatch):
     program = tmp_path / "fusermount3"
     program.write_text("#!/bin/sh\necho 'not permitted' >&2; exit 1\n")

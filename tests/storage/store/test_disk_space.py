@@ -41,6 +41,7 @@ def size_of_packs(folder: Path) -> int:
     return sum(pack.stat().st_size for pack in pack_files(folder))
 
 
+@pytest.mark.starts_process
 def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
     node: Repository, small_disk: Path
 ) -> None:
@@ -53,6 +54,7 @@ def test_oversized_file_is_rejected_and_leaves_space_for_the_database(
     assert files(node) == {"/record": b"r"}
 
 
+@pytest.mark.starts_process
 def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
     node: Repository, small_disk: Path, clock: FakeClock
 ) -> None:
@@ -68,6 +70,7 @@ def test_deletions_notes_and_garbage_collection_work_on_a_full_disk(
     assert (files(node), verify(node).count) == ({"/kept": kept}, 0)
 
 
+@pytest.mark.starts_process
 def test_compaction_needs_little_free_space(
     node: Repository, small_disk: Path, clock: FakeClock
 ) -> None:
@@ -98,6 +101,7 @@ def test_failed_write_on_a_full_disk_releases_its_space(tmp_path: Path) -> None:
         put(node, "/b", b"b")
 
 
+@pytest.mark.starts_process
 def test_a_node_starts_on_a_disk_without_one_free_byte(small_disk: Path) -> None:
     with closing(open_repository(small_disk / "data")) as node:
         node.store.disk_space.maintain_reserve()
@@ -117,6 +121,7 @@ def test_a_node_starts_on_a_disk_without_one_free_byte(small_disk: Path) -> None
 
 
 @pytest.mark.parametrize("was_killed", [False, True])
+@pytest.mark.starts_process
 def test_uncommitted_pack_data_is_truncated_when_the_disk_is_full(
     small_disk: Path, *, was_killed: bool
 ) -> None:
@@ -135,6 +140,7 @@ def test_uncommitted_pack_data_is_truncated_when_the_disk_is_full(
         assert verify(node).count == 0
 
 
+@pytest.mark.starts_process
 def test_restored_pack_is_not_truncated_to_free_space(small_disk: Path) -> None:
     with closing(open_repository(small_disk / "data")) as node:
         put(node, "/a", random_bytes(MIB))

@@ -65,7 +65,11 @@ from tests.support.versionless import versionless_peers
 
 T = TypeVar("T")
 
-EACH_STORE = pytest.mark.parametrize("kept_in", ["embedded", "shared"], indirect=True)
+EACH_STORE = pytest.mark.parametrize(
+    "kept_in",
+    ["embedded", pytest.param("shared", marks=pytest.mark.starts_process)],
+    indirect=True,
+)
 """Runs a module on both stores. ``TEST_STORE=shared`` runs all other modules on the shared store.
 """
 
