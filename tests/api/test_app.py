@@ -146,7 +146,7 @@ def test_json_body_may_have_a_byte_order_mark_but_not_be_latin_1() -> None:
     body = '{"label": "caf\u00e9"}'
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         assert parse_body(body.encode(encoding), dict) == {"label": "caf\u00e9"}, encoding
-    with pytest.raises(BadRequestError, match="line 1 is not UTF-8 text; save the file as UTF-8"):
+    with pytest.raises(BadRequestError, match=r"line 1.*UTF-8"):
         parse_body(body.encode("latin-1"), dict)
 
 

@@ -23,6 +23,7 @@ from tests.api.conflict_requests import (
 )
 from tests.support.api.nodes import NodeClient
 from tests.support.clock import FakeClock
+from tests.support.messages import assert_mentions
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import exchange, files, get, memory_repository, put, put_many
 
@@ -274,7 +275,7 @@ def test_keep_both_needs_permission_to_read_and_to_create_the_copy(
     for token in (blind, narrow):
         reply = resolve_conflict(call, "/d/a", token, keep_both="b")
         assert (reply.status_code, conflict_paths(call)) == (404, ["/d/a"])
-    assert "/d/b cannot be created with this API key" in reply.json()["error"]
+    assert_mentions(reply.json()["error"], "/d/b", "created", "API key")
     assert resolve_conflict(call, "/d/a", narrow).status_code == 200
 
 

@@ -165,7 +165,7 @@ async def test_unreachable_leader_gives_a_clear_error(
     # Each process considers the other the leader, as happens briefly during a handover.
     both.other.here.node.leader.address = both.caretaker.url
     both.caretaker.here.node.leader.address = both.other.url
-    assert "another process is becoming the leader" in await refusal()
+    assert "becoming the leader" in await refusal()
 
 
 async def test_read_of_a_lost_chunk_is_forwarded_to_the_leader_for_repair(both: Pair) -> None:

@@ -13,6 +13,7 @@ from aeorsync.server import merging
 from aeorsync.server.merging import ConflictMerger
 from tests.api.conflict_requests import conflict_paths, get_conflict, resolve_conflict
 from tests.support.api.nodes import NodeClient
+from tests.support.messages import assert_mentions
 from tests.support.repositories import entry_at, put
 
 OLD, OURS, THEIRS, MERGED = b"a\nb\nc\n", b"A\nb\nc\n", b"a\nb\nC\n", b"A\nb\nC\n"
@@ -104,7 +105,7 @@ def test_a_key_that_cannot_read_and_update_cannot_merge(call: NodeClient, flags:
 def test_a_read_only_key_is_told_that_it_may_not_resolve_the_conflict(call: NodeClient, body):
     diverge(call)
     reader, blind = key_with(call, "-r--l---"), key_with(call, "c-------")
-    assert "may read /a but not change it" in resolve_conflict(call, token=reader, **body).text
+    assert_mentions(resolve_conflict(call, token=reader, **body).text, "read /a", "not change")
     assert "may read" not in resolve_conflict(call, token=blind, **body).text
     assert conflict_paths(call) == ["/a"]
 

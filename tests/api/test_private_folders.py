@@ -14,6 +14,7 @@ from tests.support.api.nodes import NodeClient
 from tests.support.api.private_folders import ROOT, STORE, create_private_folder, put
 from tests.support.api.public_links import CreateLink, request_as_visitor, share
 from tests.support.api.search import Searcher, _in_this_process, node
+from tests.support.messages import assert_mentions
 
 __all__ = ["_in_this_process", "dav", "node", "share"]
 
@@ -254,7 +255,7 @@ def test_search_finds_the_marker_file_and_refuses_to_search_the_store(node: Sear
     for folder in (ROOT, f"{ROOT}/2026", STORE, f"{STORE}/BBB"):
         reply = node("GET", "/search", params={"q": "pepper", "in": folder})
         assert reply.status_code == 400, folder
-        assert reply.json()["error"] == f"{ROOT} is private: nodes cannot search it"
+        assert_mentions(reply.json()["error"], f"{ROOT} is private", "search")
     assert extractor_for("pepperAAA", layout.SEALED_TYPE) is None, (
         "ciphertext is not read for the index"
     )

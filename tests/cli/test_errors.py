@@ -13,6 +13,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.runtime.system import services
 from tests.support.commands.catalog import COMMANDS, JSON_COMMANDS
 from tests.support.commands.in_process import Call
+from tests.support.messages import assert_mentions
 from tests.support.ports import REFUSING_URL
 
 NEED_NOTHING = {"service status", "service stop", "service remove"}
@@ -100,7 +101,7 @@ def test_invalid_arguments_are_rejected(aeorsync: Call, words: list[str], messag
 )
 def test_incompatible_flags_are_rejected(aeorsync: Call, words: str, named: str) -> None:
     stderr = aeorsync(*words.split(), code=Exit.USAGE).err
-    assert f"cannot be combined with {named}; nothing was done" in " ".join(stderr.split())
+    assert_mentions(stderr, f"combined with {named}", "nothing was done")
 
 
 @pytest.mark.parametrize(

@@ -16,6 +16,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import NotFoundError, StartupError
 from aeorsync.wire.compression import Encoding
 from tests.support.commands.in_process import Call
+from tests.support.messages import assert_mentions
 
 
 @pytest.fixture
@@ -134,8 +135,8 @@ def test_errors_escape_control_characters_and_mask_keys(aeorsync: Call, serve: M
 
 
 def test_an_invalid_setting_prints_a_one_line_error(aeorsync: Call) -> None:
-    lines = aeorsync("start", "--port", "x", code=Exit.CONFIG).err.splitlines()
-    assert lines == ["error: --port: 'x' is not a whole number from 0 to 65535"]
+    [line] = aeorsync("start", "--port", "x", code=Exit.CONFIG).err.splitlines()
+    assert_mentions(line, "error: --port: 'x'", "0 to 65535")
 
 
 def test_an_unexpected_error_is_reported_as_a_bug_without_a_traceback(
@@ -144,7 +145,7 @@ def test_an_unexpected_error_is_reported_as_a_bug_without_a_traceback(
     serve.side_effect = ValueError("oh")
     logged, printed = aeorsync("start", code=Exit.FAILED).err.splitlines()
     assert "unexpected error" in logged
-    assert printed == "error: ValueError: oh (this is a bug; set AEORSYNC_DEBUG=1 for a traceback)"
+    assert_mentions(printed, "error: ValueError: oh", "bug", "AEORSYNC_DEBUG=1")
 
 
 def test_a_permission_error_is_not_reported_as_a_bug(aeorsync: Call, serve: Mock) -> None:

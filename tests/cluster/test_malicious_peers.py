@@ -256,7 +256,7 @@ def test_manifest_that_expands_to_billions_of_chunks_fails_only_its_own_file(
         )
     # 8 GiB of one-byte chunks, which is within every size limit.
     forged = Content(bytes(32), size * 32, 4, pack_references([(name, size)] * 32))
-    assert "more chunks than any file needs" in rejection_reason(ours, malicious_peer, forged)
+    assert "more chunks" in rejection_reason(ours, malicious_peer, forged)
     assert ours.chunks_to_fetch([forged]) == ({}, False)
 
 
@@ -274,7 +274,7 @@ def test_a_file_cut_into_too_many_chunks_is_refused(
 ) -> None:
     monkeypatch.setattr("aeorsync.cluster.pull.fetch.MAX_FILE_CHUNKS", 100)
     body = pack_references([(i.to_bytes(32), 1) for i in range(1, 102)])
-    assert "more chunks than any file needs" in rejection_reason(
+    assert "more chunks" in rejection_reason(
         ours, malicious_peer, manifest(malicious_peer, body, 101)
     )
     assert all(

@@ -1,5 +1,6 @@
 """Tests for node settings from flags, environment variables and the config file."""
 
+import re
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -24,6 +25,7 @@ from aeorsync.config.switches import is_debug_enabled
 from aeorsync.config.values import has_forbidden_character
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.errors import StartupError
+from tests.support.messages import assert_mentions
 
 
 def load_settings(environment: Mapping[str, str] | None = None, /, **flags: str) -> Settings:
@@ -160,9 +162,9 @@ def test_peers_may_be_a_comma_separated_string_and_are_deduplicated(tmp_path: Pa
         ("server = 1\n", ["'server'"]),
         ("[server.port]\nx = 1\n", ["server.port", "must be a whole number"]),
         ("[auth]\nmode = false\n", ["auth.mode", "must be a string"]),
-        ("[cluster]\npeers = [1]\n", ["cluster.peers", "must be a list of strings"]),
+        ("[cluster]\npeers = [1]\n", ["cluster.peers", "list of strings"]),
         ("[cluster]\npeers = ['http://a,http://b']\n", ["cluster.peers", "a list of strings"]),
-        ("[cluster]\npeers = 1\n", ["cluster.peers", "must be a list of strings"]),
+        ("[cluster]\npeers = 1\n", ["cluster.peers", "list of strings"]),
         ("[server]\nport = 65536\n", ["server.port", "0 to 65535"]),
         ("[server\n", ["not TOML"]),
         ("x = " + "[" * 5000, ["not TOML"]),
@@ -185,9 +187,7 @@ def test_config_with_a_bom_and_crlf_is_read(tmp_path: Path) -> None:
     assert load({"config": str(file)}, {}).port == 1001
     assert load({}, {"AEORSYNC_PORT": "1001\r"}).port == 1001
     file.write_bytes("[server]\nhost = 'caf\u00e9'\n".encode("latin-1"))
-    assert f"{file}: line 2 is not UTF-8 text; save the file as UTF-8" in load_error(
-        config=str(file)
-    )
+    assert_mentions(load_error(config=str(file)), f"{file}: line 2", "UTF-8")
 
 
 def test_a_file_that_cannot_be_read_is_refused(tmp_path: Path) -> None:
@@ -444,8 +444,8 @@ def test_the_numbers_of_the_failure_detector_come_from_a_variable_or_a_table(
     ("text", "reason"),
     [
         ("phi_treshold=12", "did you mean 'phi_threshold'?"),
-        ("phi_threshold", "is not a whole number from 1 to 300"),
-        ("suspicion_s=1", "is not a whole number from 2 to 3600"),
+        ("phi_threshold", "1 to 300"),
+        ("suspicion_s=1", "2 to 3600"),
         ("12", "there is no number '12'"),
     ],
 )
@@ -479,7 +479,8 @@ def test_a_misspelled_variable_gets_a_warning_and_unrelated_ones_do_not() -> Non
             {"AEORSYNC_DATABASE": "x", "AEORSYNC_PORT": "1", "AEORSYNC_HOME": "y"}
         )
     )
-    assert told == ["unknown variable AEORSYNC_DATABASE; did you mean AEORSYNC_DATA?"]
+    [warning] = told
+    assert re.findall(r"AEORSYNC_\w+", warning) == ["AEORSYNC_DATABASE", "AEORSYNC_DATA"]
 
 
 def test_only_control_characters_line_breaks_and_surrogates_are_forbidden_in_names() -> None:

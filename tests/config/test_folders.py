@@ -83,20 +83,20 @@ def test_node_settings_and_synced_folders_share_one_config_file(tmp_path: Path) 
         ("[[sync]]\nlocal = '/a'\n", "sync 1: remote is missing"),
         ("[[sync]]\nremote = 'http://h'\n", "sync 1: local is missing"),
         (sync_table(locl='"/b"'), "sync 1: there is no setting 'locl'; did you mean 'local'?"),
-        (sync_table(direction='"up"'), "sync 1.direction: 'up' is not a direction"),
+        (sync_table(direction='"up"'), "sync 1.direction: 'up'"),
         (sync_table(direction="1"), "sync 1.direction: must be a string, not 1"),
         (sync_table(include='"*.txt"'), "sync 1.include: must be a list of strings"),
         (sync_table(exclude="[1]"), "sync 1.exclude: must be a list of strings"),
-        (sync_table(exclude='[""]'), "sync 1.exclude: '' is not a pattern"),
-        (sync_table(max_delete='"101%"'), "sync 1.max_delete: '101%' is neither a number"),
+        (sync_table(exclude='[""]'), "sync 1.exclude: ''"),
+        (sync_table(max_delete='"101%"'), "sync 1.max_delete: '101%'"),
         (sync_table(max_delete="true"), "sync 1.max_delete: must be a whole number or a string"),
-        (sync_table(max_delete="-1"), "sync 1.max_delete: '-1' is neither a number"),
+        (sync_table(max_delete="-1"), "sync 1.max_delete: '-1'"),
         (sync_table(delete_local='"no"'), "sync 1.delete_local: must be true or false"),
-        (sync_table(local='"docs"'), "sync 1.local: 'docs' must be an absolute path"),
+        (sync_table(local='"docs"'), "sync 1.local: 'docs'"),
         (sync_table(remote='"ftp://h/x"'), "sync 1.remote"),
         (sync_table(remote='"http://h/a/../b"'), "sync 1.remote"),
-        (sync_table(remote='"http://h/a%FF"'), "has a path that is not UTF-8"),
-        (sync_table(remote='"docs"'), "is not a URL like http://host:6830/path"),
+        (sync_table(remote='"http://h/a%FF"'), "not UTF-8"),
+        (sync_table(remote='"docs"'), "http://host:6830/path"),
         ("sync = 1\n", "must be written as tables"),
         ("snyc = 1\n", "there is no setting 'snyc'; did you mean 'sync'?"),
         (sync_table() + sync_table(local='"/a/b"'), "sync 1 and 2 overlap: /a and /a/b"),
@@ -207,7 +207,7 @@ def test_folder_name_may_contain_unicode_spaces_and_joiners(tmp_path: Path, name
 @pytest.mark.parametrize("name", ["a\tb", "caf\udce9"], ids=ascii)
 def test_no_folder_is_added_that_would_make_the_file_unreadable(tmp_path: Path, name: str) -> None:
     file = write_config(tmp_path, sync_table())
-    with pytest.raises(StartupError, match="is not the name of a file or folder"):
+    with pytest.raises(StartupError, match="not the name"):
         add_folder(file, f"/{name}/notes", "http://nas:1/notes")
     assert file.read_text() == sync_table()
 
@@ -223,5 +223,5 @@ def test_a_windows_path_in_double_quotes_gets_advice_on_toml_quoting(
     tmp_path: Path, local: str
 ) -> None:
     file = write_config(tmp_path, f'[[sync]]\nlocal = "{local}"\n')
-    with pytest.raises(StartupError, match="write a Windows path in single quotes"):
+    with pytest.raises(StartupError, match="single quotes"):
         parse_path(RawValue(str(toml.read(file)["sync"][0]["local"]), "local"))

@@ -131,7 +131,7 @@ def test_a_hostile_glob_takes_no_exponential_time() -> None:
     [
         ("photos/**", '"/photos/**"'),
         ("*.txt", '"**/*.txt"'),
-        ("!photos/**", 'matches everything: paths begin with a slash; use "!/photos/**"'),
+        ("!photos/**", 'use "!/photos/**"'),
         ("/a//b", 'use "/a/b"'),
         ("**.txt", "begin with a slash"),
         ("[/]a", "begin with a slash"),

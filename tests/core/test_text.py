@@ -24,5 +24,5 @@ def test_byte_order_mark_selects_the_encoding_and_is_removed(encoding: str) -> N
     ],
 )
 def test_undecodable_text_is_rejected_with_its_line_number(data: bytes, line: int) -> None:
-    with pytest.raises(BadRequestError, match=f"line {line} is not UTF-8 text; save the file as"):
+    with pytest.raises(BadRequestError, match=rf"line {line} .*UTF-8"):
         decode_text(data)

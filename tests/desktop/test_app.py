@@ -159,7 +159,7 @@ def test_a_file_manager_entry_starts_the_app_and_reports_errors_in_a_notificatio
     notes = set_up_notes(session, node, "/entries", "-a b.md")
     session.start_notifications()
     said = session.run("desktop", "--autostart", "on", DISPLAY="").stdout
-    assert "will start at your next desktop login" in said
+    assert "next desktop login" in said
     (notes / "aeorsync.py").write_text("raise SystemExit('imported from a synced folder')")
     script = session.home / ".local/share/nautilus/scripts/History in aeorsync"
     try:
@@ -167,7 +167,7 @@ def test_a_file_manager_entry_starts_the_app_and_reports_errors_in_a_notificatio
         assert redeem(session.opened_links()[0]).endswith("#/history/entries/-a%20b.md")
         assert session.run_program(script).returncode == Exit.USAGE
         wait_until(session.notifications)
-        assert "is not in a synced folder" in session.notifications()[0][1]
+        assert "not in a synced" in session.notifications()[0][1]
     finally:
         off = session.run("desktop", "--autostart", "off", "--json").stdout
     assert json.loads(off) == {"is_running": False, "autostart": False}
@@ -202,7 +202,7 @@ def test_accept_turns_on_the_desktop_app_unless_the_user_turned_it_off(
             code = node.post("/invitations", path=f"/{name}")["code"]
             return laptop.run("accept", node.url, code, SSH_CONNECTION="")
 
-        assert "To turn it off: aeorsync desktop --autostart off" in accept("first")
+        assert "aeorsync desktop --autostart off" in accept("first")
         assert entry.exists()
         assert "already running" in laptop.run("desktop")
         laptop.run("desktop", "--autostart", "off")

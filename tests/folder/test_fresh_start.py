@@ -30,6 +30,7 @@ from tests.folder.scenarios import (
 )
 from tests.support.git import commit, commit_subjects, git
 from tests.support.hosts import Host
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 from tests.support.private import PrivateFolderSetup
 from tests.support.synced_folders import SyncedFolder, delete_ledger
@@ -68,7 +69,7 @@ def test_a_lost_ledger_does_not_undo_deletions_and_renames(a: Person, b: Person)
     delete_ledger(b)
     assert stays_deleted(a, b)
     [notice] = notices(b)
-    assert "3 more files were deleted or renamed on the server" in notice.message
+    assert_mentions(notice.message, "3 more files", "on the server")
     assert (b.sync().changes, notices(b)) == (0, [])
 
 

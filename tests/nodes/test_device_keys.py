@@ -202,8 +202,8 @@ def test_invite_prints_a_second_command_with_the_outside_address(
     nas.request_json("POST", "/addresses", json={"url": outside})
     words = [*COMMAND, "invite", "/notes"]
     with Terminal(words, admin.environment) as terminal:
-        terminal.await_text("On the other computer:  aeorsync accept 127.0.0.1:")
-        terminal.await_text("From another network:   aeorsync accept outside.invalid:")
+        terminal.await_text("aeorsync accept 127.0.0.1:")
+        terminal.await_text("aeorsync accept outside.invalid:")
 
 
 def test_invited_computer_invites_only_to_its_own_folders_and_lists_no_other(

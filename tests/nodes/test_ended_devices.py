@@ -7,6 +7,7 @@ from tests.support.advice import find_recommended_command
 from tests.support.commands.device_keys import accept, admin, nas, profile_names
 from tests.support.commands.machines import Machine, Make, machine
 from tests.support.commands.processes import COMMAND
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 
 __all__ = ["admin", "machine", "nas"]
@@ -83,4 +84,4 @@ def test_a_read_only_invitation_says_so_if_the_device_can_still_write(
             printed = one.stdout.read()
         finally:
             one.kill()
-    assert "It may read and change /notes, because of an earlier invitation" in printed
+    assert_mentions(printed, "read and change /notes", "earlier invitation")

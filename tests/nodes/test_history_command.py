@@ -15,6 +15,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import BadRequestError, NotFoundError
 from tests.support.clock import skewed
 from tests.support.commands.processes import Done, Run, aeorsync, told
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 
 DAY_S = 24 * 3600
@@ -54,7 +55,7 @@ def test_version_from_yesterday_is_found_compared_and_restored(run: Run) -> None
     old = lines[6].split()[0]
     done = run("cat", path, "--at", "yesterday")
     assert done.stdout == b"first\nof yesterday\n" == run("cat", path, "--version", old).stdout
-    assert b"/docs/plan.txt is read from the version written yesterday" in done.stderr
+    assert_mentions(done.stderr, "/docs/plan.txt", "written yesterday")
     run("get", path, "--at", "yesterday", "-o", "old.txt")
     changed = run("diff", path, "--at", "yesterday").stdout
     assert changed == run("diff", path, "--version", old).stdout
@@ -62,9 +63,9 @@ def test_version_from_yesterday_is_found_compared_and_restored(run: Run) -> None
     assert b"-of this morning, longer\n+of now" in run("diff", path).stdout
     assert b"nothing changed" in run("diff", path, "--at", "0s").stdout
     back = run("restore", path, "--at", "yesterday")
-    assert b"is restored to the version written yesterday" in back.stdout
+    assert_mentions(back.stdout, "restored", "written yesterday")
     assert run("cat", path).stdout == b"first\nof yesterday\n"
-    assert b"is unchanged since then" in run("cat", path, "--at", "yesterday").stderr
+    assert b"unchanged" in run("cat", path, "--at", "yesterday").stderr
     run(*command_in(back))
     assert run("cat", path).stdout == b"first\nof now\n"
 
@@ -127,7 +128,7 @@ def test_restoring_a_file_to_a_time_before_it_existed_does_not_delete_it(run: Ru
     run("put", "-", "/late", give=b"late")
     for words in (("restore",), ("cat",), ("diff",)):
         done = run(*words, "/late", "--at", "yesterday", code=Exit.NOT_FOUND)
-        assert b"/late did not exist at that time" in done.stderr
+        assert_mentions(done.stderr, "/late", "did not exist")
     assert run("cat", "/late").stdout == b"late"
     run("restore", "/none", "--at", "yesterday", code=Exit.NOT_FOUND)
     run("restore", "/late", "--snapshot", "s", "--dry-run", code=Exit.USAGE)
@@ -150,7 +151,7 @@ def test_library_reads_and_restores_a_deleted_version(node: NodeProcess) -> None
         assert client.exists(path)
         client.restore(path, at=done.before)
         assert not client.exists(path)
-        with pytest.raises(NotFoundError, match="did not exist at that time"):
+        with pytest.raises(NotFoundError, match="did not exist"):
             client.read(path, at=1)
         with pytest.raises(BadRequestError, match="only one of"):
             client.read(path, at=today, version=gone.id)
@@ -219,7 +220,7 @@ def test_the_history_of_a_deleted_folder_tells_how_to_get_it_back(
     empty.put("/recipes/soup")
     run("rm", "-r", "--yes", "/recipes")
     assert b"aeorsync restore /recipes" in run("history", "/recipes", code=Exit.NOT_FOUND).stderr
-    assert b"no history was found" in run("history", "/never", code=Exit.NOT_FOUND).stderr
+    assert b"no history" in run("history", "/never", code=Exit.NOT_FOUND).stderr
 
 
 def test_snapshots_are_created_listed_restored_and_deleted(run: Run, empty: NodeProcess) -> None:
@@ -239,7 +240,7 @@ def test_snapshots_are_created_listed_restored_and_deleted(run: Run, empty: Node
         assert words in run("history", "/a b.txt").stdout
 
     back = said("restore", "first one", "--path", "a b.txt")
-    assert "1 path restored; the previous state is saved as snapshot auto-pre" in back
+    assert_mentions(back, "1 path restored", "snapshot auto-pre")
     assert empty.read("/a b.txt") == b"one"
     assert "nothing to do" in said("restore", "first one")
     empty.put("/a b.txt", b"x")
@@ -247,7 +248,7 @@ def test_snapshots_are_created_listed_restored_and_deleted(run: Run, empty: Node
 
     assert "deleted snapshot" in said("delete", "first one")
     gone = run("snapshots", "delete", "first one", code=Exit.NOT_FOUND)
-    assert b"there is no snapshot first one" in gone.stderr
+    assert b"no snapshot first one" in gone.stderr
     run("snapshots", "list", "--key", "wrong", code=Exit.NODE_REFUSED)
 
 

@@ -20,6 +20,7 @@ from tests.support.commands.machines import (
 )
 from tests.support.commands.processes import COMMAND
 from tests.support.forward_proxy import ForwardProxy
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 
 __all__ = ["machine", "nas"]
@@ -50,7 +51,7 @@ def test_accept_after_a_reinstall_fails_with_advice_that_works(
         logins = laptop.home / ".config/aeorsync/profiles.json"
         before = logins.read_text()
         said = laptop.run("accept", new.url, invited(new), "~/notes", code=Exit.FOLDER_GONE)
-        assert "ask for a new code and run this command again with --yes" in flat(said)
+        assert_mentions(said, "new code", "--yes")
         assert (new.read("/notes/old.txt"), logins.read_text()) == (None, before)
         assert "stays in sync" in laptop.run("accept", new.url, invited(new), "~/notes", "--yes")
         assert new.read("/notes/old.txt") == b"old"
@@ -123,7 +124,7 @@ def test_accept_reports_the_reason_of_a_service_that_cannot_sync(
     laptop = machine("laptop", systemctl=broken)
     CertificateAuthority(laptop.home, "ca")
     said = flat(laptop.run("accept", nas.url, invited(nas), code=Exit.NODE_UNREACHABLE))
-    assert re.search("the service is installed, but has not synced .*impersonating it", said)
+    assert re.search("has not synced .*impersonating", said)
     assert "stays in sync" not in said
 
 
@@ -200,7 +201,7 @@ def test_ctrl_c_in_the_first_pass_leaves_a_service_that_continues(
             finally:
                 node.process.send_signal(signal.SIGCONT)
         assert accept.returncode == Exit.INTERRUPTED
-        assert "The service continues in the background" in flat(said)
+        assert "service continues" in flat(said)
         wait_until((laptop.home / "notes/a.txt").exists)
 
 

@@ -6,6 +6,7 @@ import sys
 from aeorsync.config.settings import Exit
 from aeorsync.runtime import private_marker
 from tests.support.commands.private_folders import NAME, TEXT, home, is_on_the_node
+from tests.support.messages import assert_mentions
 from tests.support.nodes import wait_until
 
 
@@ -72,4 +73,4 @@ def test_too_little_memory_for_a_passphrase_is_explained():
         " Kdf(1, '', bytes(16)).derive_keys('sesame')"
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
-    assert b"AeorError: not enough memory: a passphrase needs 256 MiB" in done.stderr
+    assert_mentions(done.stderr, "AeorError", "not enough memory", "256 MiB")

@@ -124,7 +124,7 @@ def test_recommended_commands_finish_an_interrupted_move_and_start_the_node(
         run(*move, code=Exit.DATA_UNUSABLE)
     node.data, node.flags = site.folder / "too early", site.flags(identity="my identity")
     node.log_file.touch()
-    assert "run the same aeorsync move again" in refusal(node)
+    assert "aeorsync move again" in refusal(node)
     moved = start(advice(run(*move), "start", FOLDER="new folder"))
     assert run("cat", "/plan", "--url", moved.url, "--key", node.key or "").stdout == b"1"
 

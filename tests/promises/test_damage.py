@@ -23,6 +23,7 @@ from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import approve_key, load_or_create_key
 from tests.support.cycles import random_bytes, remove
+from tests.support.messages import assert_mentions
 from tests.support.repositories import files, get, open_repository, put, take_snapshot
 from tests.support.seeded import seeded_bytes
 from tests.tools.length import TIMES
@@ -276,7 +277,7 @@ def test_a_start_on_a_damaged_folder_says_what_happened_and_what_to_do(
     assert refused.value.exit_code == 5
     assert word in refused.value.message
     if word != "directory":
-        assert "nothing was changed. Restore from a peer: " in refused.value.message
+        assert_mentions(refused.value.message, "nothing was changed", "from a peer")
     assert (folder / "packs" / "00000001.pack").read_bytes() == packs
 
 

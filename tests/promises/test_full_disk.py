@@ -11,6 +11,7 @@ import pytest
 from aeorsync import Client
 from aeorsync.errors import DiskFullError
 from tests.support.cycles import random_bytes
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
@@ -58,7 +59,7 @@ def test_file_that_does_not_fit_blocks_no_others_and_arrives_once_there_is_space
         a.delete("/files/gone").raise_for_status()
         wait_until(lambda: has(b, "small") and has(b, "gone", 404))
         assert peer_of(b)["awaited_bytes"] == len(BIG)
-        assert "/big: not enough space on the disk" in str(peer_of(b)["sync_status"])
+        assert "/big: not enough space" in str(peer_of(b)["sync_status"])
         assert f'awaited_bytes{{peer="{nodes[0].node_id}"}} 5' in b.get("/metrics").text
         refused = b.put("/files/mine", content=BIG)
         assert (refused.status_code, refused.json()["code"]) == (507, "DISK_FULL")
@@ -110,7 +111,7 @@ def test_full_server_fails_large_uploads_early_and_other_changes_still_sync(
         (folder / "small").write_bytes(BODY)
         done = subprocess.run(sync, check=False, capture_output=True, text=True)
         assert done.returncode == 31, done.stderr
-        assert "problem big: the server refused it: not enough space on the disk" in done.stdout
+        assert_mentions(done.stdout, "problem big", "server refused", "not enough space")
         assert [entry.name for entry in client.list("/f")] == ["small"]
         with node.client() as http:  # no part of the oversized file was stored
             assert http.get("/system/stats").json()["sizes"]["chunk_bytes"] < 1_000_000

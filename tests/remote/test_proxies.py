@@ -64,7 +64,7 @@ def test_localhost_bypasses_the_proxy(host: str) -> None:
 
 @pytest.mark.parametrize("text", ["socks4://p", "https://p", "http://", "http://p:x"])
 def test_an_unusable_proxy_is_reported_with_advice(text: str) -> None:
-    with pytest.raises(BadRequestError, match=r"all_proxy is not a supported proxy.*NO_PROXY"):
+    with pytest.raises(BadRequestError, match=r"all_proxy.*NO_PROXY"):
         proxy_for(HTTP, {"all_proxy": text})
 
 

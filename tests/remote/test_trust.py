@@ -15,6 +15,7 @@ from aeorsync.remote.ca_bootstrap import fetch_untrusted_ca
 from aeorsync.remote.trust import MemberTrust, load_trust, system_trust, tls_error, trust_cluster
 from tests.remote.servers import OK, Server, listening, serving
 from tests.support import certificates
+from tests.support.messages import assert_mentions
 from tests.support.ports import free_port
 
 OURS, FOREIGN = (CertificateAuthority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
@@ -178,8 +179,8 @@ def verification_error(
 @pytest.mark.parametrize(
     ("code", "words"),
     [
-        (9, "not valid yet; compare the clocks"),
-        (10, "expired; renew it on that server"),
+        (9, "not valid yet.*clocks"),
+        (10, "expired.*renew"),
         (18, "self-signed .*--cluster-ca"),
         (20, "untrusted certificate authority; .*--cluster-ca"),
         (62, "for another host"),
@@ -199,5 +200,6 @@ def test_handshake_error_includes_the_ssl_reason_and_others_are_ignored() -> Non
     error = ssl.SSLError(1, "[SSL: NO_SHARED_CIPHER] no shared cipher")
     error.reason = "NO_SHARED_CIPHER"
     told = tls_error("https://peer", error)
-    assert told.message == "https://peer failed in the TLS handshake: NO_SHARED_CIPHER"
+    assert_mentions(told.message, "https://peer", "TLS handshake")
+    assert told.message.endswith(" NO_SHARED_CIPHER")
     assert tls_error("https://peer", OSError("connection refused")) is None

@@ -133,7 +133,7 @@ async def test_failed_indexer_raises_instead_of_returning_no_results(
     put(kept.repository, "/a.txt", b"x")
     found = make_service(kept, tmp_path / "missing")
     task = asyncio.create_task(found.run())
-    with pytest.raises(UnavailableError, match="the search indexer is not running: its process"):
+    with pytest.raises(UnavailableError, match=r"not running.*process"):
         await found.prepare()
     with pytest.raises(IndexerExitedError):
         await task

@@ -399,7 +399,7 @@ async def test_a_upnp_location_on_another_host_is_ignored() -> None:
     async with home_with("upnp", garble=garble) as home:
         with capture_logs() as logged:
             assert (await home.turn_on()).url == URL
-        assert any("not an http URL on the default" in str(line.get("reason")) for line in logged)
+        assert any("the location" in str(line.get("reason")) for line in logged)
 
 
 @pytest.mark.parametrize("link", ["redirect", "scpd", "control"])

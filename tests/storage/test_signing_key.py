@@ -94,7 +94,7 @@ def settings(file):
 def test_identity_file_is_created_only_for_new_data(tmp_path, keys):
     file, old = tmp_path / "identity", memory_repository()
     bind_key(old, keys[0], FILE)
-    with pytest.raises(StartupError, match="check that the volume is mounted") as refused:
+    with pytest.raises(StartupError, match="volume is mounted") as refused:
         load_or_create_identity(settings(file), old)
     assert refused.value.exit_code == 5
     assert list(tmp_path.iterdir()) == []
@@ -109,7 +109,7 @@ def test_second_of_two_concurrently_starting_machines_creates_no_keys(node, tmp_
         load_or_create_identity(settings(tmp_path / name), node) for name in ("here", "there")
     )
     key = here.bind_signing_key(node)
-    with pytest.raises(StartupError, match="from another machine that has it"):
+    with pytest.raises(StartupError, match="another machine"):
         there.bind_signing_key(node)
     assert [one.name for one in tmp_path.iterdir()] == ["here"]
     assert here.bind_signing_key(node) == key

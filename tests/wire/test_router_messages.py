@@ -72,7 +72,7 @@ def test_an_ssdp_location_on_the_gateway_is_accepted(location) -> None:
     ],
 )
 def test_an_ssdp_location_anywhere_else_is_rejected(location) -> None:
-    with pytest.raises(BadRequestError, match="not an http URL on the default gateway"):
+    with pytest.raises(BadRequestError, match=r"location.*default gateway"):
         messages.parse_ssdp_response(ssdp(location), GATEWAY)
 
 

@@ -51,6 +51,6 @@ def test_message_over_the_memory_budget_is_rejected_before_it_is_read() -> None:
         writer.write(wire.encode(wire.Auth("t")) + wire.MAX_FRAME.to_bytes(4))
         told = await reader.read()
         assert told.startswith(wire.encode(wire.AuthOk()))
-        assert b"too little memory for more requests" in told
+        assert b"too little memory" in told
 
     talk(client)

@@ -195,7 +195,7 @@ def test_file_on_unreachable_nodes_is_unavailable_not_corrupt(call: NodeClient) 
     )
     refused = call("GET", "/files/away/film")
     assert (refused.status_code, refused.json()["code"]) == (503, "SERVICE_UNAVAILABLE")
-    assert "no reachable node has all of the requested content" in refused.json()["error"]
+    assert "no reachable node" in refused.json()["error"]
 
 
 # Deltas

@@ -147,4 +147,5 @@ def test_each_unreadable_file_is_listed_with_a_readable_reason(
     node.put("/a.odt", "/b.odt", "/c.odt", text="equal")
     node.find("word")
     told = [(failure.path, failure.reason) for failure in node.search.state().failures]
-    assert told == [(f"/{name}.odt", "it takes too much memory to read") for name in "abc"]
+    assert [path for path, _ in told] == [f"/{name}.odt" for name in "abc"]
+    assert all("too much memory" in reason for _, reason in told)

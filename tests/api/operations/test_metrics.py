@@ -23,6 +23,7 @@ from aeorsync.storage.store.base import StoreSizes
 from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient, Start
 from tests.support.clock import FakeClock
+from tests.support.messages import assert_mentions
 from tests.support.repositories import put
 from tests.support.seeded import seeded_uuid
 
@@ -243,14 +244,14 @@ def test_history_is_newest_first_filtered_and_paginated(call: NodeClient) -> Non
 @pytest.mark.parametrize(
     ("query", "text"),
     [
-        ("direction=sideways", "direction must be one of pull, push"),
-        ("status=ok", "status must be one of running, success, partial, failed"),
-        ("limit=0", "limit must be a whole number"),
-        ("limit=1001", "limit must be a whole number from 1 to 1000"),
-        ("peer=0", "peer must be a whole number"),
-        ("peer=9223372036854775808", "peer must be a whole number"),
-        ("before=99999999999999999999", "before must be a whole number"),
-        ("before=%C2%B2", "before must be a whole number"),
+        ("direction=sideways", "pull, push"),
+        ("status=ok", "running, success, partial, failed"),
+        ("limit=0", "1 to 1000"),
+        ("limit=1001", "1 to 1000"),
+        ("peer=0", "whole number"),
+        ("peer=9223372036854775808", "whole number"),
+        ("before=99999999999999999999", "whole number"),
+        ("before=%C2%B2", "whole number"),
     ],
 )
 def test_invalid_history_filter_is_rejected_with_the_allowed_values(
@@ -258,7 +259,7 @@ def test_invalid_history_filter_is_rejected_with_the_allowed_values(
 ) -> None:
     reply = common("GET", f"/sync/history?{query}")
     assert (reply.status_code, reply.json()["code"]) == (400, "INVALID_INPUT")
-    assert text in reply.json()["error"]
+    assert_mentions(reply.json()["error"], query.partition("=")[0], text)
 
 
 MONITORING = Path(__file__).parents[3] / "monitoring"

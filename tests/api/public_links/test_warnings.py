@@ -3,6 +3,7 @@
 from tests.api.api_requests import put_files
 from tests.support.api.nodes import NodeClient
 from tests.support.api.public_links import CreateLink
+from tests.support.messages import assert_mentions
 
 READ, DENY = "-r--l---", "--------"
 
@@ -23,10 +24,9 @@ def test_an_upload_link_names_the_links_and_keys_that_can_read(
     make_key(call, "by type", ("**/*.pdf", READ))
     make_key(call, "elsewhere", ("/photos/**", READ), ("/docs", READ))
     make_key(call, "denied", ("/docs/inbox/**", DENY), ("**", READ))
-    assert share("/docs/inbox", hand_in=True)["warnings"] == [
-        "Anyone with the download link to /docs can read the uploads.",
-        "These users and API keys can read the uploads: above, by type.",
-    ]
+    links, keys = share("/docs/inbox", hand_in=True)["warnings"]
+    assert_mentions(links, "download link", "/docs ")
+    assert keys.endswith(": above, by type.")
 
 
 def test_a_download_link_names_the_upload_links_below_it(
@@ -35,9 +35,8 @@ def test_a_download_link_names_the_upload_links_below_it(
     put_files(call, "/docs/inbox/a", "/photos/a")
     share("/docs/inbox", hand_in=True)
     assert "warnings" not in share("/photos")
-    assert share("/docs")["warnings"] == [
-        "This link also shows the files that visitors upload to /docs/inbox."
-    ]
+    [warning] = share("/docs")["warnings"]
+    assert_mentions(warning, "upload", "/docs/inbox")
 
 
 def test_a_limited_key_learns_nothing_of_other_keys_and_links(

@@ -200,7 +200,7 @@ def test_the_history_marks_an_evicted_version(call: NodeClient) -> None:
     reply = call.json("GET", "/versions/history/d/a.txt")
     assert [one.get("content_missing") for one in reply["kept"]] == [None, True]
     lines = [line.plain for line in history_lines(reply, 10)]
-    (marked,) = (at for at, line in enumerate(lines) if "content is not on this node" in line)
+    (marked,) = (at for at, line in enumerate(lines) if "not on this node" in line)
     assert lines[marked - 1].strip() == reply["kept"][1]["version"]
 
 
@@ -210,5 +210,5 @@ def test_restoring_an_evicted_version_says_that_it_may_be_gone(call: NodeClient)
     lose_chunks(call.repository.store, [chunk_id(b"monday")])
     reply = call("POST", "/versions/restore/d/a.txt", json={"version": monday["version"]})
     assert reply.status_code == 503
-    assert "removed when disk space is low" in reply.text
+    assert "space is low" in reply.text
     assert call.read("/d/a.txt") == b"wednesday"

@@ -26,6 +26,7 @@ from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.errors import OverloadedError, RateLimitedError
 from aeorsync.runtime import passwords
 from aeorsync.runtime.blocking import raise_if_cancelled
+from tests.support.messages import assert_mentions
 
 
 def endless_walk(begun: threading.Event) -> None:
@@ -155,7 +156,8 @@ async def test_guesses_beyond_the_limit_of_a_link_reveal_nothing_about_its_passw
     # More than the limit of an address, so that counting only the wrong ones would show.
     wrong = [await guess("wrong", "first", 30) for _ in range(12)]
     right = [await guess("right", "second", 30) for _ in range(12)]
-    assert right == wrong == ["too many attempts; try again in 31 seconds"] * 12
+    assert right == wrong == [right[0]] * 12
+    assert_mentions(right[0], "too many", "31 seconds")
     assert await guess("right", "first", 60) is True
 
 

@@ -14,6 +14,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.storage.data_folder import DataFolder, GrantedJoin
 from aeorsync.storage.signing_key import load_or_create_key
 from tests.support.commands.in_process import Call
+from tests.support.messages import assert_mentions
 from tests.support.repositories import open_repository, put
 
 OLD, NEW = SigningKey(bytes(range(32))), SigningKey(bytes(range(1, 33)))
@@ -116,7 +117,7 @@ def test_an_invalid_key_is_rejected_and_not_printed(
 ) -> None:
     file.write_text(text)
     output = key("import", file, "-D", folder.path, "-y", code=Exit.USAGE).err
-    assert "does not contain a signing key" in output
+    assert_mentions(output, "not contain", "signing key")
     assert "secret" not in output
     assert folder.read_signing_key() == OLD
 

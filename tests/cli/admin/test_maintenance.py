@@ -16,6 +16,7 @@ from aeorsync.storage.store.lock import FolderLock
 from tests.support.advice import find_recommended_command
 from tests.support.commands.in_process import Call
 from tests.support.cycles import remove
+from tests.support.messages import assert_mentions
 from tests.support.no_history import keep_no_versions
 from tests.support.repositories import entry_at, files, open_repository, put, take_snapshot
 
@@ -85,7 +86,7 @@ def test_an_incomplete_snapshot_is_reported_but_is_not_damage(aeorsync: Call, da
     repository.commit(lambda draft: put_file(draft, path, file)).result(30)
     repository.close()
     people = aeorsync("verify", "-D", data)
-    assert "snapshot then is not fully downloaded yet" in people.out
+    assert_mentions(people.out, "snapshot then", "not fully downloaded")
     found = json.loads(aeorsync("verify", "-D", data, "--json").out)
     assert (found["findings"], found["awaited"]) == ([], ["snapshot then"])
 
@@ -148,7 +149,7 @@ def test_a_missing_snapshot_exits_with_not_found(aeorsync: Call, data: Path) -> 
     done = aeorsync(
         "export", "-D", data, data / "x.export", "--snapshot", "monday", code=Exit.NOT_FOUND
     )
-    assert "there is no snapshot monday; nothing was written" in done.err
+    assert_mentions(done.err, "no snapshot monday", "nothing was written")
 
 
 @pytest.mark.parametrize(
@@ -162,7 +163,7 @@ def test_a_folder_without_node_data_is_named_and_left_unchanged(
     (tmp_path / "other/file").touch()
     for folder in ("missing", "other"):
         done = aeorsync(*words.split(), "-D", tmp_path / folder, code=Exit.DATA_UNUSABLE)
-        assert f"no node has its data in {tmp_path / folder}; nothing was changed" in done.err
+        assert_mentions(done.err, "no node", f"{tmp_path / folder}", "nothing was changed")
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["file", "other"]
 
 

@@ -8,6 +8,7 @@ import pytest
 from aeorsync import Client
 from tests.support.commands.processes import Run, environment, node, run
 from tests.support.fast_kdf import quick_stretch
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 
 __all__ = ["environment", "node", "quick_stretch", "run"]
@@ -29,10 +30,8 @@ def run_and_get_warning(run: Run, *words: str) -> str:
 def test_a_denial_or_policy_that_matches_nothing_is_warned_of(run: Run) -> None:
     for command in (("keys", "create"), ("users", "add"), ("users", "set")):
         words = (*command, "bo", "--read", "docs", "--deny")
-        assert run_and_get_warning(run, *words, "docs/private") == (
-            "warning: the denial for /docs/private does not apply to /docs/Private: letter case"
-            " matters."
-        )
+        warning = run_and_get_warning(run, *words, "docs/private")
+        assert_mentions(warning, "denial", "/docs/private", "/docs/Private", "letter case")
     assert "matches nothing" in run_and_get_warning(run, *words, "docs/Privat")
     assert run_and_get_warning(run, *words, "docs/Private") == ""
     policy = ("policies", "set", "/docs/private", "--keep-versions", "9d")

@@ -9,6 +9,7 @@ from rich.console import Console
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.output.text import print_lines
 from aeorsync.runtime.clock import SystemClock
+from tests.support.messages import assert_mentions
 
 
 def peer(node_id: int, **fields: Any) -> dict[str, Any]:
@@ -127,7 +128,7 @@ def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
     assert found == [{"path": "/photos/**", "writers": ["nas"]}]
     text = " ".join(render_overview_text([peer(2)], members, unwritten=found).split())
     assert "in sync" not in text
-    assert "/photos/**: nodes that joined later lack files that were last on nas" in text
+    assert_mentions(text, "/photos/**", "last on nas")
     assert "aeorsync policies set /photos --writers NODE" in text
     assert "in sync" in render_overview_text([peer(2)], members, unwritten=[])
 

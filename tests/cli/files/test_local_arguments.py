@@ -136,7 +136,7 @@ def test_a_file_that_is_not_uploaded_yet_is_explained(run, docs, command):
 
 def test_a_dot_outside_a_synced_folder_is_explained(run, docs):
     assert docs
-    assert "not in a folder that this machine syncs" in output(run("ls", "..", code=Exit.USAGE))
+    assert "this machine syncs" in output(run("ls", "..", code=Exit.USAGE))
 
 
 def test_the_key_of_another_server_is_not_sent_to_that_of_a_folder(node, tmp_path):

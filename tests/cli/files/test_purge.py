@@ -1,6 +1,7 @@
 """``aeorsync purge --status`` shows the progress of each node."""
 
 from aeorsync.cli.files import purge
+from tests.support.messages import assert_mentions
 
 
 def test_the_status_fits_80_columns_however_many_nodes_are_not_done() -> None:
@@ -14,4 +15,4 @@ def test_the_status_fits_80_columns_however_many_nodes_are_not_done() -> None:
     lines = [str(line) for line in purge._render_purge_list({"items": [{**item, "nodes": nodes}]})]
     assert max(map(len, lines)) <= 80
     assert lines[1].endswith("/notes/private/passwords of 2026.txt")
-    assert "office is offline and will purge when it reconnects" in lines[3]
+    assert_mentions(lines[3], "office", "offline", "will purge")

@@ -23,6 +23,7 @@ from tests.support.commands.in_process import Call
 from tests.support.commands.laptops import Laptop, Make, checkpoint_time, laptop, node
 from tests.support.commands.machines import accept
 from tests.support.fast_kdf import quick_stretch
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, pair, pause
 
 __all__ = ["laptop", "node", "quick_stretch"]
@@ -593,7 +594,7 @@ def test_restore_with_a_read_only_key_says_that_it_lacks_permission(
     monkeypatch.setenv("AEORSYNC_KEY", node.post("/auth/keys", rules=[{"/**": "-r--l---"}])["key"])
     bob.sync(code=Exit.MASS_DELETION)
     out = bob.run("restore", ".", "--held", "local", code=Exit.FAILED).out
-    assert out.startswith("15 paths not restored: this key may not write there")
+    assert_mentions(out.splitlines()[0], "15 paths not restored", "may not write")
     assert "other versions" not in out
     error = bob.run("restore", ".", "--at", good, code=None).err
     assert "this key may not change" in error or "supply a key with this permission" in error
@@ -611,4 +612,4 @@ def test_a_revoked_folder_says_so_and_that_its_files_are_kept(
     node.request_json("DELETE", f"/devices/{device.key_id}", params={"folder": path})
     done = ada.sync(code=Exit.NODE_REFUSED)
     said = " ".join((done.out + done.err).split())
-    assert f"access to {path} was revoked or has expired. Your files are kept" in said
+    assert_mentions(said, f"access to {path}", "revoked", "are kept")

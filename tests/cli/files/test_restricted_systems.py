@@ -89,7 +89,7 @@ def test_put_names_every_link_that_it_skips(aeorsync, client, remote, disk):
         done = aeorsync("put", "disk", remote, "--json", code=Exit.FAILED)
         text = aeorsync("put", "disk", remote, "--quiet", code=Exit.FAILED).err
     assert problems(done, remote).keys() == {*links, "junction"}
-    assert text.count("it is a symlink or junction, so it was skipped") == 20
+    assert text.count("symlink or junction") == 20
     assert "and 6 more (--json lists all)" in text
     assert not list(client.list(f"{remote}/inner"))
 

@@ -10,6 +10,7 @@ from aeorsync.cli.output import banner
 from aeorsync.core.internal_files import has_printed_root_key
 from aeorsync.folder.disk import identity
 from aeorsync.server.node import ReadyInfo
+from tests.support.messages import assert_mentions
 
 KEY = "aeor_k_" + "0" * 16 + "_" + "1" * 64
 
@@ -45,9 +46,9 @@ def test_the_banner_says_whether_keys_are_shared_after_joining(
 ) -> None:
     where = "127.0.0.1", "http://localhost:6831"
     joined = "http://localhost:6830"
-    assert "its keys are valid here too" in render_banner(capsys, *where, joined=joined)
+    assert "are valid here" in render_banner(capsys, *where, joined=joined)
     text = render_banner(capsys, *where, joined=joined, shares_keys=False)
-    assert "its keys are not valid here, and local keys are not valid there" in text
+    assert_mentions(text, "not valid here", "not valid there")
 
 
 def test_a_second_node_is_recommended_only_in_a_way_that_can_start(

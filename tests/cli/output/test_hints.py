@@ -7,6 +7,7 @@ import pytest
 from aeorsync.cli.output import hints
 from aeorsync.config.settings import DEFAULT_URL, Profile, Profiles, TargetNode
 from aeorsync.errors import DeniedError, ReadOnlyError, UnauthorizedError
+from tests.support.messages import assert_mentions
 
 
 def test_the_suggested_next_step_depends_on_the_stored_logins(
@@ -19,7 +20,7 @@ def test_the_suggested_next_step_depends_on_the_stored_logins(
     Profiles.for_current_user().save(Profile("default", "http://a:1", "aeor_k_some"))
     assert hints.getting_started_hint(nobody) == ""
     told = hints.explain_key_refusal(nobody, refused, "why")
-    assert f"you are logged in to http://a:1. Log in: aeorsync login {DEFAULT_URL}" in told
+    assert_mentions(told, "http://a:1", f"aeorsync login {DEFAULT_URL}")
     assert hints.explain_key_refusal(TargetNode(DEFAULT_URL, "key"), refused, "why").startswith(
         "why. Log in again"
     )

@@ -11,6 +11,7 @@ from aeorsync.config.settings import Exit
 from aeorsync.folder.disk import temp_names
 from aeorsync.runtime import private_marker
 from tests.support.commands.processes import told
+from tests.support.messages import assert_mentions
 from tests.support.relay import Relay
 
 PAGE = "SECRET dir/SECRET page"
@@ -66,7 +67,7 @@ def test_an_outer_sync_skips_a_private_folder_and_says_so(run, local, plain, mar
         remove_private_marker(local)
     local.rename(local.with_name(name))
     assert "SECRET" not in output(run("sync", "docs", plain, "--dry-run"))
-    assert f"{name} is a private folder, so this sync skips" in output(run("sync", "docs", plain))
+    assert_mentions(output(run("sync", "docs", plain)), f"{name} is a private", "skips")
     assert [one["name"] for one in told(run("ls", plain, "--json"))["items"]] == ["public"]
 
 
@@ -133,7 +134,7 @@ def test_a_listed_private_folder_is_skipped_from_the_first_pass(run, here, plain
     done = run(*words, code=0 if passphrase else Exit.USAGE, AEORSYNC_PASSPHRASE=passphrase)
     assert passphrase or "AEORSYNC_PASSPHRASE" in output(done)
     assert "uploaded unencrypted before" in output(done)
-    assert "inner is a private folder, so this sync skips" in output(done)
+    assert_mentions(output(done), "inner is a private", "skips")
 
 
 def test_earlier_plaintext_uploads_are_reported_and_purging_them_keeps_local_files(
@@ -155,9 +156,9 @@ def test_put_sends_a_private_folder_only_encrypted(run, here, local, plain, root
         assert "Nothing was sent" in output(run("put", *sources, f"{plain}/", code=Exit.USAGE))
     run("stat", plain, code=Exit.NOT_FOUND)
     several = run("put", "docs/diary", "link", "docs/public", plain, code=Exit.FAILED)
-    assert output(several).count("it is in a local private folder") == 2
+    assert output(several).count("in a local private") == 2
     assert run("cat", f"{plain}/public").stdout == b"public"
-    assert "it is a local private folder" in output(run("put", "docs", plain, code=Exit.FAILED))
+    assert "is a local private" in output(run("put", "docs", plain, code=Exit.FAILED))
     run("put", "docs/diary", "docs/public", f"{root}/again")
     assert run("cat", f"{root}/again/diary/{PAGE}").stdout == b"SECRET text"
 

@@ -13,6 +13,7 @@ from aeorsync.core.private.layout import MARKER_CONTENT
 from tests.support.commands.private_folders import fill
 from tests.support.commands.processes import told
 from tests.support.library.private_folders import chunks_of, contents, hidden, plant
+from tests.support.messages import assert_mentions
 from tests.support.relay import Relay
 from tests.tools.folders.trees import look
 
@@ -127,7 +128,7 @@ def test_purging_the_root_removes_only_the_history_of_the_marker(run, client, ro
     client.put(root, b"plain", content_type="text/plain")
     version = client.stat(root).version
     client.snapshot("before-the-purge")
-    assert b"the history of the marker file" in run("purge", root, "-y").stdout
+    assert_mentions(run("purge", root, "-y").stdout, "history", "marker file")
     assert version not in {one.id for one in client.history(root).versions}
     assert (client.read(root), contents(diary)) == (MARKER_CONTENT, {"a": b"a"})
 

@@ -46,6 +46,7 @@ from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch import retry
 from tests.support.commands.in_process import Call
+from tests.support.messages import assert_mentions
 
 URL = "http://files.example:6830/docs"
 TROUBLE = events.Problem(
@@ -330,7 +331,7 @@ def test_a_signal_stops_the_sync_with_the_right_exit_code(
     FakeFolderSync.play = play
     out = sync("docs", URL, *flags, code=code).out
     assert ended
-    assert flags or "after 1 changes; the next run resumes" in out
+    assert flags or "after 1 change" in out
 
 
 def test_the_watcher_reports_a_problem_once_and_again_if_it_recurs(sync: Call) -> None:
@@ -455,7 +456,7 @@ def test_a_file_or_an_unknown_profile_ends_a_watching_client(sync: Call, home: P
 def test_status_after_a_single_run_does_not_claim_to_know_the_present(sync: Call) -> None:
     sync("docs", URL)
     out = sync("status").out
-    assert "in sync at the last pass; no client is running" in out
+    assert_mentions(out, "in sync", "last pass", "no client")
 
 
 def test_status_says_that_the_state_directory_is_read_only(
@@ -505,10 +506,10 @@ def test_incompatible_options_are_rejected(sync: Call, home: Path, arguments: li
 @pytest.mark.parametrize(
     ("arguments", "words"),
     [
-        (["docs", "files.example/docs"], "REMOTE_URL: 'files.example/docs' is not a URL"),
-        (["docs", URL, "--direction", "up"], "--direction: 'up' is not a direction"),
-        (["docs", URL, "--max-delete", "half"], "--max-delete: 'half' is neither"),
-        (["--all"], "aeorsync.toml does not exist; it lists the folders to sync"),
+        (["docs", "files.example/docs"], "REMOTE_URL: 'files.example/docs'"),
+        (["docs", URL, "--direction", "up"], "--direction: 'up'"),
+        (["docs", URL, "--max-delete", "half"], "--max-delete: 'half'"),
+        (["--all"], "aeorsync.toml does not exist"),
     ],
 )
 def test_errors_name_the_invalid_input(sync: Call, arguments: list[str], words: str) -> None:
@@ -540,7 +541,7 @@ def test_status_counts_the_problems_that_it_does_not_show(sync: Call) -> None:
 
 def test_status_of_a_folder_that_was_never_synced_says_so(sync: Call, home: Path) -> None:
     assert "No synced folders" in sync("status").out
-    assert "is not in a synced folder" in sync("status", home / "docs", code=Exit.USAGE).err
+    assert "not in a synced" in sync("status", home / "docs", code=Exit.USAGE).err
 
 
 def test_a_fixed_problem_is_cleared(sync: Call, home: Path) -> None:

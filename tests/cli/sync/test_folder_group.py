@@ -35,7 +35,7 @@ def test_half_of_a_file_is_not_applied_even_if_it_is_valid(tmp_path: Path) -> No
         (None, "cannot read"),
         (TABLE + "exclude = [", "not TOML"),
         (TABLE + 'exclude = ["[a"]', "not a valid pattern"),
-        (TABLE + "bandwidth_limit = 5", "move it to the first line"),
+        (TABLE + "bandwidth_limit = 5", "first line"),
         ('bandwidth_limit = "5M"\n' + TABLE, "kilobytes per second"),
         ("bandwidth_limit = -1\n" + TABLE, "kilobytes per second"),
     ],

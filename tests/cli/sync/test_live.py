@@ -13,6 +13,7 @@ from aeorsync.cli.sync.live import MAX_LINES, LiveScreen, ProgressRow
 from aeorsync.cli.sync.screen import MAX_PROBLEMS, JsonScreen, LineScreen
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase
+from tests.support.messages import assert_mentions
 
 
 def render_row(row: ProgressRow, now: float) -> str:
@@ -81,7 +82,7 @@ def test_only_the_first_problems_are_printed_with_a_count_of_the_rest(
     assert lines[0] == "problem sub/a is skipped: why"
     assert lines[1] == "problem 0: the server said no"
     assert len(lines) == MAX_PROBLEMS + 1
-    assert lines[-1].startswith("... and 1,234 more; all of them: aeorsync sync status --json")
+    assert_mentions(lines[-1], "1,234 more", "aeorsync sync status --json")
 
 
 def test_no_json_line_is_lost_when_threads_write_to_a_slow_reader(

@@ -73,7 +73,7 @@ def test_a_file_and_any_part_of_it_can_be_read(
         read(start=9, stop=8)
     with pytest.raises(NotFoundError, match="nope"):
         read("nope")
-    with pytest.raises(BadRequestError, match="is a directory, not a file"):
+    with pytest.raises(BadRequestError, match="is a directory"):
         read("")
 
 

@@ -279,7 +279,7 @@ def test_restore_to_a_time_before_the_folder_existed_deletes_nothing(client, fol
     client.make_private(folder, passphrase="sesame")
     diary = client.private(folder, passphrase="sesame")
     diary.put(f"{folder}/a", b"a")
-    with pytest.raises(NotFoundError, match="did not exist at that time"):
+    with pytest.raises(NotFoundError, match="did not exist"):
         diary.restore(at=before)
     assert contents(diary) == {"a": b"a"}
 

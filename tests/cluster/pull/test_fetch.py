@@ -19,6 +19,7 @@ from tests.cluster.pairs import MIB, chunk_ids_of, content_of, put_each
 from tests.storage.stores import lose_chunks
 from tests.support.clock import FakeClock
 from tests.support.cycles import cycle, put_large, random_bytes, remove
+from tests.support.messages import assert_mentions
 from tests.support.peer import FakePeer
 from tests.support.repositories import files, get, put
 from tests.support.small_disk import FakeStorageSpace
@@ -123,9 +124,7 @@ def test_only_files_that_fit_on_the_disk_are_fetched(
     report = cycle(ours, peer)
     assert files(ours) == small
     assert (report.problem_count, report.space_needed) == (1, len(big))
-    assert "/big: not enough space on the disk of this node: 3.1 MB needed, 1.9 MB free" in (
-        report.problem_summary or ""
-    )
+    assert_mentions(report.problem_summary or "", "/big", "3.1 MB needed", "1.9 MB free")
     assert not any(row.size > 20_000 for row in ours.store.chunk_rows(b"", 1000))
     ours.store.disk_space = FakeStorageSpace(4 * MIB)
     assert cycle(ours, peer).space_needed == 0

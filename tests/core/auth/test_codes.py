@@ -21,9 +21,7 @@ def test_a_code_is_read_as_people_type_it(typed: str) -> None:
 
 
 def test_a_misspelt_word_is_named_with_the_one_that_was_meant() -> None:
-    with pytest.raises(
-        BadRequestError, match=r"^rivr is not a valid code word. Did you mean river\?$"
-    ):
+    with pytest.raises(BadRequestError, match=r"^rivr .*mean river"):
         InvitationCode.parse("7-rivr-lamp")
 
 

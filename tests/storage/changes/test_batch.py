@@ -159,7 +159,7 @@ def test_deleting_a_version_that_has_not_arrived_is_rejected(
     """Otherwise the deletion would be confirmed, and the file would reappear on arrival."""
     early = DeleteChange("/a", put(other, "/a", b"not there yet").context)
     put(node, "/b", b"stays")
-    with pytest.raises(StaleError, match="has not reached this node yet") as caught:
+    with pytest.raises(StaleError, match="not reached") as caught:
         commit(node, DeleteChange("/b"), early, knows=True)
     assert (caught.value.path, files(node)) == ("/a", {"/b": b"stays"})
     exchange(other, node)

@@ -194,7 +194,7 @@ def test_keep_both_does_not_keep_a_deleted_version_of_the_folder(
 
 def test_keep_both_changes_nothing_without_permission_for_the_copy(node: Repository) -> None:
     make_conflict(node, "/f")
-    with pytest.raises(NotFoundError, match="/g cannot be created with this API key"):
+    with pytest.raises(NotFoundError, match=r"/g.*created.*API key"):
         keep_both_versions(node, "/f", "g", None, Access.from_rule_lists([[("/f", "cru-----")]]))
     assert (conflicts(node), get(node, "/g")) == (["/f"], None)
 

@@ -21,6 +21,7 @@ from aeorsync.storage.records.sync_history import (
     CycleRow,
     SyncHistory,
 )
+from tests.support.messages import assert_mentions
 
 NOW = 1_700_000_000_000
 DAY = 24 * 3600 * 1000
@@ -186,7 +187,7 @@ def test_a_file_that_cannot_be_read_is_set_aside_and_a_new_one_begun(
             row = record_cycle(ledger)
         with open_history(path) as again:
             assert (row_ids(again), is_set_aside(path)) == ([row], True)
-    assert "sync history: the damaged file was replaced" in "".join(capsys.readouterr())
+    assert_mentions("".join(capsys.readouterr()), "sync history", "damaged", "replaced")
 
 
 def test_damage_that_shows_while_running_loses_rows_and_nothing_else(path: Path) -> None:

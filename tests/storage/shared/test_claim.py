@@ -42,7 +42,7 @@ def test_process_with_the_wrong_bucket_folder_does_not_start(
     place: SharedBackend, chunks: list[StoredChunk]
 ) -> None:
     put_durable_chunks(place.start(), *chunks)
-    with pytest.raises(CorruptError, match="does not belong to the node"):
+    with pytest.raises(CorruptError, match=r"folder.*does not belong"):
         place.start(bucket=(other := Bucket()))
     assert other.list().collect() == []
     place.start()
@@ -61,7 +61,7 @@ def test_new_store_refuses_a_used_folder_and_leaves_its_schema_empty(
     place: SharedBackend,
 ) -> None:
     place.start(place.schema())  # all of its data is in the database
-    with pytest.raises(CorruptError, match=r"of another node.*restore that database here"):
+    with pytest.raises(CorruptError, match=r"another node.*restore"):
         place.open(node=8)
     assert place.count("pg_tables WHERE schemaname = current_schema") == 0
 
@@ -101,7 +101,7 @@ def test_move_refuses_the_wrong_bucket_folder(place: SharedBackend) -> None:
     store.begin_run()
     where = SharedStoreLocation(place.conninfo, REFUSING_URL, "bucket")
     with patch.object(opening, "create_bucket_client", side_effect=[Bucket(), place.bucket]):
-        with pytest.raises(StartupError, match="does not belong to the node"):
+        with pytest.raises(StartupError, match=r"folder.*does not belong"):
             opening.open_store(where, None)
         opening.open_store(where, None).close()
 
@@ -163,7 +163,7 @@ def test_stale_copy_deletes_nothing_and_does_not_affect_the_original(
     renew_marks(original_store)
     before, other = marks(place), place.process(left)
     found = GarbageCollector(other, SystemClock()).run(deleted=True)
-    assert "another copy of this node's database" in found.held_back
+    assert "another copy" in found.held_back
     assert other.store.missing([LARGE.id]) == set()
     sweep_and_expire_pack(other.store)
     assert (

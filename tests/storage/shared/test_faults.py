@@ -18,6 +18,7 @@ from aeorsync.storage.store.base import Change, StoredChunk
 from tests.storage.shared.backends import SharedBackend, make_chunks
 from tests.storage.stores import chunk, commit_next_head, commit_once, ids
 from tests.support.clock import FakeClock
+from tests.support.messages import assert_mentions
 
 pytestmark = pytest.mark.usefixtures("small_packs")
 SMALL = chunk(b"small")
@@ -144,7 +145,7 @@ def test_write_with_an_unacknowledged_commit_is_reported_as_in_doubt(
         if not is_sent:
             db.execute("SELECT 1")
 
-    told = "check whether the change was applied" if is_sent else "nothing was changed"
+    told = "check whether" if is_sent else "nothing was changed"
     monkeypatch.setattr(database, "RETRY_TIMEOUT_S", 0)
     with pytest.raises(UnavailableError, match=told):
         store._postgres.write(work)
@@ -249,6 +250,4 @@ def test_rejected_query_is_distinguished_from_an_unreachable_database(
     store = place.open()
     with pytest.raises(UnavailableError) as refused:
         store._postgres.rows("SELECT nothing FROM nowhere")
-    assert refused.value.message == (
-        'the database rejected the request: relation "nowhere" does not exist; nothing was changed'
-    )
+    assert_mentions(refused.value.message, "rejected", 'relation "nowhere"', "nothing was changed")

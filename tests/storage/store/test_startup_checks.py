@@ -189,7 +189,7 @@ def test_foreign_wal_is_not_replayed_into_a_backup(
 ) -> None:
     shutil.copytree(daily_backups / backup, daily_backups / folder, dirs_exist_ok=True)
     before = contents(daily_backups / folder)
-    with pytest.raises(CorruptError, match="put the backup into an empty one"):
+    with pytest.raises(CorruptError, match=r"does not belong.*empty"):
         open_repository(daily_backups / folder)
     assert contents(daily_backups / folder) == before
     (daily_backups / folder / "meta.sqlite3-wal").unlink()

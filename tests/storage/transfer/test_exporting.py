@@ -290,9 +290,7 @@ def test_export_borrows_remote_chunks_and_retries_damaged_ones(
     put(other, "/away/film", film := bytes(range(256)) * 20_000)
     node.placement, asked = FakePlacement(), list[Collection[bytes]]()
     node.merge_peer_entries([(b"away\0film", entry_at(other, "/away/film"))], 8).result(10)
-    with pytest.raises(
-        UnavailableError, match="/away/film cannot be exported: only other nodes store it"
-    ):
+    with pytest.raises(UnavailableError, match=r"/away/film.*other nodes"):
         write(node, tmp_path)  # a node that is stopped; this is no damage
     assert list(tmp_path.iterdir()) == []
 

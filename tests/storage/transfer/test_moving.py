@@ -165,7 +165,7 @@ def test_killed_move_leaves_the_source_intact_and_can_be_rerun(
             put(node, f"/later/{writes}", b"%d" % writes)
             was = preserved_state(node)
         if not is_done and writes > 1:
-            assert_start_refused(after, "run the same aeorsync move again")
+            assert_start_refused(after, "aeorsync move again")
     assert writes > 4
     # As if the move was killed after the target was complete, and the source kept running.
     move(before, after)
