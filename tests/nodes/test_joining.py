@@ -284,7 +284,7 @@ def test_all_nodes_know_all_names_including_those_of_offline_nodes(tmp_path: Pat
             assert (link(a), link(b)) == (("beta", "mum's"), ("alpha", None))
         assert names(a)[b.node_id] == "beta"
         with a.start_peer(tmp_path / "c", *SOON, AEORSYNC_NAME="gamma") as c:
-            await_idle(a, b, c)
+            await_idle(a, c)
             assert names(c).get(b.node_id) == "beta"
         with NodeProcess(tmp_path / "b", *SOON, "--name", "bravo"):
             wait_until(lambda: names(a)[b.node_id] == "bravo")

@@ -84,8 +84,12 @@ _WAITING_PLACES: Final = {
 }
 """The functions in which a task waits for a trigger or for other tasks."""
 
-_STREAM_READERS: Final = {"EventSourceResponse._listen_for_disconnect", "PeerClient.stream_events"}
-"""The functions that wait for the other end of an event stream."""
+_NETWORK_WAITS: Final = {
+    "accept_connections",
+    "EventSourceResponse._listen_for_disconnect",
+    "PeerClient.stream_events",
+}
+"""The functions that wait for a new connection, or for the other end of an event stream."""
 
 _PRIMITIVES: Final = (
     "asyncio.",
@@ -154,7 +158,7 @@ def _describe_work(task: "asyncio.Task[Any]") -> str | None:
     names = [frame.f_code.co_qualname for frame in frames]
     waiter = task._fut_waiter  # type: ignore[attr-defined]
     if waiter is not None and not waiter.done():
-        if not names or names[-1] in _WAITING_PLACES or not _STREAM_READERS.isdisjoint(names):
+        if not names or names[-1] in _WAITING_PLACES or not _NETWORK_WAITS.isdisjoint(names):
             return None
         if check := _HAS_DELAYED_WORK.get(names[-1]):
             variables = dict(frames[-1].f_locals)
