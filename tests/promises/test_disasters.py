@@ -21,7 +21,10 @@ from random import Random
 import pytest
 
 from tests.support.clock import SKEW, skewed
+from tests.support.command_runner import CommandRunner, runner
 from tests.support.nodes import NodeProcess, wait_until
+
+__all__ = ["runner"]
 
 DAY_S = 86_400
 Files = dict[str, bytes]
@@ -30,21 +33,23 @@ Files = dict[str, bytes]
 class Laptop:
     """A home directory with the folder ``docs``, in which all commands run."""
 
-    def __init__(self, home: Path, url: str) -> None:
-        self.home, self.url, self.folder = home, url, home / "docs"
+    def __init__(self, home: Path, url: str, runner: CommandRunner) -> None:
+        self.home, self.url, self.folder, self.runner = home, url, home / "docs", runner
         self.folder.mkdir(parents=True)
         self.days_ago = 0
+
+    def _environment(self) -> dict[str, str]:
+        inherited = {name: value for name, value in os.environ.items() if "XDG_" not in name}
+        own = {"HOME": str(self.home), "COLUMNS": "80", SKEW: str(-self.days_ago * DAY_S)}
+        return inherited | own
 
     @contextmanager
     def running(self, *words: str) -> Iterator["subprocess.Popen[str]"]:
         """Start a command, and end it afterwards if it still runs."""
-        inherited = {name: value for name, value in os.environ.items() if "XDG_" not in name}
-        own = {"HOME": str(self.home), "COLUMNS": "80", SKEW: str(-self.days_ago * DAY_S)}
-        module = "tests.support.skewed_clock" if self.days_ago else "aeorsync"
         with subprocess.Popen(
-            [sys.executable, "-m", module, *words],
-            cwd=Path.cwd() if self.days_ago else self.folder,  # where Python finds the module
-            env=inherited | own,
+            [sys.executable, "-m", "aeorsync", *words],
+            cwd=self.folder,
+            env=self._environment(),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -57,9 +62,17 @@ class Laptop:
 
     def run(self, *words: str, code: int | None = 0, typed: str = "") -> str:
         """Run a command that must end with ``code`` (None for any); return its output."""
-        with self.running(*words) as process:
-            output, _ = process.communicate(typed, timeout=120)
-        assert code in {None, process.returncode}, output
+        module = "tests.support.skewed_clock" if self.days_ago else "aeorsync"
+        done = self.runner.run(
+            [sys.executable, "-m", module, *words],
+            input=typed.encode(),
+            cwd=self.folder,
+            env=self._environment(),
+            umask=0o022,
+            timeout=120,
+        )
+        output = (done.stdout + done.stderr).decode()
+        assert code in {None, done.returncode}, output
         return output
 
     def sync(self) -> str:
@@ -112,9 +125,9 @@ def printed(output: str, command: str) -> list[str]:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
+def world(tmp_path: Path, runner: CommandRunner) -> Iterator[World]:
     with NodeProcess(tmp_path / "node", **skewed(-12 * DAY_S)) as node:
-        ada, bob = (Laptop(tmp_path / name, f"{node.url}/docs") for name in ("ada", "bob"))
+        ada, bob = (Laptop(tmp_path / name, f"{node.url}/docs", runner) for name in ("ada", "bob"))
 
         def go_to(days_ago: int) -> None:
             node.environment, ada.days_ago = skewed(-days_ago * DAY_S), days_ago
@@ -184,7 +197,7 @@ def test_the_command_in_the_timeline_undoes_an_old_backup_copied_over_the_folder
 
         # This also copies the folder's own attributes, by which a sync recognizes the backup.
         shutil.copytree(world.backup, ada.folder, dirs_exist_ok=True)
-        assert "the folder is older than its records" in ada.sync()
+        assert "older than its records" in ada.sync()
         world.check(good)
 
 
@@ -211,7 +224,7 @@ def test_a_new_laptop_replaces_a_dead_one_whose_key_is_revoked(
     world: World, tmp_path: Path
 ) -> None:
     ada, bob = world.ada, world.bob
-    new, good = Laptop(tmp_path / "new", ada.url), ada.files()
+    new, good = Laptop(tmp_path / "new", ada.url, ada.runner), ada.files()
     with ada.running("invite", ".", "--no-service") as invite:
         assert invite.stdout is not None
         line = next(line for line in invite.stdout if "aeorsync accept" in line)

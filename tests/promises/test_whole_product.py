@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from tests.support.command_runner import CommandRunner, runner
 from tests.support.mounted import skip_without_fuse
 from tests.tools.folders.trees import Leaf, Seen
 from tests.tools.product.drawing import draw_features
@@ -21,6 +22,8 @@ from tests.tools.product.scripts import (
     shrink,
 )
 
+__all__ = ["runner"]
+
 SCRIPTS = sorted((Path(__file__).parent / "product").glob("*.txt"))
 
 
@@ -29,32 +32,42 @@ def require_invariants(result: RunResult) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_the_four_invariants_hold_for_a_random_script(base: Path, seed: int) -> None:
-    result = run_seed(base / "run", seed)
+def test_the_four_invariants_hold_for_a_random_script(
+    base: Path, runner: CommandRunner, seed: int
+) -> None:
+    result = run_seed(base / "run", seed, runner=runner)
     require_invariants(result)
     assert result.covered
 
 
-def test_the_four_invariants_hold_with_windows_and_macos_laptops(base: Path) -> None:
+def test_the_four_invariants_hold_with_windows_and_macos_laptops(
+    base: Path, runner: CommandRunner
+) -> None:
     features = frozenset({*SYSTEMS, "conflicts", "modes", "renames"})
-    require_invariants(run_seed(base / "run", FIRST_SYSTEMS_SEED, 30, features))
+    require_invariants(run_seed(base / "run", FIRST_SYSTEMS_SEED, 30, features, runner=runner))
 
 
-def test_the_four_invariants_hold_with_merging_pausing_and_subfolders(base: Path) -> None:
-    result = run_seed(base / "run", FIRST_DESKTOP_SEED, features=frozenset(DESKTOP_FEATURES))
+def test_the_four_invariants_hold_with_merging_pausing_and_subfolders(
+    base: Path, runner: CommandRunner
+) -> None:
+    result = run_seed(
+        base / "run", FIRST_DESKTOP_SEED, features=frozenset(DESKTOP_FEATURES), runner=runner
+    )
     require_invariants(result)
     assert {feature for _, feature in result.covered} >= {*DESKTOP_FEATURES}
 
 
-def test_the_four_invariants_hold_with_a_mount(base: Path) -> None:
+def test_the_four_invariants_hold_with_a_mount(base: Path, runner: CommandRunner) -> None:
     skip_without_fuse()
     features = frozenset({"mount", "conflicts", "key-rules", "renames"})
-    result = run_seed(base / "run", FIRST_MOUNT_SEED, 30, features)
+    result = run_seed(base / "run", FIRST_MOUNT_SEED, 30, features, runner=runner)
     require_invariants(result)
     assert any(route == "mount" for route, _ in result.covered)
 
 
-def test_a_mount_shows_a_recreated_directory_while_a_peer_is_away(base: Path) -> None:
+def test_a_mount_shows_a_recreated_directory_while_a_peer_is_away(
+    base: Path, runner: CommandRunner
+) -> None:
     skip_without_fuse()
     script = """
         features: mount peer renames
@@ -63,7 +76,7 @@ def test_a_mount_shows_a_recreated_directory_while_a_peer_is_away(base: Path) ->
         delete library b
         save library b/plan.txt
     """
-    result = run_script(base / "run", Script.parse(script))
+    result = run_script(base / "run", Script.parse(script), runner=runner)
     require_invariants(result)
     assert not [line for line in result.log if "reports" in line]
 
@@ -78,11 +91,13 @@ def test_lower_seeds_keep_their_features() -> None:
 
 
 @pytest.mark.parametrize("file", SCRIPTS, ids=lambda file: file.stem)
-def test_the_four_invariants_hold_for_a_script_that_once_failed(base: Path, file: Path) -> None:
+def test_the_four_invariants_hold_for_a_script_that_once_failed(
+    base: Path, runner: CommandRunner, file: Path
+) -> None:
     script = Script.parse(file.read_text())
     if "mount" in script.features:
         skip_without_fuse()
-    require_invariants(run_script(base / "run", script))
+    require_invariants(run_script(base / "run", script, runner=runner))
 
 
 # The model

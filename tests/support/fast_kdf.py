@@ -6,10 +6,11 @@ from blake3 import blake3
 from aeorsync.core.private.slots import Kdf, PassphraseKeys
 
 
+def derive_keys(kdf: Kdf, passphrase: str) -> PassphraseKeys:
+    both = blake3(kdf.salt + passphrase.encode()).digest(64)
+    return PassphraseKeys(both[:32], both[32:])
+
+
 @pytest.fixture(autouse=True)
 def quick_stretch(monkeypatch: pytest.MonkeyPatch) -> None:
-    def stretch(kdf: Kdf, passphrase: str) -> PassphraseKeys:
-        both = blake3(kdf.salt + passphrase.encode()).digest(64)
-        return PassphraseKeys(both[:32], both[32:])
-
-    monkeypatch.setattr(Kdf, "derive_keys", stretch)
+    monkeypatch.setattr(Kdf, "derive_keys", derive_keys)

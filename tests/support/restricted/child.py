@@ -10,8 +10,6 @@ from pathlib import Path
 from tests.support.restricted.layer import restricting
 from tests.support.restricted.systems import SYSTEMS, System
 
-ENVIRONMENT = {"PYTHONPATH": str(Path(__file__).parents[3])}
-"""Lets a child in any working directory import this module."""
 _INHERITED = "TEST_RESTRICTED_TREES"
 
 

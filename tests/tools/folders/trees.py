@@ -66,17 +66,18 @@ def link_name(target: str) -> str:
     return f"link:{target}"
 
 
-def leaf_at(path: Path) -> Leaf | None:
+def leaf_at(path: Path | str) -> Leaf | None:
     """What is at a path; None for nothing, or nothing that takes part."""
     try:
-        found = path.lstat()
+        found = os.lstat(path)
         if stat.S_ISDIR(found.st_mode):
             return FOLDER
         if stat.S_ISLNK(found.st_mode):
-            return Leaf("link", link_name(str(path.readlink())))
+            return Leaf("link", link_name(str(Path(path).readlink())))
         if not stat.S_ISREG(found.st_mode):
             return None
-        body = path.read_bytes()
+        with open(path, "rb", buffering=0) as file:  # noqa: PTH123
+            body = file.read()
     except (FileNotFoundError, NotADirectoryError):
         return None
     return Leaf("file", digest(body), bool(found.st_mode & 0o100), found.st_mtime_ns)
@@ -85,11 +86,12 @@ def leaf_at(path: Path) -> Leaf | None:
 def walk(root: Path) -> Tree:
     """Everything below a folder, by its path relative to it."""
     found: Tree = {}
+    start = len(f"{root}/")  # strings, because `pathlib` would take most of the time
     for folder, folders, files in os.walk(root):
         for name in (*folders, *files):
-            path = Path(folder, name)
+            path = f"{folder}/{name}"
             if name not in _PRIVATE_FOLDER_FILES and (leaf := leaf_at(path)) is not None:
-                found[path.relative_to(root).as_posix()] = leaf
+                found[path[start:].replace(os.sep, "/")] = leaf
     return found
 
 

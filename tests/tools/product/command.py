@@ -17,7 +17,6 @@ from pathlib import Path
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
 from tests.support import processes
-from tests.support.restricted import child
 from tests.tools.crashes.stories import scratch
 from tests.tools.product.running import LENGTH, RunResult, coverage_table, run_script, run_seed
 from tests.tools.product.scripts import (
@@ -93,7 +92,6 @@ def main() -> int:
     for name in ("http_proxy", "https_proxy", "all_proxy", "HTTPS_PROXY", "ALL_PROXY"):
         os.environ.pop(name, None)  # all nodes are on this machine
     os.environ["PYTHONFAULTHANDLER"] = "1"  # a process that crashes logs its stack
-    os.environ.update(child.ENVIRONMENT)  # so that restricted laptops can use the fork server too
     with (
         processes.using_fork_server(),
         scratch() as base,

@@ -49,6 +49,8 @@ class Laptop:
         system: The system whose restrictions its folder has; None for Linux.
         removed: Versions of the server that the owner has replaced or deleted since the last sync.
         unsent: Versions on this disk that the server has not had yet.
+        chosen: The contents of conflict copies that the owner has renamed over their files since
+            the last complete sync. Like edits, they outlast a concurrent deletion.
         pending: Renames and deletions since the last sync, which public links will follow.
         synced_at: The number of the step in which the folder was last in sync.
         chmods: The modes that the owner has set since the last sync, by path.
@@ -77,6 +79,7 @@ class Laptop:
     system: System | None = None
     removed: set[Placed] = field(default_factory=set)
     unsent: set[Placed] = field(default_factory=set)
+    chosen: set[str] = field(default_factory=set)
     pending: list[tuple[str, str | None]] = field(default_factory=list)
     synced_at: int = 0
     chmods: dict[str, str] = field(default_factory=dict)
@@ -107,7 +110,6 @@ class Laptop:
         self._log = self.account.home / "sync.log"
         if self.system:
             self.account.program = child.command(self.system, self.folder)
-            self.account.environment |= child.ENVIRONMENT
 
     def has(self, capability: Capability) -> bool:
         return self.system is None or self.system.has(capability)

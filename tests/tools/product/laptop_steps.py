@@ -80,6 +80,7 @@ def resolve(_: World, laptop: Laptop, path: str, keep: str = "file") -> None:
         if keep == "file":
             (laptop.folder / copy).unlink()
         else:
+            laptop.chosen.add(laptop.entries()[copy].content)
             (laptop.folder / copy).replace(laptop.folder / path)
 
 

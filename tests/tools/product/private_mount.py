@@ -26,6 +26,7 @@ class PrivateMount:
 
     def __init__(self, site: Deployment, model: Model) -> None:
         def account(name: str) -> Account:
+            """It has no `CommandRunner`, because the mount derives the real keys."""
             return Account(site.base / name, site.nodes[0], site.nodes[0].key, site.ca_file)
 
         self._model = model

@@ -25,6 +25,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from tests.support.command_runner import CommandRunner
 from tests.tools.folders.trees import Seen
 from tests.tools.product import (
     address_steps,
@@ -82,30 +83,44 @@ class RunResult:
 
 
 def run_seed(
-    base: Path, seed: int, length: int = LENGTH, features: frozenset[str] = frozenset()
+    base: Path,
+    seed: int,
+    length: int = LENGTH,
+    features: frozenset[str] = frozenset(),
+    *,
+    runner: CommandRunner | None = None,
 ) -> RunResult:
     """Generate and run a script in a new directory. ``features`` defaults to a random set."""
     source = random.Random(seed)
     features = features or draw_features(source, seed)
     return _run(
-        base, features, lambda it: itertools.islice(StepGenerator(it, source).steps(), length)
+        base,
+        features,
+        lambda it: itertools.islice(StepGenerator(it, source).steps(), length),
+        runner,
     )
 
 
-def run_script(base: Path, script: Script) -> RunResult:
-    """Run a script in a new directory, which is removed afterwards."""
-    return _run(base, script.features, lambda _: script.steps)
+def run_script(base: Path, script: Script, *, runner: CommandRunner | None = None) -> RunResult:
+    """Run a script in a new directory, which is removed afterwards.
+
+    Without a runner, each command gets a new process.
+    """
+    return _run(base, script.features, lambda _: script.steps, runner)
 
 
 def _run(
-    base: Path, features: frozenset[str], steps_of: Callable[[World], Iterable[Step]]
+    base: Path,
+    features: frozenset[str],
+    steps_of: Callable[[World], Iterable[Step]],
+    runner: CommandRunner | None,
 ) -> RunResult:
     performed: list[Step] = []
     kind = failure = ""
     with ExitStack() as stack:
         base.mkdir(parents=True)
         stack.callback(shutil.rmtree, base, ignore_errors=True)
-        world = World(base, features, stack)
+        world = World(base, features, stack, runner)
         try:
             for step in steps_of(world):
                 performed.append(step)

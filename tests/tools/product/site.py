@@ -6,6 +6,7 @@ import subprocess
 import sys
 import unicodedata
 from contextlib import AbstractContextManager, ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
@@ -16,6 +17,7 @@ from aeorsync import AeorError, Client
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.storage.data_folder import DataFolder
 from tests.support import nodes
+from tests.support.command_runner import CommandRunner
 from tests.support.nodes import NodeProcess
 from tests.tools.folders.trees import Seen, digest, look_at_server
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, parent_of
@@ -35,7 +37,16 @@ class Account:
         program: The words that start ``aeorsync``.
     """
 
-    def __init__(self, home: Path, node: NodeProcess, key: str, ca_file: Path | None) -> None:
+    def __init__(
+        self,
+        home: Path,
+        node: NodeProcess,
+        key: str,
+        ca_file: Path | None,
+        runner: CommandRunner | None = None,
+    ) -> None:
+        """Without a runner, each command gets a new process."""
+        self._run = runner.run if runner else partial(subprocess.run, capture_output=True)
         self.home, self.node, self.key, self.url = home, node, key, node.url
         self.program = [sys.executable, "-m", "aeorsync"]
         home.mkdir(parents=True, exist_ok=True)
@@ -58,14 +69,12 @@ class Account:
     def run(
         self, *words: object, stdin: bytes = b"", cwd: Path | None = None, **more: str
     ) -> subprocess.CompletedProcess:
-        return subprocess.run(
+        return self._run(
             [*self.program, *map(str, words)],
             input=stdin,
-            capture_output=True,
             cwd=cwd or self.home,
             env=self.environment | more,
             timeout=_COMMAND_TIMEOUT_S,
-            check=False,
             umask=0o022,
         )
 
@@ -87,8 +96,10 @@ def _root_hash(client: httpx.Client) -> str:
 class Deployment:
     """One node, or two that replicate, set up with the features of a script."""
 
-    def __init__(self, base: Path, features: frozenset[str], stack: ExitStack) -> None:
-        self.base, self._stack = base, stack
+    def __init__(
+        self, base: Path, features: frozenset[str], stack: ExitStack, runner: CommandRunner | None
+    ) -> None:
+        self.base, self._stack, self._runner = base, stack, runner
         self._flags = ("--tls", "auto") if features & {"devices", "addresses"} else ()
         first = stack.enter_context(NodeProcess(base / "node0", *self._flags))
         self.nodes = [first]
@@ -103,7 +114,7 @@ class Deployment:
         self._trees: dict[tuple[int, str], Seen] = {}
         self._observers = [self.http(node, first.key) for node in self.nodes]
         self._libraries = [*map(self._library, self.nodes)]
-        self.root = Account(base / "root", first, first.key, self.ca_file)
+        self.root = Account(base / "root", first, first.key, self.ca_file, runner)
         first.post("/files/mkdir", path=TOP)
         if "policies" in features:
             self.root.json("policies", "set", f"{TOP}/{NEWEST}", "--conflicts", "newest")
@@ -147,7 +158,7 @@ class Deployment:
         else:
             made = self.observer(self.nodes[0]).post("/auth/keys", json={"label": name}).json()
         chosen = self.nodes[node % len(self.nodes)]
-        return Account(self.base / name, chosen, made["key"], self.ca_file)
+        return Account(self.base / name, chosen, made["key"], self.ca_file, self._runner)
 
     def http(self, node: NodeProcess, key: str | None, address: str | None = None) -> httpx.Client:
         """Return an HTTP client, which calls from another loopback address if one is given."""

@@ -119,6 +119,7 @@ def _judge(
     new, server_before, disk_before = laptop.unsent, world.trees[laptop.node], laptop.tree()
     model.uploaded_again(laptop.syncable(new))
     touched = hashes_of(new | {one for one in versions_in(disk_before) if one[1] in laptop.chmods})
+    touched |= laptop.chosen
     _expect_modes(world, laptop, disk_before)
 
     laptop.set_asleep(is_asleep=False)
@@ -158,6 +159,7 @@ def _judge(
     if outcome is SyncOutcome.IN_SYNC and not laptop.is_ahead:
         laptop.synced_at, laptop.is_afresh = world.step_number, False
         laptop.is_report_outdated = False
+        laptop.chosen.clear()
         laptop.unrecorded &= world.converted
     laptop.was_held &= is_partial
     world.cover(laptop.route, changed | changed_paths(disk_before, disk))

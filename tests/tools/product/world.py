@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 import httpx
 
+from tests.support.command_runner import CommandRunner
 from tests.support.nodes import NodeProcess
 from tests.support.restricted.systems import MACOS, WINDOWS, Capability, System
 from tests.tools.folders.trees import Seen, digest
@@ -88,9 +89,11 @@ class World:
         deleted_through: The routes that have deleted files, which a laptop's guard may hold.
     """
 
-    def __init__(self, base: Path, features: frozenset[str], stack: ExitStack) -> None:
+    def __init__(
+        self, base: Path, features: frozenset[str], stack: ExitStack, runner: CommandRunner | None
+    ) -> None:
         self.features = features
-        self.site = site = Deployment(base, features, stack)
+        self.site = site = Deployment(base, features, stack, runner)
         self.model = Model()
         self.step_number = 0
         self.log: list[str] = []
