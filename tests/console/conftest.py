@@ -13,6 +13,7 @@ import pytest
 from playwright.sync_api import Browser, Page
 
 from tests.support import browser as browsers
+from tests.support import cached_assets
 from tests.support.browser import PageErrors, Window
 from tests.support.console import (
     make_key,
@@ -41,7 +42,8 @@ def browser() -> Iterator[Browser]:
 
 @pytest.fixture(scope="package")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    with NodeProcess(tmp_path_factory.mktemp("console") / "data") as node, node.client() as client:
+    data = tmp_path_factory.mktemp("console") / "data"
+    with NodeProcess(data, **cached_assets.VARIABLES) as node, node.client() as client:
         for path, content in FILES.items():
             put(client, path, content)
         yield node

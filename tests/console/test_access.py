@@ -11,6 +11,7 @@ from tests.support.browser import (
     audit_accessibility,
     check_dialog,
     check_layout,
+    containing,
     navigate,
     patched_browser,
 )
@@ -45,7 +46,7 @@ def test_new_key_dialog_shows_permissions_and_usage_instructions(
     press(page, "New key")
     page.get_by_role("textbox", name="Key name").fill("<b>Drone</b> pictures")
     choose_photos(page)
-    expect_text(page, "Can read and add to Photos.")
+    expect_text(page, containing("Can read and add to Photos."))
     audit_accessibility(page, "access-new-key")
     press(page, "Create key")
     ready = page.get_by_role("dialog", name="The key “<b>Drone</b> pictures” is ready")
@@ -54,15 +55,17 @@ def test_new_key_dialog_shows_permissions_and_usage_instructions(
     expect(link).to_contain_text("#sign-in=")
     ready.get_by_text("Files visible to this key").click()
     expect(ready.get_by_role("button", name="Photos")).to_be_visible()
-    expect(ready.get_by_text("notes")).to_have_count(0)
+    expect(ready.get_by_text(containing("notes"))).to_have_count(0)
     audit_accessibility(page, "access-key-ready")
     ready.get_by_role("radio", name="Sync a folder").check()
     commands = ready.get_by_label("Sync commands")
     expect(commands).to_contain_text(f"aeorsync sync ~/Photos {node.url}/Photos --watch")
-    expect_text(page, "Existing files in ~/Photos will be uploaded.")
+    expect_text(page, containing("Existing files in ~/Photos will be uploaded."))
     audit_accessibility(page, "access-key-folder")
     press(ready, "I have saved the key")
-    expect(page.get_by_role("row", name="Drone")).to_contain_text("Read and add to Photos")
+    expect(page.get_by_role("row", name=containing("Drone"))).to_contain_text(
+        "Read and add to Photos"
+    )
     audit_accessibility(page, "access")
     with node.client(key) as owner:
         assert [one["name"] for one in owner.get("/files").json()["items"]] == ["Photos"]
@@ -86,7 +89,7 @@ def test_key_is_created_by_keyboard_and_clicking_outside_does_not_close_dialogs(
     expect(ready.get_by_label("New API key")).to_be_visible()
     page.keyboard.press("Escape")
     expect(ready).to_have_count(0)
-    expect(page.get_by_role("row", name="Typed")).to_contain_text("Read all files")
+    expect(page.get_by_role("row", name=containing("Typed"))).to_contain_text("Read all files")
 
 
 def test_a_key_is_renamed_limited_and_revoked(
@@ -100,11 +103,11 @@ def test_a_key_is_renamed_limited_and_revoked(
     choose_all_files(page)
     check_layout(page, "access-edit-key")
     press(page, "Save")
-    row = page.get_by_role("row", name="New name")
+    row = page.get_by_role("row", name=containing("New name"))
     expect(row).to_contain_text("Read all files")
-    press(row, "More actions for")
+    press(row, "More actions for New name")
     page.get_by_role("menuitem", name="Revoke").click()
-    check_dialog(page, "Revoke “New name”")
+    check_dialog(page, "Revoke “New name”?")
     press(page.get_by_role("dialog"), "Revoke")
     expect(row).to_have_count(0)
     with node.client(made["key"]) as gone:
@@ -118,17 +121,19 @@ def test_user_is_added_with_a_key_and_suspended(page: Page, node: NodeProcess) -
     choose_photos(page)
     check_layout(page, "access-add-user")
     press(page, "Add user and create key")
-    expect(page.get_by_role("checkbox", name="Same permissions as priya")).to_be_checked()
+    expect(
+        page.get_by_role("checkbox", name=containing("Same permissions as priya"))
+    ).to_be_checked()
     page.get_by_role("textbox", name="Key name").fill("Priya's phone")
     press(page, "Create key")
     key = page.get_by_label("New API key").inner_text()
     press(page, "I have saved the key")
     expect_text(page, "Same permissions as priya: read and add to Photos")
     check_layout(page, "access-people")
-    page.get_by_role("button", name="More actions for priya", exact=True).click()
+    page.get_by_role("button", name="More actions for priya").click()
     page.get_by_role("menuitem", name="Suspend").click()
-    expect_text(page, "All keys of priya are suspended")
-    expect(page.get_by_text("suspended", exact=True)).to_be_visible()
+    expect_text(page, containing("All keys of priya are suspended"))
+    expect(page.get_by_text("suspended")).to_be_visible()
     with node.client(key) as locked:
         assert locked.get("/files").status_code == 401
 
@@ -143,7 +148,7 @@ def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, signed_out: P
     audit_accessibility(page, "access-somebody-new")
     press(page, "Create key")
     ready = page.get_by_role("dialog", name="The key “Office computer” is ready")
-    expect_text(ready, "works only on this machine")
+    expect_text(ready, containing("works only on this machine"))
     link = ready.get_by_label("Sign-in link").inner_text()
     signed_out.goto(link)
     expect_text(signed_out, "noor")
@@ -188,7 +193,7 @@ def test_device_is_added_with_an_invitation_code(
     assert found
     signed_out.goto(f"{node.url}/console/#sign-in={found[1]}")
     expect(signed_out.get_by_text("Photos").first).to_be_visible()
-    expect(signed_out.get_by_text("notes", exact=True)).to_have_count(0)
+    expect(signed_out.get_by_text("notes")).to_have_count(0)
     expect(dialog).to_be_hidden()
     expect(page.get_by_role("cell", name="Read Photos").first).to_be_visible()
 
@@ -199,13 +204,13 @@ def test_invitation_code_is_accepted_in_the_sign_in_key_field(
     browser_errors.expect("40[01]")
     code = client.post("/invitations", json={"path": "/notes"}).json()["code"]
     signed_out.goto(f"{node.url}/console/")
-    field = signed_out.get_by_label("Key")
+    field = signed_out.get_by_label("Key or invitation code")
     field.fill("1-rivr-lamp")
     press(signed_out, "Sign in")
-    expect_text(signed_out, "Did you mean river?")
+    expect_text(signed_out, containing("Did you mean river?"))
     field.fill(code)
     press(signed_out, "Sign in")
-    expect(signed_out.get_by_role("link", name="ideas.md")).to_have_count(0)
+    expect(signed_out.get_by_role("link", name=containing("ideas.md"))).to_have_count(0)
     expect(signed_out.get_by_text("notes").first).to_be_visible()
 
 
@@ -237,7 +242,7 @@ def test_double_click_creates_one_invitation_and_closed_dialog_does_not_poll(
     navigate(page, place)
     press(page, opens)
     if place == "access":
-        page.get_by_role("checkbox", name="Give access to all files").check()
+        page.get_by_role("checkbox", name="Give access to all files, in every folder").check()
     page.get_by_role("button", name=button).dblclick()
     wait_until(lambda: page.title() and held)
     page.keyboard.press("Escape")

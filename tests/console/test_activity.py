@@ -43,7 +43,7 @@ def test_activity_groups_bursts_updates_live_and_links_to_files_and_versions(
     audit_accessibility(page, "activity")
     press(page, "Filter by folder")
     picker = page.get_by_role("dialog", name="Filter by folder")
-    picker.get_by_role("button", name="Photos", exact=True).click()
+    picker.get_by_role("button", name="Photos").click()
     expect(picker.get_by_text(f"{folder}/Photos")).to_be_visible()
     check_dialog(page, "Filter by folder")
     press(picker, "Show activity")

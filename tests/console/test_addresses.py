@@ -12,7 +12,13 @@ import pytest
 from playwright.sync_api import Page, Route, expect
 
 from aeorsync.wire.port_mapping import MAPPING_ROUTE, PortMappingStatus
-from tests.support.browser import PageErrors, audit_accessibility, check_dialog, navigate
+from tests.support.browser import (
+    PageErrors,
+    audit_accessibility,
+    check_dialog,
+    containing,
+    navigate,
+)
 from tests.support.console import expect_text, press
 from tests.support.nodes import wait_until
 
@@ -80,12 +86,12 @@ def test_address_is_added_with_the_nodes_warning_and_removed_after_confirmation(
     assert added_urls(client) == [url]
     audit_accessibility(page, "addresses")
     press(page, f"Remove {url}")
-    check_dialog(page, "Remove https")
+    check_dialog(page, containing("Remove https"))
     press(page.get_by_role("dialog"), "Cancel")
     assert added_urls(client) == [url]
     press(page, f"Remove {url}")
     press(page.get_by_role("dialog"), "Remove")
-    expect(page.get_by_role("main").get_by_text(url)).to_have_count(0)
+    expect(page.get_by_role("main").get_by_text(containing(url))).to_have_count(0)
     assert added_urls(client) == []
 
 
@@ -98,7 +104,7 @@ def test_address_list_names_sources_and_nodes_that_devices_skip(page: Page) -> N
     navigate(page, "devices")
     expect_text(page, "<b> · network interface")
     expect_text(page, "Devices do not switch to this node: replica only.")
-    expect(page.get_by_role("button", name="Remove")).to_have_count(0)
+    expect(page.get_by_role("button", name=containing("Remove"))).to_have_count(0)
 
 
 def test_add_device_dialog_shows_the_command_for_other_networks(
@@ -107,7 +113,7 @@ def test_add_device_dialog_shows_the_command_for_other_networks(
     client.post("/addresses", json={"url": url}).raise_for_status()
     navigate(page, "devices")
     press(page, "Add device")
-    page.get_by_role("checkbox", name="Give access to all files").check()
+    page.get_by_role("checkbox", name="Give access to all files, in every folder").check()
     press(page, "Create code")
     expect(page.get_by_label("Command for another network")).to_contain_text("localhost:1")
     audit_accessibility(page, "device-code-outside")
@@ -132,7 +138,7 @@ def test_port_mapping_is_turned_on_only_after_confirmation(
     expect(switch).not_to_be_checked()
     assert mapping.changes == []
     switch.click()
-    check_dialog(page, "Open this node")
+    check_dialog(page, "Open this node to the internet?")
     press(page, "Turn on")
     expect_text(page, "Waiting for the router")
     mapping.finish_change(MAPPED)
@@ -142,7 +148,7 @@ def test_port_mapping_is_turned_on_only_after_confirmation(
     switch.click()
     mapping.finish_change(OFF)
     expect(switch).not_to_be_checked()
-    expect(page.get_by_text("203.0.113.7")).to_have_count(0)
+    expect(page.get_by_text(containing("203.0.113.7"))).to_have_count(0)
 
 
 @pytest.mark.parametrize(

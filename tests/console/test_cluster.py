@@ -20,6 +20,7 @@ from tests.support.browser import (
     audit_accessibility,
     check_dialog,
     check_layout,
+    containing,
     navigate,
 )
 from tests.support.console import (
@@ -99,10 +100,10 @@ def test_peer_connection_is_paused_and_resumed(
 ) -> None:
     audit_accessibility(cluster, "cluster")
     press(cluster, "Pause Workshop")
-    expect_text(cluster, "will not pull from or push to the peer until you resume")
+    expect_text(cluster, containing("will not pull from or push to the peer until you resume"))
     assert not terms(client, second)["enabled"]
     press(cluster, "Resume Workshop")
-    expect(cluster.get_by_text("In sync", exact=True)).to_be_visible()
+    expect(cluster.get_by_text("In sync")).to_be_visible()
     assert terms(client, second)["enabled"]
 
 
@@ -131,7 +132,7 @@ def test_sync_filters_are_described_and_validated_before_saving(
     assert saved["sync_paths"] == ["/Photos", "/Photos/**", "/notes", "/notes/**"]
     assert saved["excludes"] == ["**/*.tmp"]
     assert (saved["bandwidth_limit"], saved["compression"]) == (2000, "none")
-    expect_text(cluster, "Only /Photos and /notes, except")
+    expect_text(cluster, containing("Only /Photos and /notes, except"))
     press(cluster, "Sync settings for Workshop")
     expect(only).to_have_value("/Photos\n/notes")
 
@@ -147,7 +148,7 @@ def test_sync_runs_are_listed_and_filtered_by_node_and_result(
     cluster.get_by_label("Filter by result").select_option("Failed")
     expect_text(cluster, "No matching sync runs in the last 30 days.")
     cluster.get_by_label("Filter by result").select_option("All")
-    cluster.get_by_label("Node", exact=True).select_option("Workshop")
+    cluster.get_by_label("Node").select_option("Workshop")
     expect(runs.get_by_role("row").nth(1)).to_contain_text("Workshop")
 
 
@@ -157,7 +158,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     navigate(page, "")
     page.get_by_role("link", name="Add node").click()
     dialog = page.get_by_role("dialog", name="Add node")
-    expect_text(dialog, "This address works only on this machine.")
+    expect_text(dialog, containing("This address works only on this machine."))
     check_layout(page, "join-address")
     press(dialog, "Show command")
     command = dialog.get_by_label("Command to run").inner_text()
@@ -172,7 +173,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
             ["bash", "-c", command], cwd=tmp_path, env=environment, stdout=log, stderr=log
         )
     try:
-        expect_text(page, "The new node has joined")
+        expect_text(page, containing("The new node has joined"))
     finally:
         joined.terminate()
         joined.wait()
@@ -183,13 +184,13 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     client.patch(f"/sync/peers/{lost}", json={"label": "Old laptop"}).raise_for_status()
     navigate(page, "cluster?again")
     choose_row_action(page, "Old laptop", "Disconnect")
-    check_dialog(page, "Disconnect Old laptop")
+    check_dialog(page, "Disconnect Old laptop?")
     press(page, "Cancel")
     choose_row_action(page, "Old laptop", "Remove permanently")
-    check_dialog(page, "Remove Old laptop")
+    check_dialog(page, "Remove Old laptop permanently?")
     press(page.get_by_role("dialog", name="Remove Old laptop permanently?"), "Remove permanently")
-    expect_text(page, "Removed Old laptop.")
-    expect(page.get_by_role("heading", name="Old laptop")).to_be_hidden()
+    expect_text(page, containing("Removed Old laptop."))
+    expect(page.get_by_role("heading", name=containing("Old laptop"))).to_be_hidden()
     members = client.get("/sync/members").json()["items"]
     assert next(one for one in members if one["node_id"] == lost)["removed_at"]
 
@@ -255,7 +256,7 @@ def test_running_sync_shows_its_progress(page: Page) -> None:
     open_with_modified_status(page, lambda body: body["peers"][0].update(progress=running))
     bar = page.get_by_role("progressbar", name="Receiving")
     expect(bar).to_have_attribute("value", "0.25")
-    expect_text(page, "1,200 of 5,000 files")
+    expect_text(page, containing("1,200 of 5,000 files"))
     check_layout(page, "cluster-progress")
 
 
@@ -267,14 +268,14 @@ def test_running_sync_can_be_stopped_and_paused(
         put(other, "/film.mp4", seeded_bytes(5_000_000))
         expect(cluster.get_by_role("progressbar", name="Receiving")).to_be_visible()
         press(cluster, "Stop syncing with Workshop")
-        expect_text(cluster, "Stopped. Syncing will resume automatically")
+        expect_text(cluster, containing("Stopped. Syncing will resume automatically"))
         expect_text(cluster, "Sync stopped")
         check_layout(cluster, "cluster-stopped")
         press(cluster, "Pause syncing")
         expect(cluster.get_by_role("button", name="Resume Workshop")).to_be_visible()
         delete(other, "/film.mp4")
     client.patch(peer, json={"enabled": True, "bandwidth_limit": 0}).raise_for_status()
-    expect(cluster.get_by_text("In sync", exact=True)).to_be_visible()
+    expect(cluster.get_by_text("In sync")).to_be_visible()
 
 
 def test_overview_heading_shows_sync_status_and_offers_to_resume_a_paused_peer(
@@ -287,7 +288,7 @@ def test_overview_heading_shows_sync_status_and_offers_to_resume_a_paused_peer(
     client.patch(peer, json={"enabled": False}).raise_for_status()
     expect(title).to_have_text("<i>Workshop</i> & Söhne is paused.")
     audit_accessibility(page, "overview-paused")
-    press(page, "Resume")
+    press(page, containing("Resume"))
     expect(title).to_have_text("Everything is in sync.")
 
 
@@ -318,9 +319,9 @@ def test_file_and_folder_with_the_same_name_can_both_be_kept(
         put(other, "/contact/inside.txt", b"in a folder")
         other.patch(pause, json={"enabled": True}).raise_for_status()
     navigate(page, "conflicts")
-    expect_text(page, "A file and a folder have the same name")
+    expect_text(page, containing("A file and a folder have the same name"))
     check_layout(page, "conflict-file-and-folder")
-    press(page, "Keep both")
+    press(page, "Keep both and rename the file")
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
     assert read(client, "/contact/inside.txt") == b"in a folder"
 
@@ -360,9 +361,9 @@ def test_folder_policy_is_validated_created_and_removed(
     expect(table).to_contain_text("Newest wins")
     audit_accessibility(page, "cluster-with-rules")
     choose_row_action(page, "/Photos", "Remove")
-    check_dialog(page, "Remove the policy")
+    check_dialog(page, "Remove the policy for /Photos?")
     press(page.get_by_role("dialog"), "Remove")
-    expect_text(page, "No policies. All folders are writable on every node")
+    expect_text(page, containing("No policies. All folders are writable on every node"))
     assert fetch_policies(client) == []
 
 
@@ -395,7 +396,7 @@ def test_node_role_can_be_set_to_reject_local_writes(
     boxes.first.check()
     press(dialog, "Save")
     expect(dialog).to_be_hidden()
-    expect(page.get_by_text("rejects local writes", exact=True)).to_be_visible()
+    expect(page.get_by_text("rejects local writes")).to_be_visible()
     members = client.get("/sync/members").json()["items"]
     closed = [one["node_id"] for one in members if one["reject_local_writes"]]
     assert len(closed) == 1
@@ -411,11 +412,11 @@ def test_folder_on_a_non_writer_node_warns_that_changes_stay_local(
     client.put("/sync/policies", json=policy_body).raise_for_status()
     put(client, "/notes/a.txt", b"a")
     navigate(page, "files")
-    page.get_by_role("link", name="notes", exact=True).click()
-    expect_text(page, "Changes made here stay on this node.")
+    page.get_by_role("link", name="notes").click()
+    expect_text(page, containing("Changes made here stay on this node."))
     page.get_by_role("link", name="All files").click()
-    expect(page.get_by_role("link", name="notes", exact=True)).to_be_visible()
-    expect(page.get_by_text("Changes made here stay on this node.")).to_be_hidden()
+    expect(page.get_by_role("link", name="notes")).to_be_visible()
+    expect(page.get_by_text(containing("Changes made here stay on this node."))).to_be_hidden()
 
 
 def test_data_placement_shows_each_nodes_share_and_pending_transfers(

@@ -6,7 +6,14 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.support.browser import PHONE, PageErrors, audit_accessibility, check_layout, navigate
+from tests.support.browser import (
+    PHONE,
+    PageErrors,
+    audit_accessibility,
+    check_layout,
+    containing,
+    navigate,
+)
 from tests.support.console import (
     ADAS_VERSION,
     BOBS_VERSION,
@@ -40,7 +47,7 @@ def test_non_overlapping_changes_are_merged_with_one_click(
 ) -> None:
     create_conflict(client, f"{folder}/combine.txt")
     open_conflicts(page)
-    expect_text(page, "The changes can be merged")
+    expect_text(page, containing("The changes can be merged"))
     expect(page.locator("mark", has_text="twice")).to_be_visible()
     audit_accessibility(page, "conflict-combine")
     press(page, "Merge both")
@@ -62,7 +69,7 @@ def test_the_node_merges_a_list_and_the_history_says_merged(
     assert read(client, path) == b"- milk\n- eggs\n- tea"
     navigate(page, f"history{path}")
     versions = page.get_by_role("region", name="Versions")
-    expect(versions.get_by_role("link", name="merged")).to_have_count(3)
+    expect(versions.get_by_role("link", name=containing("merged"))).to_have_count(3)
     expect(versions).not_to_contain_text("discarded")
 
 
@@ -72,8 +79,8 @@ def test_a_merge_that_the_node_refuses_is_not_offered_with_one_click(
     base = b"a = 1\nb = 2\n"
     create_conflict(client, f"{folder}/a.toml", b"k = 1\n" + base, base + b"k = 2\n", base=base)
     open_conflicts(page)
-    expect_text(page, "a repeated key")
-    expect_text(page, "choose the lines to keep in 2 sections")
+    expect_text(page, containing("a repeated key"))
+    expect_text(page, containing("choose the lines to keep in 2 sections"))
     expect(page.get_by_role("button", name="Merge both")).to_be_disabled()
 
 
@@ -83,7 +90,7 @@ def test_versions_in_different_encodings_cannot_be_merged(
     sides = ("ä".encode("cp1252") + PLAN, PLAN + "ä".encode())
     create_conflict(client, f"{folder}/mixed.txt", *sides)
     open_conflicts(page)
-    expect_text(page, "cannot be merged safely")
+    expect_text(page, containing("cannot be merged safely"))
     expect(page.get_by_role("button", name="Merge both")).to_have_count(0)
 
 
@@ -107,12 +114,14 @@ def test_the_history_says_merged_after_lines_of_both_sides_were_chosen(
     path = f"{folder}/both.txt"
     create_conflict(client, path, b"a\nleft\n", b"a\nright\n", base=b"a\nold\n")
     open_conflicts(page)
-    page.get_by_role("group", name="Lines to keep").get_by_role("radio", name="both").check()
+    page.get_by_role("group", name="Lines to keep").get_by_role(
+        "radio", name="Keep both, in order"
+    ).check()
     press(page, "Merge both")
     expect_no_conflicts(page)
     navigate(page, f"history{path}")
     versions = page.get_by_role("region", name="Versions")
-    expect(versions.get_by_role("link", name="merged")).to_have_count(3)
+    expect(versions.get_by_role("link", name=containing("merged"))).to_have_count(3)
     expect(versions).not_to_contain_text("discarded")
 
 
@@ -130,10 +139,10 @@ def test_chosen_lines_can_be_undone_behind_a_proxy_that_weakens_etags(
     page.route("**/files/**/weak.txt", weaken_etag)
     press(page, "Choose lines")
     press(page, "Merge both")
-    expect_text(page, "Merged the versions")
+    expect_text(page, containing("Merged the versions"))
     assert page.locator("#notices").get_by_role("button", name="Undo").is_visible()
     press(page.locator("#notices"), "Undo")
-    expect_text(page, "is in conflict again")
+    expect_text(page, containing("is in conflict again"))
     assert conflict_paths(client) == [f"{folder}/weak.txt"]
 
 
@@ -142,7 +151,7 @@ def test_keeping_one_version_can_be_undone_after_a_reload(
 ) -> None:
     create_conflict(client, f"{folder}/keep.txt")
     open_conflicts(page)
-    press(page.get_by_role("region", name="Version:").last, "Keep")
+    press(page.get_by_role("region", name=containing("Version:")).last, containing("Keep"))
     expect_no_conflicts(page)
     assert read(client, f"{folder}/keep.txt") == ADAS_VERSION
     expect(page.locator("#notices").get_by_role("button", name="Undo")).to_be_visible()
@@ -216,13 +225,13 @@ def test_phone_layout_shows_one_conflict_at_a_time(
         create_conflict(client, name)
     page.set_viewport_size(PHONE)
     open_conflicts(page)
-    page.get_by_role("link", name="first.txt").click()
+    page.get_by_role("link", name=containing("first.txt")).click()
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     audit_accessibility(page, "conflict-phone")
     page.get_by_role("link", name="Back to conflicts").click()
-    page.get_by_role("link", name="second.txt").click()
+    page.get_by_role("link", name=containing("second.txt")).click()
     press(page, "Merge both")
-    expect(page.get_by_role("link", name="first.txt")).to_be_visible()
+    expect(page.get_by_role("link", name=containing("first.txt"))).to_be_visible()
     assert conflict_paths(client) == [f"{folder}/first.txt"]
 
 
@@ -235,7 +244,7 @@ def test_three_versions_can_be_merged(page: Page, client: httpx.Client, folder: 
         PLAN.replace(b"rest", b"harvest"),
     )
     open_conflicts(page)
-    expect(page.get_by_role("region", name="Version:")).to_have_count(3)
+    expect(page.get_by_role("region", name=containing("Version:"))).to_have_count(3)
     check_layout(page, "conflict-three")
     press(page, "Merge all 3")
     expect_no_conflicts(page)
@@ -250,10 +259,10 @@ def test_conflict_between_deletion_and_edit_can_be_resolved_by_deleting(
     put(client, f"{folder}/gone.txt", ADAS_VERSION)
     client.delete(f"/files{folder}/gone.txt", headers={"X-AeorSync-Base": seen}).raise_for_status()
     open_conflicts(page)
-    expect_text(page, "deleted in one place and modified")
+    expect_text(page, containing("deleted in one place and modified"))
     expect(page.locator("mark", has_text="deep")).to_be_visible()
     check_layout(page, "conflict-deletion")
-    press(page, "Delete file")
+    press(page, containing("Delete file"))
     expect_no_conflicts(page)
     assert client.head(f"/files{folder}/gone.txt").status_code == 404
 
@@ -265,10 +274,10 @@ def test_images_are_compared_side_by_side_or_overlaid(
     square, circle = b'<rect width="40" height="40"/>', b'<circle cx="20" cy="20" r="20"/>'
     create_conflict(client, f"{folder}/logo.svg", svg % square, svg % circle, base=None)
     open_conflicts(page)
-    expect(page.get_by_role("img", name="logo.svg")).to_have_count(2)
+    expect(page.get_by_role("img", name=containing("logo.svg"))).to_have_count(2)
     expect(page.get_by_text(re.compile("60 . 40"))).to_have_count(2)
     page.get_by_role("radio", name="Overlay").check()
-    line = page.get_by_role("slider", name="Visibility of")
+    line = page.get_by_role("slider", name=containing("Visibility of"))
     line.press("End")
     expect(line).to_have_value("100")
     audit_accessibility(page, "conflict-pictures")
@@ -283,7 +292,7 @@ def test_conflicts_in_one_folder_are_resolved_and_undone_in_bulk(
         create_conflict(client, path)
     open_conflicts(page)
     page.get_by_role("combobox", name="Folder").select_option(f"{folder}/many")
-    expect(page.get_by_role("checkbox", name="Select c.txt")).to_have_count(0)
+    expect(page.get_by_role("checkbox", name=containing("Select c.txt"))).to_have_count(0)
     page.get_by_role("checkbox", name="Select all").check()
     check_layout(page, "conflict-many")
     press(page, "Resolve…")
@@ -302,7 +311,7 @@ def test_conflict_resolved_by_someone_else_shows_a_notice(
     open_conflicts(page)
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
     client.post(f"/sync/conflicts{folder}/slow.txt", json={"pick": "loser"}).raise_for_status()
-    expect_text(page, "Someone else has already resolved this conflict")
+    expect_text(page, "Someone else has already resolved this conflict.")
     assert read(client, f"{folder}/slow.txt") == ADAS_VERSION
 
 
@@ -313,7 +322,7 @@ def test_markup_in_file_names_and_contents_is_shown_as_text(
     create_conflict(client, f"{folder}/{name}", text % 1, text % 2, base=text % 3)
     open_conflicts(page)
     expect(page.get_by_role("heading", name=name)).to_be_visible()
-    expect(page.get_by_text("<script>alert(", exact=False).first).to_be_visible()
+    expect(page.get_by_text(containing("<script>alert(")).first).to_be_visible()
     press(page, "Keep both files")
     expect_no_conflicts(page)
 
@@ -330,7 +339,7 @@ def test_each_version_shows_its_author_and_node(
             put(theirs, f"{folder}/team.txt", text, **base)
     named = client.get("/sync/status").json()["name"]
     open_conflicts(page)
-    expect_text(page, "bob and ada modified this file at the same time.")
+    expect_text(page, containing("bob and ada modified this file at the same time."))
     expect(page.get_by_role("region", name="Version: ada")).to_contain_text(f"on {named}")
     press(page, "Keep this: ada")
     expect(page.get_by_text("Kept ada's version of team.txt.").first).to_be_visible()
@@ -343,7 +352,7 @@ def test_version_heading_is_wide_enough_in_a_medium_window(
     create_conflict(client, f"{folder}/plan.txt")
     page.set_viewport_size({"width": 1200, "height": 800})
     open_conflicts(page, f"{folder}/plan.txt")
-    box = page.get_by_role("heading", name="current").bounding_box()
+    box = page.get_by_role("heading", name=containing("current")).bounding_box()
     assert box is not None
     assert box["width"] > 200
 
@@ -359,9 +368,9 @@ def test_bulk_resolve_skips_a_conflict_that_gained_an_unseen_version(
     press(page, "Resolve…")
     create_conflict(client, f"{folder}/b.txt", b"a third one", base=None)
     page.get_by_role("menuitem", name="Keep the current versions").click()
-    expect_text(page.locator("#notices"), "resolved.")
+    expect_text(page.locator("#notices"), containing("resolved."))
     assert conflict_paths(client) == [f"{folder}/b.txt"]
-    expect_text(page, "Not completed: 1 of 2. Someone else modified the file first")
+    expect_text(page, containing("Not completed: 1 of 2. Someone else modified the file first"))
 
 
 def test_right_to_left_override_in_a_file_name_is_masked(

@@ -21,6 +21,7 @@ from tests.support.browser import (
     Window,
     audit_accessibility,
     check_layout,
+    containing,
     navigate,
     sign_in,
 )
@@ -111,7 +112,7 @@ def is_open(node: NodeProcess, link: str) -> bool:
 
 
 def device_card(page: Page, name: str) -> Locator:
-    return page.get_by_role("listitem", name=name, exact=True)
+    return page.get_by_role("listitem", name=name)
 
 
 def expect_overview(page: Page, headline: str, lamp: str) -> None:
@@ -148,7 +149,7 @@ def test_device_shows_its_system_last_contact_and_the_state_of_each_folder(
         page, "laptop has stopped syncing and tablet has not reported its state.", "bad"
     )
     audit_accessibility(page, "overview-devices")
-    page.get_by_role("link", name="tablet").click()
+    page.get_by_role("link", name=containing("tablet")).click()
     expect(device_card(page, "tablet")).to_be_visible()
 
 
@@ -193,9 +194,9 @@ def test_overview_stops_being_green_when_the_devices_cannot_be_loaded(
     expect_overview(page, "Everything is in sync.", "good")
     page.route(f"{node.url}/devices", lambda route: route.abort())
     expect_overview(page, "The state of your devices is unknown.", "waiting")
-    expect(page.get_by_role("link", name="laptop")).to_have_count(0)
+    expect(page.get_by_role("link", name=containing("laptop"))).to_have_count(0)
     navigate(page, "devices")
-    expect_text(page, "The state of your devices is unknown.")
+    expect_text(page.get_by_role("main"), "The state of your devices is unknown.")
 
 
 def test_overview_counts_devices_if_many_are_not_in_sync(page: Page, node: NodeProcess) -> None:
@@ -233,11 +234,11 @@ def test_names_and_reasons_are_shown_as_text_and_fit_a_phone(
     page.route(f"{node.url}/devices", add_reason)
     for place in ("", "devices"):
         navigate(page, place)
-        expect(page.get_by_role("heading", name=name)).to_be_visible()
-        expect(page.get_by_text("<b>a\ufffdb").first).to_be_visible()
+        expect(page.get_by_role("heading", name=containing(name))).to_be_visible()
+        expect(page.get_by_text(containing("<b>a\ufffdb")).first).to_be_visible()
         expect(page.locator("main img, main b")).to_have_count(0)
         check_layout(page, f"{place or 'overview'}-long-names")
-    page.get_by_role("button", name=f"Revoke {name}", exact=True).click()
+    page.get_by_role("button", name=f"Revoke {name}").click()
     dialog = page.get_by_role("dialog", name=f"Revoke “{name}”?")
     assert dialog.evaluate("dialog => dialog.scrollWidth <= dialog.clientWidth")
 
@@ -265,7 +266,7 @@ def test_revoking_a_device_first_lists_everything_that_ends(page: Page, node: No
     assert all(can_read(node, key, "/notes") for key in (laptop, guest, script))
     press(page, "Revoke laptop")
     press(dialog, "Revoke")
-    expect_text(page, "Revoked “laptop”. Also revoked 3 items that it created.")
+    expect_text(page, containing("Revoked “laptop”. Also revoked 3 items that it created."))
     expect_text(page, "No devices yet")
     assert not is_open(node, link)
     assert not any(can_read(node, key, "/notes") for key in (laptop, guest, script))
@@ -278,10 +279,10 @@ def test_retired_device_can_be_revoked_while_its_links_are_kept(
     link = create_link(node, laptop, "/notes/a.txt")
     navigate(page, "devices")
     press(page, "Revoke laptop")
-    page.get_by_label("Keep these").check()
+    page.get_by_label(containing("Keep these")).check()
     expect(page.get_by_role("heading", name="Created with this access, and kept")).to_be_visible()
     press(page.get_by_role("dialog"), "Revoke")
-    expect_text(page, "Kept 1 item that it created.")
+    expect_text(page, containing("Kept 1 item that it created."))
     assert (can_read(node, laptop, "/notes"), is_open(node, link)) == (False, True)
 
 
@@ -293,7 +294,7 @@ def test_revoking_one_folder_keeps_the_others_and_their_links(
     navigate(page, "devices")
     choose_row_action(page, "/notes/trips on laptop", "Revoke this folder")
     dialog = page.get_by_role("dialog")
-    expect_text(dialog, "can still access these files through /notes.")
+    expect_text(dialog, containing("can still access these files through /notes."))
     press(dialog, "Cancel")
     choose_row_action(page, "/photos on laptop", "Revoke this folder")
     expect(dialog.get_by_role("listitem")).to_have_text(
@@ -301,7 +302,7 @@ def test_revoking_one_folder_keeps_the_others_and_their_links(
     )
     expect_text(dialog, "It keeps /notes and /notes/trips.")
     press(dialog, "Revoke")
-    expect_text(page, "Revoked /photos from “laptop”.")
+    expect_text(page, containing("Revoked /photos from “laptop”."))
     expect(device_card(page, "laptop").get_by_role("listitem")).to_have_count(2)
     assert (can_read(node, laptop, "/notes"), is_open(node, kept)) == (True, True)
     assert (can_read(node, laptop, "/photos"), is_open(node, ended)) == (False, False)
@@ -311,7 +312,9 @@ def test_access_page_lists_a_device_once_without_its_grants(page: Page, node: No
     laptop = add_device(node, "laptop", "/notes", "/photos")
     navigate(page, "access")
     expect(page.get_by_role("region", name="Keys").locator("tbody tr")).to_have_count(2)
-    expect(page.get_by_role("row", name="laptop device")).to_contain_text("notes and photos")
+    expect(page.get_by_role("row", name=containing("laptop device"))).to_contain_text(
+        "notes and photos"
+    )
     choose_row_action(page, "laptop", "Edit")
     page.get_by_label("Key name").fill("old laptop")
     press(page, "Save")
@@ -319,7 +322,7 @@ def test_access_page_lists_a_device_once_without_its_grants(page: Page, node: No
     dialog = page.get_by_role("dialog", name="Revoke “old laptop”?")
     expect(dialog.get_by_role("listitem")).to_have_text(["/notes", "/photos"])
     press(dialog, "Revoke")
-    expect(page.get_by_role("row", name="old laptop")).to_have_count(0)
+    expect(page.get_by_role("row", name=containing("old laptop"))).to_have_count(0)
     assert not can_read(node, laptop, "/notes")
 
 

@@ -2,19 +2,18 @@
 
 import re
 from collections.abc import Iterator
-from contextlib import closing
 
 import httpx
 import pytest
-from playwright.sync_api import APIResponse, Browser, Dialog, Locator, Page, Route, expect
+from playwright.sync_api import APIResponse, Dialog, Locator, Page, Route, expect
 
 from tests.support.browser import (
     PageErrors,
-    Window,
     audit_accessibility,
     await_responses,
     check_dialog,
     check_layout,
+    containing,
     navigate,
     sign_in,
 )
@@ -41,21 +40,19 @@ def path(client: httpx.Client, folder: str) -> str:
 
 
 @pytest.fixture
-def own_page(browser: Browser, node: NodeProcess) -> Iterator[Page]:
-    """A window for one test, which may leave unsaved text behind."""
-    with closing(Window(browser, node)) as window:
-        sign_in(window.page, node, place="history")
-        expect(window.page.get_by_role("heading", level=1)).to_be_visible()
-        yield window.page
-        assert [error for error in window.errors.seen if error.startswith("uncaught")] == []
+def own_page(signed_out: Page, browser_errors: PageErrors) -> Iterator[Page]:
+    """A signed-out tab for one test, which may leave unsaved text behind."""
+    with signed_out.context.new_page() as page:
+        page.on("pageerror", lambda error: browser_errors.seen.append(f"uncaught: {error}"))
+        yield page
 
 
 def button(page: Page, name: str) -> Locator:
-    return page.get_by_role("button", name=name, exact=True)
+    return page.get_by_role("button", name=name)
 
 
 def text_box(page: Page) -> Locator:
-    return page.get_by_role("textbox", name="Text", exact=True)
+    return page.get_by_role("textbox", name="Text")
 
 
 def preview_of(path: str) -> str:
@@ -74,7 +71,7 @@ def save(page: Page, status: str = "Saved") -> None:
 
 
 def enter_name(page: Page, name: str) -> None:
-    page.get_by_role("textbox", name="Name", exact=True).fill(name)
+    page.get_by_role("textbox", name="Name").fill(name)
     button(page, "Create").click()
 
 
@@ -90,7 +87,7 @@ def test_save_merges_a_concurrent_edit_of_other_lines_and_keeps_line_endings(
     edit(page, path, "a\nb\nC\n")
     put(client, path, b"A\r\nb\r\nc\r\n")
     save(page)
-    expect_text(page, "Their changes were merged with yours")
+    expect_text(page, containing("Their changes were merged with yours"))
     expect(text_box(page)).to_have_value("A\nb\nC\n")
     assert read(client, path) == b"A\r\nb\r\nC\r\n"
     audit_accessibility(page, "editor")
@@ -107,7 +104,7 @@ def test_every_save_keeps_both_versions_after_a_concurrent_edit_of_the_same_line
     for ours in ("ours", "ours again"):
         text_box(page).fill(f"{ours}\nb\nc\n")
         save(page)
-        expect_text(page, "Both versions were kept")
+        expect_text(page, containing("Both versions were kept"))
         assert conflicting_contents(client, path) == {theirs, f"{ours}\r\nb\r\nc\r\n".encode()}
     press(page, "Close editor")
 
@@ -124,7 +121,7 @@ def test_text_typed_during_a_merge_is_kept_and_merged_by_the_next_save(
     put(client, path, b"A\r\nb\r\nc\r\n")
     page.route(f"**/sync/conflicts{path}", type_more, times=1)
     save(page, "Unsaved changes")
-    expect_text(page, "Your next save merges their changes")
+    expect_text(page, containing("Your next save merges their changes"))
     save(page)
     assert read(client, path) == b"A\r\nb\r\nC and more\r\n"
     expect(text_box(page)).to_have_value("A\nb\nC and more\n")
@@ -144,10 +141,10 @@ def test_text_of_a_deleted_or_renamed_file_is_saved_only_under_a_free_name(
         put(client, f"{folder}/other.md", LIST)
         delete(client, path)
     save(page, "Unsaved changes")
-    expect_text(page, "deleted, renamed or moved")
+    expect_text(page, containing("deleted, renamed or moved"))
     press(page, "Save as a new file")
     enter_name(page, "other.md")
-    expect_text(page, "already exists")
+    expect_text(page, containing("already exists"))
     enter_name(page, "rescued.md")
     expect(page.get_by_role("dialog", name="rescued.md")).to_contain_text("Saved")
     contents = {name: read(client, f"{folder}/{name}") for name in file_sizes(client, folder)}
@@ -182,7 +179,6 @@ def test_text_survives_signing_in_again_and_a_key_that_may_no_longer_write(
     own_page: Page, node: NodeProcess, client: httpx.Client, path: str
 ) -> None:
     writer = client.post("/auth/keys", json={"label": "Kim", "rules": [{"**": "crudl---"}]}).json()
-    own_page.goto("about:blank")
     sign_in(own_page, node, writer["key"], preview_of(path))
     edit(own_page, path, "ours\n")
     client.delete(f"/auth/keys/{writer['key_id']}").raise_for_status()
@@ -191,7 +187,7 @@ def test_text_survives_signing_in_again_and_a_key_that_may_no_longer_write(
     )
     button(own_page, "Sign in").click()
     save(own_page, "Unsaved changes")
-    expect_text(own_page, "Not saved. Your key does not have permission")
+    expect_text(own_page, containing("Not saved. Your key does not have permission"))
     expect(text_box(own_page)).to_have_value("ours\n")
     assert read(client, path) == LIST
 
@@ -202,7 +198,6 @@ def test_late_response_to_a_revoked_key_does_not_ask_to_sign_in_a_second_time(
 ) -> None:
     rules = {"**": "crudl---"}
     writer = client.post("/auth/keys", json={"label": "Kim", "rules": [rules]}).json()
-    own_page.goto("about:blank")
     sign_in(own_page, node, writer["key"], preview_of(path))
     edit(own_page, path, "ours\n")
     expect(own_page.get_by_role("region", name="Formatted text")).to_have_text("ours")
@@ -236,7 +231,7 @@ def test_save_without_a_response_keeps_the_text_and_is_repeated_without_a_confli
     edit(page, path, "first\n")
     page.route(f"**/files{path}", disconnect, times=1)
     save(page, "Unsaved changes")
-    expect_text(page, "Your text is still here")
+    expect_text(page, containing("Your text is still here"))
     assert read(client, path) == (b"first\r\n" if has_arrived else LIST)
     text_box(page).fill("second\n")
     save(page)
@@ -279,7 +274,7 @@ def test_unsaved_text_is_discarded_only_after_confirmation(
 
 @pytest.mark.parametrize("is_deleted", [False, True])
 def test_unsaved_text_survives_a_reload(
-    own_page: Page, client: httpx.Client, path: str, *, is_deleted: bool
+    own_page: Page, node: NodeProcess, client: httpx.Client, path: str, *, is_deleted: bool
 ) -> None:
     def leave(dialog: Dialog) -> None:
         questions.append(dialog.type)
@@ -287,6 +282,7 @@ def test_unsaved_text_survives_a_reload(
 
     questions: list[str] = []
     own_page.on("dialog", leave)
+    sign_in(own_page, node, place=preview_of(path))
     edit(own_page, path, "ours\n")
     if is_deleted:
         delete(client, path)
@@ -341,7 +337,7 @@ def test_file_that_a_save_could_damage_is_not_opened(
     put(client, f"{folder}/old.txt", content)
     navigate(page, preview_of(f"{folder}/old.txt"))
     button(page, "Edit").click()
-    expect_text(page, reason)
+    expect_text(page, containing(reason))
     expect(text_box(page)).to_have_count(0)
 
 
@@ -349,7 +345,7 @@ def test_file_with_a_conflict_is_not_opened(page: Page, client: httpx.Client, pa
     create_conflict(client, path)
     navigate(page, preview_of(path))
     button(page, "Edit").click()
-    expect_text(page, "Resolve it before editing")
+    expect_text(page, containing("Resolve it before editing"))
 
 
 def test_new_note_is_created_under_a_free_name_and_never_overwrites(
@@ -360,7 +356,7 @@ def test_new_note_is_created_under_a_free_name_and_never_overwrites(
     press(page, "New note")
     for name, refusal in (("list", "already exists"), ("../list", "without a slash")):
         enter_name(page, name)
-        expect_text(page, refusal)
+        expect_text(page, containing(refusal))
     check_dialog(page, "New note")
     enter_name(page, "Ideas #1")
     expect(text_box(page)).to_be_focused()

@@ -15,6 +15,7 @@ from tests.support.browser import (
     await_responses,
     check_dialog,
     check_layout,
+    containing,
     navigate,
     requests,
 )
@@ -37,7 +38,7 @@ def folder_page(page: Page, client: httpx.Client, folder: str) -> Page:
     for name in TREE:
         put(client, f"{folder}/{name}", name.encode())
     navigate(page, f"files{folder}")
-    expect(page.get_by_role("link", name="a.txt", exact=True)).to_be_visible()
+    expect(page.get_by_role("link", name="a.txt")).to_be_visible()
     return page
 
 
@@ -108,13 +109,13 @@ def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
     expect(folder_page.get_by_role("link", name="inner")).to_be_hidden()
     press(folder_page, "Trash and versions")
     folder_page.get_by_role("menuitem", name="Trash").click()
-    expect_text(folder_page, "folder with 2 files")
+    expect_text(folder_page, containing("folder with 2 files"))
     check_layout(folder_page, "files-deleted")
     press(folder_page, "Restore inner")
     expect_text(folder_page, "No deleted files in this folder.")
     assert file_sizes(client, folder).keys() == set(TREE)
     press(folder_page.get_by_role("dialog"), "Undo")
-    expect_text(folder_page, "folder with 2 files")
+    expect_text(folder_page, containing("folder with 2 files"))
     assert file_sizes(client, folder).keys() == {"a.txt", "b.txt"}
 
 
@@ -125,10 +126,10 @@ def test_deletion_can_be_undone_once_after_a_reload(
     expect_text(folder_page, "Deleted a.txt.")
     folder_page.reload()
     press(folder_page, "Undo")
-    expect(folder_page.get_by_role("link", name="a.txt", exact=True)).to_be_visible()
+    expect(folder_page.get_by_role("link", name="a.txt")).to_be_visible()
     assert file_sizes(client, folder).keys() == set(TREE)
     folder_page.reload()
-    expect(folder_page.get_by_role("link", name="a.txt", exact=True)).to_be_visible()
+    expect(folder_page.get_by_role("link", name="a.txt")).to_be_visible()
     expect(folder_page.get_by_role("button", name="Undo")).to_be_hidden()
 
 
@@ -149,7 +150,7 @@ def test_context_menu_applies_to_the_whole_selection(
 def test_dragging_a_file_onto_a_folder_moves_it(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:
-    name = folder_page.get_by_role("link", name="a.txt", exact=True)
+    name = folder_page.get_by_role("link", name="a.txt")
     name.drag_to(folder_page.get_by_role("link", name="inner"))
     expect_text(folder_page, "Moved a.txt to inner.")
     assert file_sizes(client, folder).keys() == {"inner/a.txt", *TREE[1:]}
@@ -157,11 +158,11 @@ def test_dragging_a_file_onto_a_folder_moves_it(
 
 def test_a_new_folder_is_opened(folder_page: Page, folder: str) -> None:
     press(folder_page, "New folder")
-    folder_page.get_by_label("Name", exact=True).fill("for/you")
+    folder_page.get_by_label("Name").fill("for/you")
     press(folder_page, "Create")
     expect(folder_page.get_by_role("alert")).to_contain_text("cannot contain a slash")
     check_dialog(folder_page, "New folder")
-    folder_page.get_by_label("Name", exact=True).fill("100% for you?")
+    folder_page.get_by_label("Name").fill("100% for you?")
     press(folder_page, "Create")
     expect(
         folder_page.get_by_role("heading", name=f"Files in {folder}/100% for you?")
@@ -189,7 +190,7 @@ def test_folder_is_restored_from_a_snapshot(
     made = client.post("/versions/snapshots", json={"name": "with inner"}).raise_for_status()
     delete(client, f"{folder}/inner")
     navigate(folder_page, f"files{folder}?at={made.json()['id']}")
-    expect_text(folder_page, "Viewing snapshot")
+    expect_text(folder_page, containing("Viewing snapshot"))
     check_layout(folder_page, "files-snapshot")
     choose_row_action(folder_page, "inner", "Restore")
     expect_text(folder_page, "Restored inner from the snapshot.")
@@ -201,7 +202,7 @@ def test_folder_is_restored_from_a_snapshot(
 def test_copied_link_opens_the_same_file(folder_page: Page) -> None:
     folder_page.context.grant_permissions(["clipboard-read", "clipboard-write"])
     choose_row_action(folder_page, "a.txt", "Copy link")
-    expect_text(folder_page, "Link copied.")
+    expect_text(folder_page, containing("Link copied."))
     link = folder_page.evaluate("navigator.clipboard.readText()")
     navigate(folder_page, "files")
     folder_page.goto(link)

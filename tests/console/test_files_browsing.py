@@ -7,7 +7,15 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Page, Route, expect
 
-from tests.support.browser import PageErrors, audit_accessibility, check_layout, navigate, requests
+from tests.support.browser import (
+    PageErrors,
+    audit_accessibility,
+    check_layout,
+    containing,
+    navigate,
+    patched_browser,
+    requests,
+)
 from tests.support.console import choose_row_action, delete, expect_text, file_sizes, press, put
 from tests.support.nodes import NodeProcess
 
@@ -82,6 +90,25 @@ def test_large_folder_can_be_navigated_by_keyboard(large_folder: Page) -> None:
     expect(large_folder.get_by_role("link", name="archive")).to_be_visible()
 
 
+def test_keyboard_position_is_kept_if_a_preview_opens_before_the_next_frame(
+    large_folder: Page,
+) -> None:
+    withhold_scroll_events = """() => {
+        const stop = (event) => event.stopPropagation();
+        addEventListener("scroll", stop, true);
+        return () => removeEventListener("scroll", stop, true);
+    }"""
+    last_row = large_folder.get_by_role("row").filter(has_text="scan-1599.txt")
+    with patched_browser(large_folder, withhold_scroll_events):  # they arrive with a frame
+        large_folder.get_by_role("row").first.focus()
+        large_folder.keyboard.press("End")
+        expect(last_row).to_be_focused()
+        large_folder.keyboard.press("Enter")
+        expect(large_folder.get_by_role("heading", name="scan-1599.txt")).to_be_focused()
+    large_folder.keyboard.press("Escape")
+    expect(last_row).to_be_focused()
+
+
 def test_only_visible_rows_are_rendered_and_scrolling_is_fast(large_folder: Page) -> None:
     session = large_folder.context.new_cdp_session(large_folder)
     session.send("Performance.enable")
@@ -107,24 +134,24 @@ def test_files_and_folders_are_found_by_a_part_of_their_names(large_folder: Page
     large_folder.keyboard.press("/")
     large_folder.keyboard.type("SCAN-123")
     expect_text(large_folder, "10 found")
-    large_folder.get_by_label("Search names").fill("photo")
-    expect(large_folder.get_by_role("link", name="Photos/", exact=True)).to_be_visible()
-    large_folder.get_by_label("Search names").fill("e")
-    expect(large_folder.get_by_role("link", name="readme.txt")).to_be_visible()
+    large_folder.get_by_label("Search names and contents in all folders").fill("photo")
+    expect(large_folder.get_by_role("link", name="Photos/")).to_be_visible()
+    large_folder.get_by_label("Search names and contents in all folders").fill("e")
+    expect(large_folder.get_by_role("link", name=containing("readme.txt"))).to_be_visible()
     audit_accessibility(large_folder, "files-found")
-    large_folder.get_by_label("Search names").fill("no such name")
+    large_folder.get_by_label("Search names and contents in all folders").fill("no such name")
     expect(
         large_folder.get_by_role("heading", name="No results for “no such name”")
     ).to_be_visible()
-    large_folder.get_by_label("Search names").fill("")
+    large_folder.get_by_label("Search names and contents in all folders").fill("")
     expect_text(large_folder, "1,600 items")
 
 
 def test_search_result_links_to_its_folder(page: Page, node: NodeProcess) -> None:
     navigate(page, "files/Photos")
-    page.get_by_label("Search names").fill("ideas")
-    page.get_by_role("link", name="ideas.md").click()
-    page.get_by_role("link", name="/notes", exact=True).click()
+    page.get_by_label("Search names and contents in all folders").fill("ideas")
+    page.get_by_role("link", name=containing("ideas.md")).click()
+    page.get_by_role("link", name="/notes").click()
     expect(page).to_have_url(f"{node.url}/console/#/files/notes")
     expect(page.get_by_role("link", name="shopping.txt")).to_be_visible()
 
@@ -147,7 +174,7 @@ def test_large_folder_sorts_in_both_directions_and_the_order_is_remembered(
     navigate(large_folder, "files/notes")
     large_folder.reload()
     expect(top).to_contain_text("shopping.txt")
-    press(large_folder, "Sort by name")
+    press(large_folder, "Sort by name, currently descending")
     expect(top).to_contain_text("ideas.md")
 
 
@@ -185,10 +212,10 @@ def test_search_reports_incomplete_indexing_instead_of_no_matches(page: Page) ->
         lambda route: route.fulfill(json={"items": [], "next": None, "indexed": 0.5}),
     )
     navigate(page, "files/notes")
-    page.get_by_label("Search names").fill("rhinoceros")
-    expect_text(page, "File contents are still being indexed.")
+    page.get_by_label("Search names and contents in all folders").fill("rhinoceros")
+    expect_text(page, containing("File contents are still being indexed."))
     page.unroute("**/search?*")
-    expect_text(page, "No file contents match either.")
+    expect_text(page, containing("No file contents match either."))
 
 
 def test_name_search_matches_words_in_any_order_and_file_extensions(page: Page) -> None:
@@ -211,18 +238,18 @@ def test_files_are_found_by_content(page: Page, client: httpx.Client, folder: st
     for path, text in TEXTS.items():
         put(client, folder + path, text.encode())
     navigate(page, "files")
-    page.get_by_label("Search names and contents").fill("harbour")
-    expect(page.get_by_text("3 found", exact=True)).to_be_visible()
+    page.get_by_label("Search names and contents in all folders").fill("harbour")
+    expect(page.get_by_text("3 found")).to_be_visible()
     rows = page.get_by_role("row")
     expect(rows.nth(0)).to_contain_text("harbour map.txt")
     expect(page.get_by_role("mark")).to_have_count(2)
-    expect_text(page, "the harbour <b>fees</b> of last summer")
+    expect_text(page, containing("the harbour <b>fees</b> of last summer"))
     audit_accessibility(page, "files-texts")
-    page.get_by_label("Search names and contents").fill("harb")
-    expect(page.get_by_text("3 found", exact=True)).to_be_visible()
-    page.get_by_label("Search names and contents").fill('"fees stay"')
-    expect(page.get_by_text("1 found", exact=True)).to_be_visible()
-    page.get_by_role("link", name="reply.txt").click()
+    page.get_by_label("Search names and contents in all folders").fill("harb")
+    expect(page.get_by_text("3 found")).to_be_visible()
+    page.get_by_label("Search names and contents in all folders").fill('"fees stay"')
+    expect(page.get_by_text("1 found")).to_be_visible()
+    page.get_by_role("link", name=containing("reply.txt")).click()
     expect(page.get_by_role("region", name="File contents")).to_contain_text("We are sorry")
 
 
@@ -256,7 +283,7 @@ def test_select_all_offers_no_actions_until_all_names_are_loaded(
 
 def test_select_all_selects_every_search_result(page: Page, names: list[str]) -> None:
     navigate(page, "files?find=scan-1")
-    expect(page.get_by_role("link", name=names[1000])).to_be_visible()
+    expect(page.get_by_role("link", name=containing(names[1000]))).to_be_visible()
     page.get_by_label("Select all").click()
     expect_text(page, "600 selected")
 
@@ -289,7 +316,7 @@ def test_bulk_move_counts_failures_and_moves_the_other_files(
     page.get_by_label("Select all").click()
     press(page, "Move")
     dialog = page.get_by_role("dialog", name="Move 30 items")
-    press(dialog, "Up to")
+    press(dialog, containing("Up to"))
     press(dialog, "goal")
     expect_text(dialog, f"{folder}/goal")
     press(dialog, "Move here")
@@ -319,19 +346,19 @@ def test_many_files_are_deleted_and_restored_in_few_requests(
     open_folder(page, folder, 510)
     page.get_by_label("Select all").click()
     with requests(page) as requested:
-        page.get_by_role("button", name="Delete", exact=True).click()
+        page.get_by_role("button", name="Delete").click()
         expect_text(page, "Deleted 510 items.")
         assert file_sizes(client, folder) == {}
         expect_text(page, "This folder is empty")
         press(page, "Undo")
-        expect(page.get_by_text("510 items", exact=True)).to_be_visible()
+        expect(page.get_by_text("510 items")).to_be_visible()
     assert sorted(file_sizes(client, folder)) == made
     assert [one.method for one in requested if one.method not in {"GET", "HEAD"}] == ["POST"] * 4
 
 
 def test_menus_and_dialogs_close_on_navigation(page: Page) -> None:
     navigate(page, "files")
-    page.get_by_role("link", name="notes", exact=True).click()
+    page.get_by_role("link", name="notes").click()
     press(page, "More actions for ideas.md")
     expect(page.get_by_role("menu")).to_be_visible()
     page.go_back()

@@ -10,6 +10,7 @@ from tests.support.browser import (
     PageErrors,
     audit_accessibility,
     check_dialog,
+    containing,
     navigate,
     sign_in,
 )
@@ -18,12 +19,12 @@ from tests.support.nodes import NodeProcess
 
 
 def row(page: Page, name: str) -> Locator:
-    return page.get_by_role("row").filter(has=page.get_by_title(name, exact=True))
+    return page.get_by_role("row").filter(has=page.get_by_title(name))
 
 
 def open_copy_dialog(page: Page, name: str) -> Locator:
-    page.get_by_role("button", name=f"More actions for {name}", exact=True).click()
-    page.get_by_role("menuitem", name="Copy", exact=True).click()
+    page.get_by_role("button", name=f"More actions for {name}").click()
+    page.get_by_role("menuitem", name="Copy").click()
     return page.get_by_role("dialog", name=f"Copy {name}")
 
 
@@ -47,7 +48,7 @@ def test_shared_files_and_folders_are_marked_until_the_link_is_revoked(
     expect(page.locator(".shared")).to_have_count(3)
     audit_accessibility(page, "files-shared-marks")
     press(page, "More actions for plan.pdf")
-    page.get_by_role("menuitem", name="Share", exact=True).click()
+    page.get_by_role("menuitem", name="Share").click()
     press(page, "Revoke plan.pdf")
     press(page.get_by_role("dialog", name="Revoke “plan.pdf”?"), "Revoke")
     expect(page.locator(".shared")).to_have_count(2)
@@ -93,13 +94,13 @@ def test_copy_never_overwrites_a_file_or_merges_into_a_folder(
         put(client, f"{folder}/{name}", bytes(size))
     navigate(page, f"files{folder}")
     press(open_copy_dialog(page, "a.txt"), "Copy here")
-    expect_text(page, "as a (2).txt.")
+    expect_text(page, containing("as a (2).txt."))
     expect(page.get_by_role("row")).to_have_count(4)
     for name in ("a.txt", "docs"):
-        page.get_by_role("checkbox", name=f"Select {name}", exact=True).check()
-    page.get_by_role("button", name="Copy", exact=True).click()
+        page.get_by_role("checkbox", name=f"Select {name}").check()
+    page.get_by_role("button", name="Copy").click()
     dialog = page.get_by_role("dialog", name="Copy 2 items")
-    dialog.get_by_role("button", name="to", exact=True).click()
+    dialog.get_by_role("button", name="to").click()
     expect_text(dialog, f"{folder}/to")
     check_dialog(page, "Copy 2 items")
     press(dialog, "Copy here")
@@ -115,7 +116,7 @@ def test_copying_a_folder_into_itself_is_refused(
     put(client, f"{folder}/docs/b", b"b")
     navigate(page, f"files{folder}")
     dialog = open_copy_dialog(page, "docs")
-    dialog.get_by_role("button", name="docs", exact=True).click()
+    dialog.get_by_role("button", name="docs").click()
     expect_text(dialog, f"{folder}/docs")
     press(dialog, "Copy here")
     expect(dialog.get_by_role("alert")).to_contain_text("itself")

@@ -11,6 +11,7 @@ from playwright.sync_api import Locator, Page, expect
 from tests.support.browser import (
     audit_accessibility,
     check_layout,
+    containing,
     navigate,
     requests,
     sign_in,
@@ -59,7 +60,7 @@ def test_text_preview_lets_the_user_select_the_code_page(
 ) -> None:
     put(client, f"{folder}/letter.txt", "Привет, Ада".encode("cp1251"), **PLAIN)
     open_preview(page, folder, "letter.txt")
-    page.get_by_label("Characters look wrong?").select_option("Cyrillic")
+    page.get_by_label(containing("Characters look wrong?")).select_option("Cyrillic")
     expect(page.get_by_role("region", name="File contents")).to_have_text("Привет, Ада")
 
 
@@ -100,7 +101,7 @@ def test_unusual_file_names_are_displayed_safely(
 ) -> None:
     put(client, f"{folder}/{name}", b"odd")
     navigate(page, f"files{folder}")
-    page.get_by_title(name, exact=True).last.click()
+    page.get_by_title(name).last.click()
     expect(page.get_by_role("region", name="File contents")).to_have_text("odd")
     assert page.evaluate("window.hacked") is None
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
@@ -121,7 +122,7 @@ def test_preview_announces_a_change_without_replacing_the_text(
     text = open_preview(page, folder, "news.txt")
     expect(text).to_have_text("old")
     put(client, f"{folder}/news.txt", b"new")
-    expect_text(page, "Modified just now.")
+    expect_text(page, containing("Modified just now."))
     expect(text).to_have_text("old")
     press(page, "Show latest version")
     expect(text).to_have_text("new")
@@ -187,7 +188,7 @@ def test_thumbnails_are_small_cached_and_deleted_on_sign_out(
         expect(thumbnails(signed_out)).to_have_count(len(NAMES))
     assert not [one.url for one in requested if one.url.endswith(NAMES)]
     press(signed_out, "Sign out")
-    expect(signed_out.get_by_label("Key")).to_be_visible()
+    expect(signed_out.get_by_label("Key or invitation code")).to_be_visible()
     # Requests to one database are processed in order, so this one runs after the deletion.
     stores = """new Promise((resolve) => indexedDB.open("thumbnails").onsuccess =
         (event) => resolve(event.target.result.objectStoreNames.length))"""
@@ -267,7 +268,7 @@ def test_the_preview_and_the_viewer_ask_before_they_decode_too_many_pixels(
     expect(picture).to_have_count(0)
     audit_accessibility(page, "files-viewer-too-many-pixels")
     page.keyboard.press("Escape")
-    page.get_by_role("link", name="huge.png").get_by_text("huge.png").click()
+    page.get_by_role("link", name=containing("huge.png")).get_by_text("huge.png").click()
     expect(page.get_by_role("complementary", name="Preview")).to_contain_text("67 megapixels")
     expect(picture).to_have_count(0)
     press(page, "Show anyway")

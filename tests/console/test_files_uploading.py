@@ -8,7 +8,14 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
-from tests.support.browser import PageErrors, check_layout, navigate, patched_browser, requests
+from tests.support.browser import (
+    PageErrors,
+    check_layout,
+    containing,
+    navigate,
+    patched_browser,
+    requests,
+)
 from tests.support.console import (
     choose_uploads,
     expect_text,
@@ -65,7 +72,7 @@ def upload_panel(page: Page) -> Locator:
 
 def uploaded_heading(page: Page, count: int) -> Locator:
     name = "1 file uploaded" if count == 1 else f"{count} files uploaded"
-    return upload_panel(page).get_by_role("heading", name=name, exact=True)
+    return upload_panel(page).get_by_role("heading", name=name)
 
 
 def write_random_file(path: Path, size: int) -> Path:
@@ -209,7 +216,7 @@ def test_concurrent_write_during_an_upload_becomes_a_conflict(
 
     folder_page.route("**/blobs/commit", write)
     choose_uploads(folder_page, "Files", local_file)
-    expect_text(upload_panel(folder_page), "Both versions are kept")
+    expect_text(upload_panel(folder_page), containing("Both versions are kept"))
     conflict = client.get(f"/sync/conflicts{folder}/a.txt").raise_for_status().json()
     assert len(conflict["versions"]) == 2
 
@@ -226,7 +233,7 @@ def test_paused_upload_resumes_and_cancelled_upload_stores_nothing(
     )
     panel = upload_panel(folder_page)
     press(panel, "Pause uploads")
-    expect_text(panel, "Paused.")
+    expect_text(panel, containing("Paused."))
     press(panel, "Cancel upload of b.bin")
     folder_page.unroute(UPLOAD_ROUTES)
     press(panel, "Resume uploads")
@@ -249,7 +256,7 @@ def test_upload_resumes_after_a_connection_failure(
 
     folder_page.route("**/blobs/**", line)
     choose_uploads(folder_page, "Files", write_random_file(tmp_path / "film.bin", 2 * MIB))
-    expect_text(upload_panel(folder_page), "The upload will resume automatically.")
+    expect_text(upload_panel(folder_page), containing("The upload will resume automatically."))
     broken.clear()
     expect(uploaded_heading(folder_page, 1)).to_be_visible()
     assert file_sizes(client, folder) == {"film.bin": 2 * MIB}
@@ -348,7 +355,7 @@ def test_device_sleep_does_not_inflate_the_estimated_time_left(
     with patched_browser(folder_page, eight_hours_later):
         held[0].continue_()
         expect(panel.get_by_text(FIRST_STRETCH_PROGRESS)).not_to_have_count(0)
-        assert panel.get_by_text("minutes left").count() == 0
+        assert panel.get_by_text(containing("minutes left")).count() == 0
     press(folder_page, "Cancel all uploads")
 
 
@@ -364,7 +371,7 @@ def test_file_modified_while_queued_is_reported_instead_of_retried_forever(
     local_file.write_bytes(seeded_bytes(50))
     folder_page.route("**/blobs/check", save, times=1)
     choose_uploads(folder_page, "Files", local_file)
-    expect_text(upload_panel(folder_page), "it was modified or removed")
+    expect_text(upload_panel(folder_page), containing("it was modified or removed"))
 
 
 def test_upload_can_be_retried_after_its_worker_failed_to_load(

@@ -7,7 +7,7 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import audit_accessibility, check_layout, navigate
+from tests.support.browser import audit_accessibility, check_layout, containing, navigate
 from tests.support.console import (
     choose_row_action,
     create_conflict,
@@ -54,10 +54,10 @@ def test_previous_version_is_compared_restored_and_the_restore_undone(
     expect(versions(page).last.get_by_role("link")).to_be_focused()
     check_layout(page, "history-version")
     with page.expect_download() as saved:
-        page.get_by_role("link", name="Download").first.click()
+        page.get_by_role("link", name=containing("Download")).first.click()
     assert saved.value.path().read_bytes() == b"Hedge, 14 m\nRoses\n"
     press(page, "Restore")
-    expect_text(page, "Restored plan.md as it was")
+    expect_text(page, containing("Restored plan.md as it was"))
     assert read(client, plan_path) == b"Hedge, 14 m\nRoses\n"
     expect(versions(page)).to_have_count(3)
     press(page, "Undo")
@@ -70,7 +70,7 @@ def test_undo_does_not_overwrite_a_later_change_by_someone_else(
 ) -> None:
     navigate(page, f"history{plan_path}")
     press(page, "Restore")
-    expect_text(page, "Restored plan.md as it was")
+    expect_text(page, containing("Restored plan.md as it was"))
     put(ada, plan_path, b"newer")
     press(page, "Undo")
     expect(page.get_by_role("alert")).to_contain_text("has been modified since")
@@ -85,7 +85,7 @@ def test_image_versions_are_shown_side_by_side(
             <rect width="60" height="40" fill="{colour}"/></svg>"""
         put(writer, f"{folder}/flag.svg", picture.encode())
     navigate(page, f"history{folder}/flag.svg")
-    expect(page.get_by_role("img", name="flag.svg")).to_have_count(2)
+    expect(page.get_by_role("img", name=containing("flag.svg"))).to_have_count(2)
     check_layout(page, "history-pictures")
 
 
@@ -95,8 +95,8 @@ def test_a_comparison_asks_before_it_decodes_too_many_pixels(
     for writer, side in ((ada, 8), (client, 8200)):
         put(writer, f"{folder}/map.png", blank_png(side))
     navigate(page, f"history{folder}/map.png")
-    expect(page.get_by_text("67 megapixels")).to_be_visible()
-    expect(page.get_by_role("img", name="map.png")).to_have_count(1)
+    expect(page.get_by_text(containing("67 megapixels"))).to_be_visible()
+    expect(page.get_by_role("img", name=containing("map.png"))).to_have_count(1)
 
 
 def test_lost_file_is_found_by_partial_name_and_date(
@@ -110,20 +110,20 @@ def test_lost_file_is_found_by_partial_name_and_date(
     navigate(page, "files")
     page.get_by_role("navigation", name="Pages").get_by_role("link", name="History").click()
     expect(page.get_by_role("heading", name="Find a lost file")).to_be_visible()
-    page.get_by_label("File name").fill("GARDEN")
+    page.get_by_label("File name or part of it").fill("GARDEN")
     page.get_by_label("Date (optional)").fill(time.strftime("%Y-%m-%d", time.gmtime()))
     page.keyboard.press("Enter")
     missing = page.get_by_role("listitem").filter(has_text=folder).filter(has_text="garden.md")
     expect(missing.first).to_contain_text("deleted")
-    expect(page.get_by_role("link", name="Gardeners.txt", exact=True)).to_be_visible()
+    expect(page.get_by_role("link", name="Gardeners.txt")).to_be_visible()
     audit_accessibility(page, "history-question")
-    missing.get_by_role("button", name="Restore garden.md").first.click()
-    expect_text(page, "Restored garden.md as it was")
+    missing.get_by_role("button", name=containing("Restore garden.md")).first.click()
+    expect_text(page, containing("Restored garden.md as it was"))
     assert read(client, plan_path) == now
     press(page, "Undo")
     expect_text(page, "Deleted garden.md again.")
     assert read(client, plan_path) is None
-    missing.get_by_role("link", name="View garden.md").last.click()
+    missing.get_by_role("link", name=containing("View garden.md")).last.click()
     expect(page.get_by_role("region", name="File contents")).to_contain_text("Hedge, 14 m")
 
 
@@ -150,7 +150,7 @@ def test_folder_restore_is_previewed_applied_and_undone(
     assert (read(client, plan_path), read(client, f"{folder}/list.txt")) == (now, b"spade")
     assert read(client, f"{folder}/new/rubbish.txt") is None
     press(page, "Undo")
-    expect_text(page, "the restore was undone")
+    expect_text(page, containing("the restore was undone"))
     assert (read(client, plan_path), read(client, f"{folder}/list.txt")) == (b"spoiled", None)
     assert read(client, f"{folder}/new/rubbish.txt") == b"rubbish"
 
@@ -163,7 +163,7 @@ def test_undoing_deletion_of_a_conflicted_file_restores_all_its_versions(
     choose_row_action(page, "plan.txt", "Delete")
     expect_text(page, "Deleted plan.txt.")
     press(page, "Undo")
-    expect(page.get_by_role("link", name="plan.txt", exact=True)).to_be_visible()
+    expect(page.get_by_role("link", name="plan.txt")).to_be_visible()
     # The listing may show the file before the restore has finished.
     wait_until(lambda: client.get(f"/sync/conflicts{folder}/plan.txt").status_code == 200)
     conflict = client.get(f"/sync/conflicts{folder}/plan.txt").json()

@@ -6,7 +6,14 @@ import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import PHONE, PageErrors, check_dialog, check_layout, navigate
+from tests.support.browser import (
+    PHONE,
+    PageErrors,
+    check_dialog,
+    check_layout,
+    containing,
+    navigate,
+)
 from tests.support.console import choose_row_action, create_conflict, expect_text, press, put
 from tests.support.nodes import NodeProcess
 from tests.support.pictures import blank_png
@@ -42,14 +49,14 @@ def test_file_menu_and_dialogs_fit_a_long_name(
     press(page, f"More actions for {name}")
     expect(page.get_by_role("menu")).to_be_in_viewport(ratio=1)
     page.get_by_role("menuitem", name="Move").click()
-    check_dialog(page, "Move Minutes")
+    check_dialog(page, containing("Move Minutes"))
     press(page, "Cancel")
     (tmp_path / name).write_bytes(b"mine")
     with page.expect_file_chooser() as chooser:
         press(page, "Upload")
         page.get_by_role("menuitem", name="Files").click()
     chooser.value.set_files(tmp_path / name)
-    check_dialog(page, "already exists")
+    check_dialog(page, containing("already exists"))
 
 
 def test_pages_fit_a_long_name(page: Page, client: httpx.Client, folder: str) -> None:
@@ -92,9 +99,9 @@ def test_conflict_of_images_fits(page: Page, client: httpx.Client, folder: str) 
     path = f"{folder}/{LONG_NAME}.png"
     create_conflict(client, path, blank_png(800), blank_png(1200), base=None)
     navigate(page, f"conflicts{path}")
-    expect(page.get_by_role("img", name=LONG_NAME)).to_have_count(2)
+    expect(page.get_by_role("img", name=containing(LONG_NAME))).to_have_count(2)
     check_layout(page, "conflict-images")
-    page.get_by_role("button", name="Keep both").click()
+    page.get_by_role("button", name="Keep both files").click()
     expect_text(page, "No conflicts")
 
 
@@ -105,7 +112,7 @@ def test_folder_pickers_and_the_removal_of_a_user_fit(page: Page, client: httpx.
     client.post("/system/users", json={"username": "leaver"}).raise_for_status()
     navigate(page, "access")
     choose_row_action(page, "leaver", "Remove")
-    check_dialog(page, "Remove leaver")
+    check_dialog(page, "Remove leaver?")
     press(page.get_by_role("dialog"), "Remove")
     press(page, "New key")
     press(page, "Add folder")

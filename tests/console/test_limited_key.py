@@ -8,7 +8,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import PageErrors, Window, check_layout, navigate
+from tests.support.browser import PageErrors, Window, check_layout, containing, navigate
 from tests.support.console import (
     choose_row_action,
     conflict_paths,
@@ -62,7 +62,7 @@ def test_limited_key_sees_only_itself_on_the_access_page(page: Page) -> None:
     expect(page.get_by_role("row").last).to_contain_text(
         "Read, add to, edit and delete from guest/mine; read guest"
     )
-    expect(page.get_by_role("heading", name="Users")).to_have_count(0)
+    expect(page.get_by_role("heading", name=containing("Users"))).to_have_count(0)
 
 
 def test_limited_key_can_modify_and_find_only_permitted_files(
@@ -77,12 +77,12 @@ def test_limited_key_can_modify_and_find_only_permitted_files(
     page.keyboard.press("Escape")
     check_layout(page, "files-limited")
     page.get_by_role("link", name="mine").click()
-    expect(page.get_by_role("button", name="Upload", exact=True)).to_be_visible()
+    expect(page.get_by_role("button", name="Upload")).to_be_visible()
     choose_row_action(page, "c.txt", "Delete")
     expect(page.get_by_role("link", name="c.txt")).to_be_hidden()
     press(page, "Undo")
     expect(page.get_by_role("link", name="c.txt")).to_be_visible()
-    page.get_by_label("Search names").fill("readme")
+    page.get_by_label("Search names and contents in all folders").fill("readme")
     expect(page.get_by_role("heading", name="No results for “readme”")).to_be_visible()
 
 
@@ -94,7 +94,7 @@ def test_limited_key_sees_and_resolves_only_permitted_conflicts(
     create_conflict(client, f"{folder}/secret/torn.txt")
     navigate(page, "conflicts")
     expect(page.get_by_role("button", name="Merge both")).to_be_visible()
-    expect(page.get_by_text("secret")).to_have_count(0)
+    expect(page.get_by_text(containing("secret"))).to_have_count(0)
     press(page, "Merge both")
     expect(page.get_by_role("heading", name="No conflicts")).to_be_visible()
     assert conflict_paths(client) == [f"{folder}/secret/torn.txt"]
@@ -108,10 +108,10 @@ def test_limited_key_sees_history_only_of_readable_files(
         put(ada, path, b"Hedge, 14 m")
         put(client, path, b"Hedge, 12 m")
     navigate(page, "history?name=plan")
-    expect(page.get_by_role("link", name="plan.md", exact=True)).to_have_count(1)
-    expect(page.get_by_role("button", name="Restore plan.md")).to_have_count(0)
+    expect(page.get_by_role("link", name="plan.md")).to_have_count(1)
+    expect(page.get_by_role("button", name=containing("Restore plan.md"))).to_have_count(0)
     check_layout(page, "history-limited")
-    page.get_by_role("link", name="plan.md", exact=True).click()
+    page.get_by_role("link", name="plan.md").click()
     press(page.get_by_role("article", name="Differences"), "Restore")
     expect(page.get_by_role("alert")).to_contain_text(
         "Your key does not have permission to write to that location."

@@ -3,7 +3,13 @@
 import httpx
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import audit_accessibility, check_dialog, check_layout, sign_in
+from tests.support.browser import (
+    audit_accessibility,
+    check_dialog,
+    check_layout,
+    containing,
+    sign_in,
+)
 from tests.support.console import expect_text, open_and_wait_for_focus, press
 from tests.support.nodes import NodeProcess
 
@@ -11,9 +17,9 @@ from tests.support.nodes import NodeProcess
 def test_page_shows_node_status_and_verifies_files(page: Page) -> None:
     open_and_wait_for_focus(page, "upkeep")
     expect(page.get_by_role("heading", name="Snapshot retention")).to_be_visible()
-    expect(page.get_by_text("Free", exact=False).first).to_be_visible()
+    expect(page.get_by_text(containing("Free")).first).to_be_visible()
     press(page, "Verify: Verify all files")
-    expect(page.get_by_role("cell", name="No damage found")).to_be_visible()
+    expect(page.get_by_role("cell", name="Done No damage found")).to_be_visible()
     audit_accessibility(page, "upkeep")
 
 
@@ -23,7 +29,9 @@ def test_freeing_space_shows_an_estimate_first(page: Page) -> None:
     dialog = page.get_by_role("dialog", name="Free up space")
     expect(dialog.get_by_role("status")).not_to_be_empty()
     expect(dialog.get_by_role("button", name="Free up now")).to_be_disabled()
-    expect(dialog.get_by_role("checkbox", name="previous versions")).not_to_be_checked()
+    expect(
+        dialog.get_by_role("checkbox", name=containing("previous versions"))
+    ).not_to_be_checked()
     check_layout(page, "upkeep-free")
     press(dialog, "Cancel")
 
@@ -32,7 +40,7 @@ def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(
     page: Page, client: httpx.Client
 ) -> None:
     open_and_wait_for_focus(page, "upkeep")
-    page.get_by_role("button", name="Add", exact=True).focus()
+    page.get_by_role("button", name="Add").focus()
     page.keyboard.press("Enter")
     expect(page.get_by_role("dialog", name="Schedule a task")).to_be_visible()
     page.keyboard.press("Escape")
@@ -43,7 +51,7 @@ def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(
     page.get_by_role("dialog").get_by_role("button", name="Add").focus()
     page.keyboard.press("Enter")
     table = page.get_by_role("region", name="Schedule")
-    expect(table.get_by_role("cell", name="Create snapshot Saves")).to_be_visible()
+    expect(table.get_by_role("cell", name=containing("Create snapshot Saves"))).to_be_visible()
     people = page.get_by_role("combobox", name="Manual snapshots")
     people.press("ArrowDown")  # an accidental key press would reduce retention to one month
     dialog = page.get_by_role("dialog", name="Keep snapshots for 1 month?")
@@ -64,10 +72,10 @@ def test_schedule_uses_the_browser_time_zone(
     with browser.new_context(locale="en-GB", timezone_id="Europe/Istanbul") as context:
         page = context.new_page()
         sign_in(page, node, place="upkeep")
-        page.get_by_role("button", name="Add", exact=True).click()
+        page.get_by_role("button", name="Add").click()
         page.get_by_role("combobox", name="Task").select_option("verify")
         page.get_by_role("combobox", name="When").select_option("Mondays")
-        page.get_by_label("Time", exact=True).fill("00:45")
+        page.get_by_label("Time").fill("00:45")
         press(page.get_by_role("dialog"), "Add")
         expect_text(page, "Mondays at 00:45")
     assert "45 21 * * 0" in [one["schedule"] for one in client.get("/system/cron").json()["items"]]

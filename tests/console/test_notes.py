@@ -4,7 +4,7 @@ import httpx
 import pytest
 from playwright.sync_api import Locator, Page, Route, expect
 
-from tests.support.browser import PageErrors, audit_accessibility, navigate, requests
+from tests.support.browser import PageErrors, audit_accessibility, containing, navigate, requests
 from tests.support.console import create_conflict, expect_text, press, put, read
 from tests.support.nodes import wait_until
 from tests.support.pictures import blank_png
@@ -50,7 +50,7 @@ def put_garden(client: httpx.Client, folder: str) -> None:
 
 
 def image(page: Page, name: str) -> Locator:
-    return page.get_by_role("img", name=name, exact=True)
+    return page.get_by_role("img", name=name)
 
 
 def test_markdown_is_formatted_with_images_and_links_between_files(
@@ -63,7 +63,7 @@ def test_markdown_is_formatted_with_images_and_links_between_files(
     expect(image(page, "shed.png")).to_have_js_property("naturalWidth", 60)
     expect(page.get_by_role("cell", name="Beans")).to_be_visible()
     expect(page.get_by_role("checkbox", name="Order compost", checked=True)).to_have_count(1)
-    expect(page.get_by_role("link", name="https://example.org/beds", exact=True)).to_be_visible()
+    expect(page.get_by_role("link", name="https://example.org/beds")).to_be_visible()
     audit_accessibility(page, "note")
     page.get_by_role("link", name="our tools").click()
     expect_text(page, "A spade.")
@@ -78,7 +78,7 @@ def test_note_cannot_run_script_load_remote_images_or_link_outside_the_files(
     put(client, f"{folder}/hostile.md", HOSTILE)
     with requests(page) as sent:
         navigate(page, f"files{folder}?show=hostile.md")
-        expect_text(page, "<script>window.ran = 1</script>")
+        expect_text(page, containing("<script>window.ran = 1</script>"))
     note = page.locator(".markdown")
     links = note.locator("a").evaluate_all("all => all.map((a) => a.getAttribute('href'))")
     assert [link for link in links if not link.startswith("#/files/")] == [
@@ -112,11 +112,11 @@ def test_note_that_is_too_complex_is_shown_as_plain_text(
     put(client, f"{folder}/deep.md", b">" * 100 + b" deep")
     navigate(page, f"files{folder}?show=deep.md")
     expect(page.get_by_role("region", name="File contents")).to_contain_text(">>> deep")
-    expect_text(page, "could not be formatted")
+    expect_text(page, containing("could not be formatted"))
 
 
 def task(page: Page, name: str) -> Locator:
-    return page.get_by_role("checkbox", name=name, exact=True)
+    return page.get_by_role("checkbox", name=name)
 
 
 def open_note(page: Page, client: httpx.Client, folder: str, content: bytes) -> str:
@@ -163,11 +163,11 @@ def test_ticking_a_task_keeps_and_shows_changes_made_meanwhile(
     path = open_note(page, client, folder, b"- [ ] milk\n- [ ] eggs\n")
     added = b"- [ ] tea\n- [ ] milk\n- [ ] eggs\n"
     put(client, path, added)
-    expect_text(page, "Modified just now")
+    expect_text(page, containing("Modified just now"))
     page.route(f"**/files{path}", tick_the_next_line)
     task(page, "milk").click()
     expect(task(page, "eggs")).to_be_checked()
-    expect(page.get_by_text("Modified just now")).to_be_hidden()
+    expect(page.get_by_text(containing("Modified just now"))).to_be_hidden()
     assert read(client, path) == b"- [ ] tea\n- [x] milk\n- [x] eggs\n"
 
 
@@ -178,7 +178,7 @@ def test_task_that_was_changed_or_is_ambiguous_is_not_ticked(
     path = open_note(page, client, folder, b"- [ ] milk\n")
     put(client, path, changed)
     task(page, "milk").click()
-    expect_text(page, "The task was not changed")
+    expect_text(page, containing("The task was not changed"))
     expect(task(page, "milk")).not_to_be_checked()
     assert read(client, path) == changed
 
@@ -189,7 +189,7 @@ def test_ticking_a_task_does_not_resolve_a_conflict(
     path = open_note(page, client, folder, b"- [ ] milk\n\na\n")
     create_conflict(client, path, b"- [ ] milk\n\nb\n", b"- [ ] milk\n\nc\n")
     task(page, "milk").click()
-    expect_text(page, "Resolve it before editing")
+    expect_text(page, containing("Resolve it before editing"))
     assert "X-AeorSync-Conflict" in client.head(f"/files{path}").headers
 
 
@@ -197,7 +197,7 @@ def test_task_ticked_in_the_editor_changes_the_unsaved_text(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     path = open_note(page, client, folder, b"- [ ] milk\n")
-    page.get_by_role("button", name="Edit", exact=True).click()
+    page.get_by_role("button", name="Edit").click()
     editor = page.get_by_role("dialog")
     editor.get_by_role("checkbox", name="milk").click()
     expect(editor.get_by_role("textbox")).to_have_value("- [x] milk\n")

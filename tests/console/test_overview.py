@@ -7,6 +7,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.browser import (
+    containing,
     navigate,
     sign_in,
 )
@@ -30,7 +31,7 @@ def test_conflicts_are_counted_and_link_to_their_versions(
     create_conflict(client, f"{folder}/second.txt")
     badge = page.get_by_role("link", name=re.compile("Conflicts"))
     expect(badge).to_contain_text("2 unresolved")
-    expect_text(page, "2 files have conflicts to resolve")
+    expect_text(page, containing("2 files have conflicts to resolve"))
     page.get_by_role("link", name="Compare the versions of second.txt").click()
     expect(page).to_have_url(re.compile(f"#/conflicts{folder}/second.txt"))
 
@@ -76,5 +77,5 @@ def test_recent_changes_are_shown_on_load_and_update_live(
     expect(news).to_be_visible()
     put(client, f"{folder}-new/just now.txt", b"x")
     expect(news.get_by_role("listitem").first).to_contain_text("just now.txt")
-    news.get_by_role("link", name="just now.txt").click()
+    news.get_by_role("link", name=containing("just now.txt")).click()
     expect(signed_out).to_have_url(re.compile(f"#/files{folder}-new"))

@@ -7,7 +7,14 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, BrowserContext, Page, expect
 
-from tests.support.browser import PHONE, TIMEOUT_MS, audit_accessibility, check_layout, requests
+from tests.support.browser import (
+    PHONE,
+    TIMEOUT_MS,
+    audit_accessibility,
+    check_layout,
+    containing,
+    requests,
+)
 from tests.support.console import expect_text, file_sizes, press
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -70,13 +77,13 @@ def share(page: Page, origin: str, *names: str) -> None:
 
 
 def enter_key(page: Page, node: NodeProcess) -> None:
-    page.get_by_label("Key").fill(node.key or "")
+    page.get_by_label("Key or invitation code").fill(node.key or "")
     press(page, "Sign in")
 
 
 def test_console_is_installable_and_never_served_by_the_service_worker(app: Page) -> None:
     app.reload()
-    expect(app.get_by_label("Key")).to_be_visible()
+    expect(app.get_by_label("Key or invitation code")).to_be_visible()
     tools = app.context.new_cdp_session(app)
     assert tools.send("Page.getAppManifest")["errors"] == []
     assert tools.send("Page.getInstallabilityErrors")["installabilityErrors"] == []
@@ -91,7 +98,7 @@ def test_shared_photos_wait_for_sign_in_and_are_uploaded_to_the_chosen_folder(
     enter_key(app, node)
     dialog = app.get_by_role("dialog", name="Upload 3 files")
     for name in ("work", "camera"):
-        dialog.get_by_role("button", name=name, exact=True).click()
+        dialog.get_by_role("button", name=name).click()
     expect(dialog.get_by_text("/work/camera")).to_be_visible()
     audit_accessibility(app, "phone-share")
     press(dialog, "Upload here")
@@ -127,5 +134,5 @@ def test_loopback_has_no_service_worker_and_a_share_without_one_is_reported(
 def test_sign_in_page_mentions_invitation_codes(signed_out: Page, node: NodeProcess) -> None:
     signed_out.goto(f"{node.url}/console/")
     expect(signed_out.get_by_label("Key or invitation code")).to_be_visible()
-    expect_text(signed_out, "7-river-lamp")
+    expect_text(signed_out, containing("7-river-lamp"))
     check_layout(signed_out, "sign-in-code")

@@ -11,7 +11,7 @@ import pytest
 from blake3 import blake3
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import audit_accessibility, check_layout, navigate, requests
+from tests.support.browser import audit_accessibility, check_layout, containing, navigate, requests
 from tests.support.console import choose_row_action, expect_text, file_sizes, press, put
 from tests.support.pictures import blank_png
 
@@ -56,7 +56,7 @@ def share(client: httpx.Client, path: str, **link: Any) -> str:
 
 
 def tile(page: Page, name: str) -> Locator:
-    return page.locator(".tile").filter(has=page.get_by_title(name, exact=True))
+    return page.locator(".tile").filter(has=page.get_by_title(name))
 
 
 def expect_image_in_viewer(page: Page, name: str) -> None:
@@ -106,7 +106,7 @@ def test_grid_supports_selection_actions_and_the_keyboard(
     tile(album, "IMG_2.jpg").locator("img").click(modifiers=["Shift"])
     expect_text(album, "3 selected")
     audit_accessibility(album, "photos-selection")
-    album.get_by_role("button", name="Delete", exact=True).click()
+    album.get_by_role("button", name="Delete").click()
     expect(album.locator(".tile img")).to_have_count(len(PHOTOS) - 3)
     assert not set(PHOTOS[:3]) & set(file_sizes(client, folder))
     tile(album, "IMG_3.jpg").press("ArrowRight")
@@ -182,14 +182,14 @@ def test_link_with_a_download_limit_states_it_and_loads_no_thumbnails(
     fill_album(page, client, folder)
     with requests(page) as requested:
         page.goto(share(client, folder, downloads=2))
-        expect_text(page, "This link has 2 downloads left.")
+        expect_text(page, containing("This link has 2 downloads left."))
         audit_accessibility(page, "photos-public-limited")
     expect(page.get_by_role("button", name="Show as grid")).to_have_count(0)
     assert not [one.url for one in requested if ".jpg" in one.url]
     for name, left in (("IMG_0.jpg", "1 download left"), ("route.txt", "no downloads left")):
         with page.expect_download() as download:
             press(page, f"Download {name}")
-        expect_text(page, left)
+        expect_text(page, containing(left))
     assert Path(download.value.path()).read_bytes() == b"north"
 
 
@@ -199,7 +199,7 @@ def test_public_grid_of_10000_photos_loads_only_the_visible_ones(
     page = signed_out
     with requests(page) as requested:
         page.goto(share(client, large_album))
-        expect_text(page, "10,000 files")
+        expect_text(page, containing("10,000 files"))
         expect(tile(page, "0000.png").locator("img")).to_be_visible()
         tile(page, "0000.png").press("End")
         expect(tile(page, "9999.png").locator("img")).to_be_in_viewport()

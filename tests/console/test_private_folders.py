@@ -8,7 +8,13 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from aeorsync.core.private import layout
-from tests.support.browser import PageErrors, audit_accessibility, check_layout, navigate
+from tests.support.browser import (
+    PageErrors,
+    audit_accessibility,
+    check_layout,
+    containing,
+    navigate,
+)
 from tests.support.console import (
     choose_row_action,
     choose_uploads,
@@ -49,7 +55,7 @@ def folder_page(page: Page, folder: str) -> Page:
 
 
 def menu_item_labels(page: Page, name: str) -> list[str]:
-    page.get_by_role("button", name=f"More actions for {name}", exact=True).first.click()
+    page.get_by_role("button", name=f"More actions for {name}").first.click()
     expect(page.get_by_role("menuitem", name="Open")).to_be_visible()
     return page.get_by_role("menuitem").all_inner_texts()
 
@@ -99,7 +105,7 @@ def test_upload_over_or_into_a_private_folder_is_refused(
         tmp_path / name.partition("/")[0],
     )
     expect(
-        folder_page.get_by_text(f"{folder}/diary is private and can be modified only")
+        folder_page.get_by_text(containing(f"{folder}/diary is private and can be modified only"))
     ).to_be_visible()
     assert file_sizes(client, folder).keys() == TREE.keys()
 
@@ -107,7 +113,9 @@ def test_upload_over_or_into_a_private_folder_is_refused(
 def test_store_cannot_be_renamed_or_used_as_a_move_destination(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:
-    refused = folder_page.get_by_role("dialog").get_by_text("is private and can be modified only")
+    refused = folder_page.get_by_role("dialog").get_by_text(
+        containing("is private and can be modified only")
+    )
     choose_row_action(folder_page, "plain.txt", "Move")
     press(folder_page.get_by_role("dialog"), "diary.private")
     expect(folder_page.get_by_role("dialog").get_by_role("button", name="BBB")).to_be_visible()
@@ -135,7 +143,7 @@ def test_marker_file_and_store_are_deleted_and_restored_together(
     wait_until(lambda: file_sizes(client, folder).keys() == {"plain.txt"})
     press(folder_page, "Trash and versions")
     folder_page.get_by_role("menuitem", name="Trash").click()
-    press(folder_page.get_by_role("dialog"), "Restore")
+    press(folder_page.get_by_role("dialog"), "Restore diary.private")
     wait_until(lambda: file_sizes(client, folder).keys() == TREE.keys())
 
 
@@ -148,7 +156,7 @@ def test_snapshot_restore_reports_private_folders_as_unchanged(
     navigate(page, f"files{folder.removesuffix('/own')}?at={made['id']}")
     choose_row_action(page, "own", "Restore")
     expect(
-        page.get_by_text(f"Private folders left unchanged: {folder}/diary.").first
+        page.get_by_text(containing(f"Private folders left unchanged: {folder}/diary.")).first
     ).to_be_visible()
     assert file_sizes(client, folder).keys() == TREE.keys() - {"diary.private/AAA"}
     press(page, "Undo")  # skipped files are not mistaken for someone else's change
@@ -162,8 +170,8 @@ def test_conflict_in_a_private_folder_must_be_resolved_with_the_client(
     create_conflict(client, f"{folder}/plain.txt")
     create_conflict(client, f"{folder}/diary.private/DDD")
     navigate(page, f"conflicts{folder}/diary.private/DDD")
-    expect_text(page, "is private. Resolve this conflict with the aeorsync client")
-    expect(page.get_by_role("button", name="Keep")).to_have_count(0)
+    expect_text(page, containing("is private. Resolve this conflict with the aeorsync client"))
+    expect(page.get_by_role("button", name=containing("Keep"))).to_have_count(0)
     page.get_by_role("checkbox", name="Select all").check()
     expect_text(page, "1 selected")  # the unencrypted file
     expect(page.get_by_role("checkbox", name="Select DDD")).not_to_be_checked()

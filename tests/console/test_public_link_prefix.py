@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Page, expect
 
-from tests.support.browser import PageErrors
+from tests.support.browser import PageErrors, containing
 from tests.support.console import expect_text, press
 from tests.support.nodes import NodeProcess
 
@@ -57,7 +57,7 @@ def test_share_url_with_a_path_serves_the_page_password_and_downloads(
     signed_out.goto(proxied_node.request("POST", "/auth/keys", json=link).json()["url"])
     signed_out.get_by_label("Password").fill("sesame")
     press(signed_out, "Open")
-    signed_out.get_by_role("link", name="2026").click()
+    signed_out.get_by_role("link", name=containing("2026")).click()
     signed_out.get_by_role("link", name="plan.txt").click()
     expect_text(signed_out, "Monday")
     signed_out.reload()

@@ -10,7 +10,13 @@ import httpx
 import pytest
 from playwright.sync_api import Page, Route, expect
 
-from tests.support.browser import PageErrors, audit_accessibility, check_dialog, navigate
+from tests.support.browser import (
+    PageErrors,
+    audit_accessibility,
+    check_dialog,
+    containing,
+    navigate,
+)
 from tests.support.console import expect_text, file_sizes, press, put
 
 
@@ -31,9 +37,9 @@ def test_shared_folder_can_be_browsed_and_downloaded(
 ) -> None:
     signed_out.goto(share("/Photos", title="Summer <b>2026</b>"))
     expect(signed_out.get_by_role("heading", name="Summer <b>2026</b>")).to_be_visible()
-    expect(signed_out.get_by_text("2 files")).to_have_count(2)
+    expect(signed_out.get_by_text(containing("2 files"))).to_have_count(2)
     audit_accessibility(signed_out, "public-link-folder")
-    signed_out.get_by_role("link", name="2026").click()
+    signed_out.get_by_role("link", name=containing("2026")).click()
     signed_out.get_by_role("link", name="<b>bold & co.txt").click()
     expect_text(signed_out, "a name that looks like markup")
     expect(signed_out.get_by_role("link", name="summer.svg")).to_be_visible()
@@ -74,11 +80,11 @@ def test_first_page_of_a_large_folder_is_shown_while_the_rest_loads(
     signed_out.route(re.compile(r"after=\d"), lambda route: held.append(route))  # noqa: PLW0108
     with signed_out.expect_request(re.compile(r"after=\d")):
         signed_out.goto(share(folder))
-    expect(signed_out.get_by_role("link", name="0.txt", exact=True)).to_be_visible()
-    expect_text(signed_out, "1,000 items so far")
+    expect(signed_out.get_by_role("link", name="0.txt")).to_be_visible()
+    expect_text(signed_out, "1,000 items so far…")
     signed_out.get_by_label("Search by name").fill("999")
     held[0].continue_()
-    expect_text(signed_out, "1,010 files")
+    expect_text(signed_out, containing("1,010 files"))
     expect(signed_out.get_by_role("listitem")).to_have_text([re.compile(r"999\.txt")])
 
 
@@ -105,9 +111,9 @@ def test_files_are_uploaded_through_an_upload_link(
     signed_out.goto(share(folder, title="Photos for the yearbook", hand_in=True))
     signed_out.get_by_label("Your name").fill("Noor")
     files = [{"name": "a.jpg", "mimeType": "image/jpeg", "buffer": text} for text in (b"1", b"2")]
-    signed_out.get_by_label("Drop files or folders here").set_input_files(files)  # type: ignore[arg-type]
-    expect(signed_out.get_by_text("Uploaded", exact=True)).to_have_count(2)
-    expect_text(signed_out, "The folder’s owner decides who else can see them.")  # noqa: RUF001
+    signed_out.get_by_label(containing("Drop files or folders here")).set_input_files(files)  # type: ignore[arg-type]
+    expect(signed_out.get_by_text("Uploaded")).to_have_count(2)
+    expect_text(signed_out, containing("The folder’s owner decides who else can see them."))  # noqa: RUF001
     audit_accessibility(signed_out, "public-link-hand-in")
     assert set(file_sizes(client, folder)) == {"Noor/a.jpg", "Noor/a (2).jpg"}
 
@@ -119,22 +125,22 @@ def test_creator_of_an_upload_link_is_told_who_can_read_the_uploads(
     share(folder)
     navigate(page, f"files{folder}")
     page.get_by_role("checkbox", name="Select inbox").check()
-    page.get_by_role("button", name="Share", exact=True).click()
+    page.get_by_role("button", name="Share").click()
     dialog = page.get_by_role("dialog", name="Share “inbox”")
     purpose = dialog.get_by_role("group", name="What visitors can do")
-    purpose.get_by_role("radio", name="Upload files").check()
+    purpose.get_by_role("radio", name=containing("Upload files")).check()
     audit_accessibility(page, "share-upload")
     press(dialog, "Create and copy link")
-    expect_text(page, "Anyone with the download link to")
+    expect_text(page, containing("Anyone with the download link to"))
     audit_accessibility(page, "share-upload-made")
 
 
 def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) -> None:
     navigate(page, "files")
     page.get_by_role("checkbox", name="Select Photos").check()
-    page.get_by_role("button", name="Share", exact=True).click()
+    page.get_by_role("button", name="Share").click()
     dialog = page.get_by_role("dialog", name="Share “Photos”")
-    expect(dialog.get_by_role("radio", name="View and download")).to_be_checked()
+    expect(dialog.get_by_role("radio", name=containing("View and download"))).to_be_checked()
     audit_accessibility(page, "share")
     dialog.get_by_label("Page title").fill("For the grandparents")
     last = datetime.now(UTC).replace(hour=23, minute=59, second=0) + timedelta(days=3)
@@ -142,15 +148,15 @@ def test_link_is_created_copied_and_revoked(page: Page, client: httpx.Client) ->
     dialog.get_by_label("Expiration date").fill(last.date().isoformat())
     press(dialog, "Create and copy link")
     ready = page.get_by_role("dialog", name=re.compile("^Link (copied|created)"))
-    expect(ready.get_by_label("Public link", exact=True)).to_contain_text("/s/")
-    expect(ready.get_by_text("until", exact=False).first).to_be_visible()
+    expect(ready.get_by_label("Public link")).to_contain_text("/s/")
+    expect(ready.get_by_text(containing("until")).first).to_be_visible()
     audit_accessibility(page, "share-made")
     made = max(client.get("/auth/keys/admin").json()["items"], key=lambda key: key["created_at"])
     assert made["expires_at"] / 1000 == pytest.approx(last.timestamp(), abs=120)
     press(ready, "Revoke For the grandparents")
-    check_dialog(page, "Revoke “For the grandparents”")
+    check_dialog(page, "Revoke “For the grandparents”?")
     press(page.get_by_role("dialog", name="Revoke “For the grandparents”?"), "Revoke")
-    expect(ready.get_by_text("For the grandparents")).to_have_count(0)
+    expect(ready.get_by_text(containing("For the grandparents"))).to_have_count(0)
 
 
 def test_link_that_was_viewed_is_listed_as_used(
@@ -160,7 +166,9 @@ def test_link_that_was_viewed_is_listed_as_used(
     url = share(f"{folder}/passport.txt", title="Passport")
     client.get(f"{url}?preview=1").raise_for_status()
     navigate(page, "access")
-    expect(page.get_by_role("row", name="Passport")).to_contain_text("no downloads, last used")
+    expect(page.get_by_role("row", name=containing("Passport"))).to_contain_text(
+        "no downloads, last used"
+    )
 
 
 def test_rejected_file_is_reported_as_not_uploaded(
@@ -169,7 +177,7 @@ def test_rejected_file_is_reported_as_not_uploaded(
     browser_errors.expect("status of [45]")
     signed_out.goto(share(folder, hand_in=True, space=10))
     file = {"name": "a.jpg", "mimeType": "image/jpeg", "buffer": bytes(100)}
-    signed_out.get_by_label("Drop files or folders here").set_input_files(file)  # type: ignore[arg-type]
+    signed_out.get_by_label(containing("Drop files or folders here")).set_input_files(file)  # type: ignore[arg-type]
     expect(signed_out.locator("#said")).to_have_text("Not uploaded: 1 file.")
 
 
@@ -178,5 +186,5 @@ def test_right_to_left_override_in_a_file_name_is_masked(
 ) -> None:
     put(client, f"{folder}/letter\u202etxt.exe", b"MZ")
     signed_out.goto(share(folder))
-    signed_out.get_by_role("link", name="letter\ufffdtxt.exe").click(timeout=5000)
+    signed_out.get_by_role("link", name="letter\ufffdtxt.exe").click()
     expect(signed_out.get_by_role("heading", name="letter\ufffdtxt.exe")).to_be_visible()

@@ -9,7 +9,7 @@ import httpx
 import pytest
 from playwright.sync_api import Browser, Page, Route, expect
 
-from tests.support.browser import Window, navigate
+from tests.support.browser import Window, containing, navigate
 from tests.support.console import (
     choose_row_action,
     expect_text,
@@ -48,16 +48,16 @@ def test_a_comparison_reports_the_nodes_that_it_skipped(page: Page) -> None:
     alter_responses(page, "**/sync/repair", lambda body: body["skipped"].append({"node_id": 7}))
     open_and_wait_for_focus(page, "upkeep")
     press(page, "Compare: Compare with other nodes")
-    expect_text(page, "1 node could not be contacted.")
-    expect(page.get_by_text("No files are missing from this node.")).to_have_count(0)
+    expect_text(page, containing("1 node could not be contacted."))
+    expect(page.get_by_text(containing("No files are missing from this node."))).to_have_count(0)
 
 
 def test_a_peer_with_another_tree_is_not_reported_as_identical(page: Page) -> None:
     alter_responses(page, "**/sync/repair?*", lambda body: body["results"][0].update(equal=False))
     open_and_wait_for_focus(page, "cluster")
-    page.get_by_role("button", name="More actions for").first.click()
+    page.get_by_role("button", name=containing("More actions for")).first.click()
     page.get_by_role("menuitem", name="Compare all files").click()
-    expect_text(page, "but the two nodes still differ")
+    expect_text(page, containing("but the two nodes still differ"))
 
 
 @pytest.mark.parametrize(
@@ -78,9 +78,9 @@ def test_a_check_reports_all_damage_that_it_found(
     wait_until(lambda: all(one["result"] for one in client.get("/system/tasks").json()["items"]))
     alter_responses(page, "**/system/tasks*", add_damage)
     open_and_wait_for_focus(page, "upkeep")
-    expect(page.get_by_text(text).first).to_be_visible()
-    expect(page.get_by_text("No damage found")).to_have_count(0)
-    expect(page.get_by_text("Healthy")).to_have_count(0)
+    expect(page.get_by_text(containing(text)).first).to_be_visible()
+    expect(page.get_by_text(containing("No damage found"))).to_have_count(0)
+    expect(page.get_by_text(containing("Healthy"))).to_have_count(0)
 
 
 def test_undoing_a_deletion_reports_files_that_did_not_come_back(
@@ -110,4 +110,4 @@ def test_undoing_a_restore_reports_files_that_did_not_come_back(
     expect(page.get_by_role("heading", name="Nothing to restore")).to_be_visible()
     alter_responses(page, "**/versions/restore/**", leave_one_out)
     press(page, "Undo")
-    expect_text(page, "Could not restore lost.txt.")
+    expect_text(page, containing("Could not restore lost.txt."))

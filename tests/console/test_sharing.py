@@ -6,7 +6,7 @@ import httpx
 from playwright.sync_api import Locator, Page, expect
 
 from tests.support.api.invitations import Guest, introduction
-from tests.support.browser import audit_accessibility, check_dialog, navigate, sign_in
+from tests.support.browser import audit_accessibility, check_dialog, containing, navigate, sign_in
 from tests.support.console import choose_row_action, expect_text, press, put
 from tests.support.nodes import NodeProcess
 
@@ -23,7 +23,7 @@ def test_a_folder_is_shared_from_the_file_list_and_the_access_is_removed_again(
     navigate(page, f"files{folder}")
     choose_row_action(page, "Trip [2026]", "Invite a person")
     dialog = page.get_by_role("dialog", name="Share “Trip [2026]” with a person")
-    dialog.get_by_label("Person", exact=True).fill("Bo Lindqvist ")
+    dialog.get_by_label("Person").fill("Bo Lindqvist ")
     dialog.get_by_label("Valid for").select_option("7")
     press(dialog, "Create invitation")
     link = dialog.get_by_label("Invitation link").inner_text()
@@ -38,8 +38,8 @@ def test_a_folder_is_shared_from_the_file_list_and_the_access_is_removed_again(
     expect(row).to_contain_text("Can view · until")
     audit_accessibility(page, "share-people")
     signed_out.goto("about:blank")
-    press(row, "Remove")
-    check_dialog(page, "Remove the access")
+    press(row, "Remove Bo Lindqvist (Linux)")
+    check_dialog(page, "Remove the access of Bo Lindqvist (Linux)?")
     press(page, "Remove access")
     expect(row).to_have_count(0)
     assert signed_out.request.get(listing).status == 401
@@ -53,9 +53,9 @@ def test_no_dialog_grants_all_files_by_default(page: Page, client: httpx.Client)
         ("Add user", "Name", "Add user and create key"),
     ):
         press(page, opener)
-        page.get_by_role("textbox", name=field, exact=True).fill("Jürgen")
+        page.get_by_role("textbox", name=field).fill("Jürgen")
         press(page, button)
-        expect_text(page, "Add at least one folder")
+        expect_text(page, containing("Add at least one folder"))
         press(page, "Cancel")
         expect(page.get_by_role("dialog")).to_have_count(0)
     for opener in ("Add device", "Share a folder"):
@@ -65,9 +65,9 @@ def test_no_dialog_grants_all_files_by_default(page: Page, client: httpx.Client)
             page.keyboard.press("Escape")
             expect(page.get_by_role("dialog")).to_have_count(0)
     dialog = page.get_by_role("dialog", name="Share a folder with a person")
-    dialog.get_by_role("button", name="notes", exact=True).click()
+    dialog.get_by_role("button", name="notes").click()
     expect(dialog.get_by_role("checkbox")).to_be_hidden()
-    dialog.get_by_label("Person", exact=True).fill("Jürgen")
+    dialog.get_by_label("Person").fill("Jürgen")
     audit_accessibility(page, "share-choose-folder")
     press(dialog, "Create invitation")
     expect(dialog.get_by_label("Command to run")).to_have_text(re.compile(r" ~/notes$"))
@@ -86,14 +86,14 @@ def test_a_device_key_shares_its_folder_and_removes_the_guests_computer(
     sign_in(signed_out, node, desktop["key"], f"files{folder}")
     choose_row_action(signed_out, "Trip", "Invite a person")
     dialog = signed_out.get_by_role("dialog", name="Share “Trip” with a person")
-    dialog.get_by_label("Person", exact=True).fill("Mira")
+    dialog.get_by_label("Person").fill("Mira")
     dialog.get_by_label("Access level").select_option("edit")
     press(dialog, "Create invitation")
     code = dialog.get_by_label("Invitation link").inner_text().rpartition("=")[2]
     with node.client(accept(code, "laptop")["key"]) as mira:
         put(mira, f"{folder}/Trip/hotel.txt", b"booked")
         press(people(dialog), "Remove Mira (laptop)")
-        signed_out.get_by_role("button", name="Revoke", exact=True).click()
+        signed_out.get_by_role("button", name="Revoke").click()
         expect(people(dialog).get_by_role("listitem")).to_have_count(1)
         assert mira.get(f"/files{folder}/Trip/hotel.txt").is_client_error
     signed_out.goto("about:blank")

@@ -13,6 +13,7 @@ from tests.support.browser import (
     PageErrors,
     audit_accessibility,
     check_dialog,
+    containing,
     navigate,
     sign_in,
 )
@@ -49,7 +50,7 @@ def test_user_signs_in_with_a_key_and_signs_out(
 ) -> None:
     browser_errors.expect("401")
     signed_out.goto(node.url)
-    key = signed_out.get_by_label("Key")
+    key = signed_out.get_by_label("Key or invitation code")
     expect(key).to_be_focused()
     audit_accessibility(signed_out, "sign-in")
     key.fill("aeor_k_wrong")
@@ -73,7 +74,7 @@ def test_sign_in_link_works_once_and_is_removed_from_the_url(
     expect_heading(signed_out, "Your files are stored only on this node.")
     expect(signed_out).to_have_url(f"{node.url}/console/")
     press(signed_out, "Sign out")
-    expect(signed_out.get_by_label("Key")).to_be_visible()
+    expect(signed_out.get_by_label("Key or invitation code")).to_be_visible()
     signed_out.goto(link)
     expect(signed_out.get_by_role("alert")).to_contain_text(
         "This link has expired or was already used"
@@ -83,7 +84,7 @@ def test_sign_in_link_works_once_and_is_removed_from_the_url(
 def test_every_page_has_a_title_and_a_heading(page: Page) -> None:
     for name in PAGES:
         pages = page.get_by_role("navigation", name="Pages")
-        pages.get_by_role("link", name=name).click()
+        pages.get_by_role("link", name=containing(name)).click()
         expect(page).to_have_title(re.compile(f"^{name} · "))
         expect(page.get_by_role("heading", level=1)).to_be_visible()
         expect(pages.locator("[aria-current=page]")).to_contain_text(name)
@@ -100,7 +101,7 @@ def test_console_can_be_navigated_by_keyboard(page: Page) -> None:
     expect(page).to_have_title(re.compile("Overview"))
     page.keyboard.press("Tab")
     expect(page.get_by_role("main").locator(":focus")).to_be_visible()
-    page.get_by_role("link", name="Files", exact=True).focus()
+    page.get_by_role("link", name="Files").focus()
     page.keyboard.press("Enter")
     expect(page.get_by_role("heading", level=1)).to_be_focused()
 
@@ -121,7 +122,7 @@ def test_theme_follows_the_system_until_it_is_toggled(page: Page) -> None:
 
 def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
     page.set_viewport_size(PHONE)
-    more = page.get_by_role("button", name="More", exact=True)
+    more = page.get_by_role("button", name="More")
     more.click()
     expect(page.get_by_role("menuitem", name="Activity")).to_be_focused()
     page.keyboard.press("Escape")
@@ -137,7 +138,7 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
     browser_errors.expect("ERR_|503|502")
     sign_in(signed_out, killable_node)
     expect_heading(signed_out, "Your files are stored only on this node.")
-    away = signed_out.get_by_text("The node is not responding")
+    away = signed_out.get_by_text(containing("The node is not responding"))
     killable_node.kill()
     expect(away).to_be_visible()
     signed_out.get_by_role("link", name="Cluster").click()
@@ -156,7 +157,7 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
         put(client, "/after.txt", b"x")
     signed_out.keyboard.press("Escape")
     signed_out.get_by_role("link", name="Overview").click()
-    expect(signed_out.get_by_role("link", name="after.txt")).to_be_visible()
+    expect(signed_out.get_by_role("link", name=containing("after.txt"))).to_be_visible()
 
 
 def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
@@ -173,7 +174,7 @@ def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
     expect(again).to_be_visible()
     expect(address).to_have_value("https://files.example")
     check_dialog(signed_out, "Sign in again")
-    again.get_by_label("Key").fill(node.key or "")
+    again.get_by_label("Key or invitation code").fill(node.key or "")
     press(again, "Sign in")
     expect(again).to_be_hidden()
     expect(signed_out.locator("#account")).to_contain_text("Full access")
@@ -192,7 +193,7 @@ def test_signing_in_again_applies_to_all_windows(
     press(signed_out, "Sign out")
     again = other.get_by_role("dialog", name="Sign in again")
     expect(again).to_be_visible()
-    signed_out.get_by_label("Key").fill(node.key or "")
+    signed_out.get_by_label("Key or invitation code").fill(node.key or "")
     press(signed_out, "Sign in")
     expect(again).to_be_hidden()
     expect(address).to_have_value("https://files.example")
@@ -223,6 +224,6 @@ def test_failed_sign_out_on_a_phone_is_reported(page: Page, browser_errors: Page
     browser_errors.expect("ERR_FAILED")
     page.set_viewport_size(PHONE)
     page.route("**/console/session", lambda route: route.abort())
-    page.get_by_role("button", name="More", exact=True).click()
+    page.get_by_role("button", name="More").click()
     page.get_by_role("menuitem", name="Sign out").click()
     expect(page.get_by_role("alert")).to_contain_text("the action may not have completed")

@@ -38,14 +38,14 @@ def test_a_snapshot_is_taken_named_renamed_and_deleted(page: Page) -> None:
     name.fill("Before the <i>move")
     check_layout(page, "snapshot-create")
     press(page.get_by_role("dialog"), "Create")
-    expect(page.get_by_role("cell", name="Before the <i>move", exact=True)).to_be_visible()
+    expect(page.get_by_role("cell", name="Before the <i>move")).to_be_visible()
     audit_accessibility(page, "snapshots")
-    choose_row_action(page, "Before", "Rename")
+    choose_row_action(page, "Before the <i>move", "Rename")
     page.get_by_role("textbox", name="Name").fill("auto-repair day")
     check_layout(page, "snapshot-rename")
     press(page, "Rename")
     choose_row_action(page, "auto-repair day", "Delete")
-    check_dialog(page, "Delete “")
+    check_dialog(page, "Delete “auto-repair day”?")
     press(page.get_by_role("dialog"), "Delete")
     expect(page.get_by_role("heading", name="No snapshots yet")).to_be_visible()
 
@@ -88,7 +88,7 @@ def test_whole_snapshot_is_restored_by_keyboard_after_confirmation(
     expect(page.get_by_text(re.compile(r"Restored \d+ files?\."))).to_be_visible()
     assert client.get("/files/trip/list.txt").content == b"before"
     expect(page.get_by_role("heading", name="Automatic snapshots")).to_be_visible()
-    expect(page.get_by_role("cell", name="Before a restore", exact=True)).to_be_visible()
+    expect(page.get_by_role("cell", name="Before a restore")).to_be_visible()
     press(page, "Undo")
     expect_text(page, "The restore was undone.")
     assert client.get("/files/trip/list.txt").status_code == 404
@@ -101,7 +101,7 @@ def test_browsing_a_snapshot_shows_files_that_were_deleted_since(
     delete(client, "/trip")
     navigate(page, "snapshots")
     page.get_by_role("link", name="Browse Friday").click()
-    expect(page.get_by_text("trip", exact=True).first).to_be_visible()
+    expect(page.get_by_text("trip").first).to_be_visible()
 
 
 def test_undoing_a_restore_keeps_files_that_others_wrote_since(

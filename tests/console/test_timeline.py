@@ -3,7 +3,7 @@
 import httpx
 from playwright.sync_api import Locator, Page, expect
 
-from tests.support.browser import audit_accessibility, navigate
+from tests.support.browser import audit_accessibility, containing, navigate
 from tests.support.console import choose_row_action, delete, expect_text, press, put, read
 
 
@@ -29,11 +29,11 @@ def test_damage_is_marked_previewed_and_undone(
     expect(upload).to_contain_text("12 added")
     expect(upload.get_by_role("link")).to_have_count(0)
     audit_accessibility(page, "history-timeline")
-    burst.get_by_role("link", name="Restore to before this").click()
+    burst.get_by_role("link", name=containing("Restore to before this")).click()
     expect(page.get_by_role("listitem").filter(has_text="will be restored")).to_have_count(12)
     assert read(client, paths[0]) is None
     press(page, "Restore this state")
-    expect_text(page, "Restored docs as it was")
+    expect_text(page, containing("Restored docs as it was"))
     assert [read(client, path) for path in paths] == [path.encode() for path in paths]
     assert read(client, f"{paths[0]}.locked") is None
     page.get_by_role("link", name="Timeline").click()

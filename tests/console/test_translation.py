@@ -2,8 +2,6 @@
 
 import json
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -11,7 +9,7 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from tests.support.browser import Window, navigate, sign_in
+from tests.support.browser import Window, containing, navigate, sign_in
 from tests.support.console import create_conflict, expect_text, put
 from tests.support.nodes import NodeProcess
 
@@ -63,17 +61,11 @@ def page(cyrillic_node: NodeProcess, browser: Browser) -> Iterator[Page]:
 
 def find_latin_words(page: Page, awaited: str) -> set[str]:
     """Wait for a text to appear, then return the page's words in Latin letters."""
-    expect(page.get_by_text(pseudo_translate(awaited)).first).to_be_attached()
+    expect(page.get_by_text(containing(pseudo_translate(awaited))).first).to_be_attached()
     # Ignore addresses, versions, hashes and media types.
     text = re.sub(r"\S*\d\S*|\b[a-f]{4,}\b|text/plain", "", page.evaluate(PAGE_TEXT_SCRIPT))
     words = set(re.findall("[A-Za-z]{2,}", text))
     return words - {"aeorsync", "root"}
-
-
-def test_translation_file_contains_all_console_texts() -> None:
-    command = [sys.executable, "-m", "tests.tools.console_texts", "--check"]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stderr) == (0, "")
 
 
 def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:

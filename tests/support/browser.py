@@ -1,4 +1,7 @@
-"""Drives the web console in Debian's Chromium, at desktop and phone sizes."""
+"""Drives the web console in Debian's Chromium, at desktop and phone sizes.
+
+Locators match whole names and texts, including their case. Use `containing` to match a part.
+"""
 
 import os
 import re
@@ -6,12 +9,23 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import partialmethod
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
-from playwright.sync_api import Browser, Page, Request, ViewportSize, expect, sync_playwright
+from playwright.sync_api import (
+    Browser,
+    Frame,
+    FrameLocator,
+    Locator,
+    Page,
+    Request,
+    ViewportSize,
+    expect,
+    sync_playwright,
+)
 
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -59,7 +73,7 @@ _RESET_PAGE: Final = """async () => {
     for (let quiet = 0, turns = 0; quiet < 2; turns++) {
         if (turns > 100) return false;
         await rest();
-        for (const button of all(".notice .only-icon, [aria-label='Close the uploads']"))
+        for (const button of all(".notice .only-icon, [aria-label='Close upload panel']"))
             button.click();
         const isBusy = pendingRequests || all("dialog, .notice, #uploads *, #main:empty").length;
         quiet = isBusy ? 0 : quiet + 1;
@@ -71,6 +85,22 @@ _RESET_PAGE: Final = """async () => {
 }"""
 """Resets the page after a test and waits for pending requests. Returns false if a reload is
 needed."""
+
+
+def _make_locators_exact() -> None:
+    """Change Playwright's default, with which "Delete" also matches "Deleted files"."""
+    for scope in (Page, Frame, FrameLocator, Locator):
+        for attribute in ("role", "text", "label", "title", "placeholder", "alt_text"):
+            name = f"get_by_{attribute}"
+            setattr(scope, name, partialmethod(getattr(scope, name), exact=True))
+
+
+_make_locators_exact()
+
+
+def containing(text: str) -> re.Pattern[str]:
+    """Return a pattern for a locator that matches any name or text with this part."""
+    return re.compile(re.escape(text))
 
 
 @contextmanager
@@ -269,10 +299,11 @@ def check_layout(page: Page, name: str) -> None:
     page.set_viewport_size(before)
 
 
-def check_dialog(page: Page, title: str) -> None:
-    """Wait for a dialog whose title contains ``title``, and run `check_layout`."""
+def check_dialog(page: Page, title: str | re.Pattern[str]) -> None:
+    """Wait for a dialog with this title, and run `check_layout`."""
     expect(page.get_by_role("dialog", name=title)).to_be_visible()
-    check_layout(page, "-".join(["dialog", *re.findall(r"\w+", title.lower())]))
+    text = title if isinstance(title, str) else title.pattern
+    check_layout(page, "-".join(["dialog", *re.findall(r"\w+", text.lower())]))
 
 
 def audit_accessibility(page: Page, name: str) -> None:

@@ -1,5 +1,6 @@
 """Operates the console in a browser, and prepares its node."""
 
+import re
 from pathlib import Path
 from urllib.parse import quote
 
@@ -53,7 +54,7 @@ def conflict_paths(client: httpx.Client) -> list[str]:
     return [item["path"] for item in client.get("/sync/conflicts").json()["items"]]
 
 
-def press(within: Page | Locator, button: str) -> None:
+def press(within: Page | Locator, button: str | re.Pattern[str]) -> None:
     within.get_by_role("button", name=button).click()
 
 
@@ -63,7 +64,7 @@ def choose_row_action(page: Page, name: str, action: str) -> None:
     page.get_by_role("menuitem", name=action).click()
 
 
-def expect_text(within: Page | Locator, text: str) -> None:
+def expect_text(within: Page | Locator, text: str | re.Pattern[str]) -> None:
     expect(within.get_by_text(text)).to_be_visible()
 
 
@@ -76,6 +77,6 @@ def open_and_wait_for_focus(page: Page, place: str) -> None:
 def choose_uploads(page: Page, what: str, *paths: Path) -> None:
     """Select files or one folder through the file chooser."""
     with page.expect_file_chooser() as chooser:
-        page.get_by_role("button", name="Upload", exact=True).click()
+        page.get_by_role("button", name="Upload").click()
         page.get_by_role("menuitem", name=what).click()
     chooser.value.set_files([str(path) for path in paths] if what == "Files" else str(paths[0]))

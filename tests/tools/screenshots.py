@@ -11,7 +11,8 @@ import pytest
 from playwright.sync_api import Browser, ViewportSize, expect
 
 from tests.support import browser as browsers
-from tests.support.nodes import NodeProcess, await_peer_connections, await_same_tree, pause
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, pause
 
 IMAGES = Path(__file__).parents[2] / "docs/images"
 
@@ -42,17 +43,17 @@ def demo_cluster(folder: Path) -> Iterator[NodeProcess]:
         NodeProcess(folder / "home", "--name", "home") as home,
         home.start_peer(folder / "office", "--name", "office") as office,
     ):
-        await_peer_connections(home, office)
+        await_idle(home, office)
         ada, bob = create_key(home, "Ada"), create_key(home, "Bob")
         for path, (original, _, _) in CONFLICTS.items():
             upload(home, ada, path, original)
-        await_same_tree(home, office)
+        await_idle(home, office)
         pause(home, office, is_paused=True)
         for path, (_, adas_edit, bobs_edit) in CONFLICTS.items():
             upload(home, ada, path, adas_edit)
             upload(office, bob, path, bobs_edit)
         pause(home, office, is_paused=False)
-        await_same_tree(home, office)
+        await_idle(home, office)
         yield home
 
 
@@ -73,7 +74,7 @@ def write_screenshots(browser: Browser, output: Path) -> None:
     ):
         browsers.sign_in(page, node, place=f"conflicts{quote(SHOWN_PATH)}")
         for text in ("Budget.csv", "on office", "Cascais"):
-            expect(page.get_by_text(text).first).to_be_visible()
+            expect(page.get_by_text(browsers.containing(text)).first).to_be_visible()
         page.screenshot(path=output / "console.png", animations="disabled")
 
 

@@ -6,7 +6,7 @@ import tomllib
 from collections.abc import Iterator
 
 import pytest
-from playwright.sync_api import Browser, Locator, Page, expect
+from playwright.sync_api import Browser, Page, expect
 
 from aeorsync.config.folder_list import user_pauses
 from aeorsync.config.profiles import Profiles
@@ -14,7 +14,14 @@ from aeorsync.desktop.page import commands
 from aeorsync.desktop.page.links import View, create_link
 from aeorsync.runtime import private_marker
 from tests.support import browser as browsers
-from tests.support.browser import PageErrors, audit_accessibility, check_dialog, check_layout
+from tests.support.browser import (
+    PageErrors,
+    audit_accessibility,
+    check_dialog,
+    check_layout,
+    containing,
+)
+from tests.support.console import expect_text, press
 from tests.support.desktop_page import Computer
 from tests.support.nodes import NodeProcess
 from tests.support.pictures import blank_png
@@ -46,14 +53,6 @@ def page(browser: Browser, computer: Computer, errors: PageErrors) -> Iterator[P
         assert errors.unexpected() == []
 
 
-def press(within: Page | Locator, name: str) -> None:
-    within.get_by_role("button", name=name, exact=True).click()
-
-
-def expect_text(within: Page | Locator, text: str) -> None:
-    expect(within.get_by_text(text)).to_be_visible()
-
-
 def test_a_new_user_is_welcomed_and_accepts_a_pasted_invitation(
     page: Page,
     computer: Computer,
@@ -78,11 +77,11 @@ def test_a_new_user_is_welcomed_and_accepts_a_pasted_invitation(
     expect(page.get_by_label("Invitation code")).to_have_value(code)
     errors.expect("status of 400")
     press(page, "Accept invitation")
-    expect_text(page, "Whoever invited you could read and change everything in it.")
+    expect_text(page, containing("Whoever invited you could read and change everything in it."))
     assert notes.read("mine.txt") is None
-    check_dialog(page, "Share the files")
+    check_dialog(page, "Share the files in this folder?")
     press(page, "Share them")
-    expect_text(page, "No background service could be set up")
+    expect_text(page, containing("No background service could be set up"))
     check_dialog(page, "Folder added")
     press(page, "Done")
     expect(page.get_by_role("region", name=str(notes.local))).to_be_visible()
@@ -97,7 +96,7 @@ def test_the_page_shows_nothing_without_a_link_or_after_the_app_has_exited(
     page: Page, computer: Computer, errors: PageErrors
 ) -> None:
     page.goto(f"{computer.url}/console/")
-    expect_text(page, "You are not signed in")
+    expect_text(page, containing("You are not signed in"))
     check_layout(page, "desktop-signed-out")
     page.goto(create_link())
     expect_text(page, "Welcome to aeorsync")
@@ -122,14 +121,14 @@ def test_pause_limit_problems_and_resolving_a_conflict(
         file.write(f'[[sync]]\nlocal = "{diary}"\nremote = "{nas.url}/diary"\nprivate = true\n')
     page.goto(create_link())
     card, private = (page.get_by_role("region", name=str(one)) for one in (notes.local, diary))
-    expect_text(card, "Rename it.")
-    expect_text(private, "the browser cannot show its files or history")
+    expect_text(card, containing("Rename it."))
+    expect_text(private, containing("the browser cannot show its files or history"))
     expect(private.get_by_role("link")).to_have_count(0)
     audit_accessibility(page, "desktop-folders")
 
     press(card, "Pause")
     page.get_by_role("menuitem", name="For 1 hour").click()
-    expect_text(card, "Paused until")
+    expect_text(card, containing("Paused until"))
     assert user_pauses().find(diary) is None
     press(card, "Resume")
     expect(card.get_by_role("button", name="Pause")).to_be_visible()
@@ -143,7 +142,9 @@ def test_pause_limit_problems_and_resolving_a_conflict(
     expect(page.get_by_label("Kilobytes per second")).to_have_value("500")
 
     card.get_by_role("link", name="Resolve <b>plan.txt").click()
-    keep = page.get_by_role("article", name="Differences").get_by_role("button", name="Keep")
+    keep = page.get_by_role("article", name="Differences").get_by_role(
+        "button", name=containing("Keep")
+    )
     expect(keep.first).to_be_visible()
     check_layout(page, "desktop-conflict")
     keep.first.click()
@@ -165,16 +166,16 @@ def test_held_deletions_are_restored_or_carried_out(
     outdated = computer.client.post("/desktop/held/release", json={"side": "remote", "count": 29})
     assert outdated.status_code == 409
     press(page, "Restore files")
-    check_dialog(page, "Restore 30")
+    check_dialog(page, "Restore 30 files?")
     press(page, "Restore")
     expect_text(page, "The files were restored.")
     assert [(notes.local / name).read_text() for name in names] == names
-    expect(page.get_by_role("button", name="Restore files")).to_be_hidden()
+    expect(page.get_by_role("button", name=containing("Restore files"))).to_be_hidden()
 
     nas.request("DELETE", f"/files{notes.path}/photos?recursive=true").raise_for_status()
     computer.sync()
     press(page, "Delete here too")
-    check_dialog(page, "Delete 30")
+    check_dialog(page, "Delete 30 files?")
     press(page, "Delete")
     expect_text(page, "The files will be deleted with the next sync.")
     computer.sync()
@@ -203,12 +204,12 @@ def test_unticking_deletes_nothing_and_free_space_keeps_unsent_files(
     assert (notes.local / names[0]).exists()
 
     press(page, "Free space")
-    expect_text(page, "1 excluded file (6 B")
+    expect_text(page, containing("1 excluded file (6 bytes)"))
     check_layout(page, "desktop-free-space")
     assert (notes.local / names[0]).exists()
     press(page, "Remove from this computer")
     result = page.get_by_role("dialog", name="Space freed")
-    expect_text(result, "Removed 1 file")
+    expect_text(result, containing("Removed 1 file"))
     expect_text(result, names[1])
     check_dialog(page, "Space freed")
     press(result, "Done")
@@ -231,7 +232,7 @@ def test_the_console_shares_previews_uploads_and_downloads_without_seeing_the_ke
     notes = computer.add_folder(nas, {"cat.png": blank_png(40), "active.svg": SVG})
     page.goto(create_link(View.SHARE, notes.local / "cat.png"))
     press(page, "Create and copy link")
-    link = page.get_by_label("Public link", exact=True).inner_text()
+    link = page.get_by_label("Public link").inner_text()
     assert link.startswith("https://")
     assert f":{nas.port}/s/" in link
     check_layout(page, "desktop-share")
@@ -251,17 +252,18 @@ def test_the_console_shares_previews_uploads_and_downloads_without_seeing_the_ke
     notes.put("from elsewhere.txt", b"event")
     expect_text(page, "from elsewhere.txt")
     content = bytes(range(256)) * 40_000
+    (computer.home / "large.bin").write_bytes(content)
     with page.expect_file_chooser() as chooser:
         press(page, "Upload")
         page.get_by_role("menuitem", name="Files").click()
-    chooser.value.set_files({"name": "large.bin", "mimeType": "", "buffer": content})
+    chooser.value.set_files(computer.home / "large.bin")
     expect(page.get_by_role("button", name="More actions for large.bin")).to_be_attached()
     assert notes.read("large.bin") == content
 
     storage = page.evaluate("JSON.stringify([localStorage, sessionStorage])")
     assert Profiles.for_current_user().all()[0].key not in storage
     assert page.evaluate("localStorage.ran") is None
-    page.get_by_role("link", name="Folders", exact=True).click()
+    page.get_by_role("link", name="Folders").click()
     page.get_by_role("link", name="History").click()
     expect(page.get_by_role("heading", level=1)).to_be_visible()
     check_layout(page, "desktop-history")
