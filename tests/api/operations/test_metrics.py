@@ -246,7 +246,7 @@ def test_history_is_newest_first_filtered_and_paginated(call: NodeClient) -> Non
     [
         ("direction=sideways", "pull, push"),
         ("status=ok", "running, success, partial, failed"),
-        ("limit=0", "1 to 1000"),
+        ("limit=0", "at least 1"),
         ("limit=1001", "1 to 1000"),
         ("peer=0", "whole number"),
         ("peer=9223372036854775808", "whole number"),
