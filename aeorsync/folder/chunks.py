@@ -7,8 +7,9 @@ the old version with only the hash of the whole file as a check.)
 
 Chunks of edited files arrive as deltas against the chunks that they replace, which are found by
 comparing the two chunk lists (`core.chunks.delta_bases`). The server does not report the sizes of
-new chunks, so the client estimates them by dividing the rest of the file's size evenly. A chunk
-that cannot be rebuilt because its local base has changed is fetched whole.
+new chunks, so the client estimates them by dividing the rest of the file's size evenly, and also
+offers the neighboring old chunks as bases. A chunk that cannot be rebuilt because its local base
+has changed is fetched whole.
 """
 
 import os
@@ -17,7 +18,7 @@ from typing import Final, Self
 
 import msgspec
 
-from aeorsync.core.chunks.chunking import Chunking
+from aeorsync.core.chunks.chunking import MAX_CHUNK, Chunking
 from aeorsync.core.chunks.delta_bases import find_replaced_chunks
 from aeorsync.core.hashing import HASH_SIZE, Buffer, chunk_id
 from aeorsync.errors import AeorError, CorruptError
@@ -146,7 +147,7 @@ def find_delta_bases(
     rest = download.remote.size - sum(sizes.get(name, 0) for name in names)
     each = max(1, rest // len(new_ids))
     found = find_replaced_chunks(
-        old, [(name, sizes.get(name, each)) for name in names], set(new_ids)
+        old, [(name, sizes.get(name, each)) for name in names], set(new_ids), tolerance=MAX_CHUNK
     )
     return {name: some for name, some in found.items() if all(one in on_disk for one in some)}
 

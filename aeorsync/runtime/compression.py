@@ -27,17 +27,17 @@ _MIN_SIZE = 128
 """Smaller chunks are not compressed, because the frame overhead exceeds the savings."""
 
 
-_PARAMETERS: Final = zstandard.ZstdCompressionParameters(
-    strategy=zstandard.STRATEGY_FAST,
-    # The window holds base and chunk together; the table has room for about each 16th byte of the
-    # base.
-    window_log=21,
-    hash_log=16,
-    min_match=7,
-    write_content_size=True,
-    write_checksum=False,
-    write_dict_id=False,
-)
+def _delta_parameters(base_size: int) -> zstandard.ZstdCompressionParameters:
+    return zstandard.ZstdCompressionParameters(
+        strategy=zstandard.STRATEGY_FAST,
+        window_log=21,  # holds base and chunk together
+        # zstd indexes only the last 2 ** (hash_log + 3) bytes of a base. A larger table is slower.
+        hash_log=16 if base_size <= 1 << 19 else 17,
+        min_match=7,
+        write_content_size=True,
+        write_checksum=False,
+        write_dict_id=False,
+    )
 
 
 class _ObjectPool(Generic[T]):
@@ -113,9 +113,9 @@ def make_delta(plain: bytes | memoryview, base: bytes) -> bytes:
     ``base`` is chunks that are probably similar, joined; at most 1 MiB and not empty.
     """
     dictionary = zstandard.ZstdCompressionDict(base, dict_type=zstandard.DICT_TYPE_RAWCONTENT)
-    return zstandard.ZstdCompressor(dict_data=dictionary, compression_params=_PARAMETERS).compress(
-        plain
-    )
+    parameters = _delta_parameters(len(base))
+    compressor = zstandard.ZstdCompressor(dict_data=dictionary, compression_params=parameters)
+    return compressor.compress(plain)
 
 
 def apply_delta(delta: bytes | memoryview, base: bytes, size: int) -> bytes:

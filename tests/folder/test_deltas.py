@@ -5,12 +5,15 @@ from random import Random
 from unittest.mock import patch
 
 import pytest
+from pyfastcdc import FastCDC
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.hashing import chunk_id
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
+from aeorsync.wire.limits import KIB
 from tests.folder.scenarios import Person, are_equal, record_calls, sync
+from tests.support.seeded import seeded_bytes
 
 
 @pytest.fixture
@@ -58,10 +61,51 @@ def test_edited_files_transfer_little_data_in_both_directions(
     assert a.sync().changes == b.sync().changes == 0
 
 
+def swap_halves(data: bytes) -> bytes:
+    return data[len(data) // 2 :] + data[: len(data) // 2]
+
+
+def split(data: bytes) -> list[bytes]:
+    """Return the chunks of a file, as docs/formats.md defines them."""
+    chunker = FastCDC(avg_size=128 * KIB, min_size=64 * KIB, max_size=256 * KIB)
+    return [bytes(chunk.data) for chunk in chunker.cut_buf(data)]
+
+
 @pytest.mark.parametrize("size", [3_000_000])
-def test_swapped_halves_move_no_more_than_their_seams(a: Person, b: Person, data: bytes) -> None:
-    """The test's name seeds the data. For some other data, the download exceeds this limit."""
-    assert max(measure_transfer(a, b, data[1_500_000:] + data[:1_500_000])) < 60_000
+def test_swapped_halves_transfer_at_most_the_chunks_that_are_new(
+    a: Person, b: Person, data: bytes
+) -> None:
+    """Chunks change from each seam until a boundary falls on an old one, which depends on luck.
+
+    Deltas usually save most of these bytes, but their bases are a guess in a long run of chunks.
+    """
+    new_chunks = set(split(swap_halves(data))) - set(split(data))
+    assert max(measure_transfer(a, b, swap_halves(data))) <= sum(map(len, new_chunks))
+
+
+def test_swapped_halves_transfer_only_their_seams_if_the_other_chunks_stay(
+    a: Person, b: Person
+) -> None:
+    """Only the first, middle and last chunk are replaced, so no base has to be guessed."""
+    data = seeded_bytes(3_000_000)
+    while len(set(split(data)) - set(split(swap_halves(data)))) > 3:
+        data = seeded_bytes(3_000_000)
+    a.write("f", data)
+    sync(a, b)
+    sent, received = measure_transfer(a, b, swap_halves(data))
+    assert sent < 6 * 2 * 4 * KIB  # at most two parts of 4 KiB at each end of the three chunks
+    assert received < 3000
+
+
+def test_edits_in_chunks_of_unequal_sizes_are_downloaded_as_deltas(a: Person, b: Person) -> None:
+    """The downloading client does not know the sizes of new chunks, so it misjudges offsets."""
+    by_size = sorted(split(seeded_bytes(6_000_000))[:-1], key=len)
+    chunks = [*by_size[:2], *by_size[-2:]]
+    a.write("f", b"".join(chunks))
+    sync(a, b)
+    # The first 64 KiB of a chunk have no influence on where it ends.
+    _, received = measure_transfer(a, b, b"".join(b"edit" + chunk[4:] for chunk in chunks))
+    assert received < 3000
 
 
 @pytest.mark.parametrize("size", [200_000, 3_000_000], ids=["small", "large"])

@@ -12,10 +12,11 @@ in use:
     new   C  X  B  Y             and the start of A, which preceded B
 
 No content is searched, so the cost is one pass over both lists. An old chunk is a base of a new
-chunk only if their ranges overlap when measured from one of the anchors. The functions are pure.
+chunk only if their ranges overlap, within a tolerance, when measured from one of the anchors.
+Those that overlap most are chosen. The functions are pure.
 """
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
@@ -23,20 +24,27 @@ from typing import Final
 
 MAX_BASES: Final = 4
 """Maximum number of old chunks returned for one new chunk."""
+_MAX_CANDIDATES: Final = 16
+"""Limits the work for one new chunk if the old chunks are unusually small."""
 
 Reference = tuple[bytes, int]
 """A chunk id and the number of file bytes that the chunk covers."""
 _Span = tuple[bytes, int, int]
+_span_start: Final = itemgetter(1)
 _span_end: Final = itemgetter(2)
 
 
 def find_replaced_chunks(
-    old: Sequence[Reference], new: Sequence[Reference], wanted: Collection[bytes]
+    old: Sequence[Reference],
+    new: Sequence[Reference],
+    wanted: Collection[bytes],
+    tolerance: int = 0,
 ) -> dict[bytes, tuple[bytes, ...]]:
     """Map new chunks to the old chunks that they replaced.
 
     ``old`` and ``new`` are the references of the file. ``wanted`` holds the ids that need bases.
-    Each id gets at most `MAX_BASES` bases. A chunk that replaced nothing is omitted.
+    Each id gets at most `MAX_BASES` bases. A chunk that replaced nothing is omitted. If the
+    sizes in ``new`` are estimates, ``tolerance`` is the allowed error of an offset, in bytes.
     """
     old_index = {name: at for at, (name, _) in enumerate(old)}
     kept = {name for name, _ in new} & old_index.keys()
@@ -47,17 +55,18 @@ def find_replaced_chunks(
         behind = old_index[new[start - 1][0]] + 1 if start else 0
         before = old_index[new[stop][0]] if stop < len(new) else len(old)
         # Where the old chunks would lie in the run, counted from its start and from its end.
-        ahead = list(_old_chunk_spans(old, range(behind, len(old)), kept, length))
-        back = list(_old_chunk_spans(old, range(before - 1, -1, -1), kept, length))
+        ahead = list(_old_chunk_spans(old, range(behind, len(old)), kept, length + tolerance))
+        back = list(_old_chunk_spans(old, range(before - 1, -1, -1), kept, length + tolerance))
         back = [(name, length - high, length - low) for name, low, high in reversed(back)]
         at = 0
         for name, size in run:
             if name in wanted and name not in found:
-                here = (
-                    *_overlapping_chunks(ahead, at, at + size),
-                    *_overlapping_chunks(back, at, at + size),
-                )
-                found[name] = tuple(dict.fromkeys(here))[:MAX_BASES]
+                low, high = at - tolerance, at + size + tolerance
+                spans = [
+                    *_overlapping_spans(ahead, low, high),
+                    *_overlapping_spans(back, low, high),
+                ]
+                found[name] = _nearest_chunks(spans, at, at + size)
             at += size
     return {name: bases for name, bases in found.items() if bases}
 
@@ -87,10 +96,14 @@ def _old_chunk_spans(
         at += size
 
 
-def _overlapping_chunks(spans: Sequence[_Span], start: int, stop: int) -> Iterator[bytes]:
-    """Yield the chunks that overlap the range from ``start`` to ``stop``; ``spans`` ascend."""
+def _overlapping_spans(spans: Sequence[_Span], start: int, stop: int) -> Sequence[_Span]:
+    """Return the spans that overlap the range from ``start`` to ``stop``; ``spans`` ascend."""
     first = bisect_right(spans, start, key=_span_end)
-    for name, low, _ in spans[first : first + MAX_BASES]:
-        if low >= stop:
-            return
-        yield name
+    return spans[first : min(bisect_left(spans, stop, key=_span_start), first + _MAX_CANDIDATES)]
+
+
+def _nearest_chunks(spans: Sequence[_Span], start: int, stop: int) -> tuple[bytes, ...]:
+    """Return the chunks that overlap a range most or miss it least, in the order of ``spans``."""
+    by_distance = sorted(spans, key=lambda span: max(span[1], start) - min(span[2], stop))
+    nearest = list(dict.fromkeys(name for name, _, _ in by_distance))[:MAX_BASES]
+    return tuple(dict.fromkeys(name for name, _, _ in spans if name in nearest))

@@ -43,6 +43,12 @@ def test_chunk_that_overlaps_two_old_chunks_has_both_as_bases() -> None:
     assert find_replaced_chunks(old, new, {b"X"}) == {b"X": (b"b", b"c")}
 
 
+def test_base_that_overlaps_most_is_not_displaced_by_those_from_the_other_anchor() -> None:
+    old = [*chunks("abcd", 5), (b"e", 10), (b"f", 40), (b"g", 10)]
+    new = [(b"X", 40), (b"g", 10), (b"e", 10)]
+    assert b"f" in find_replaced_chunks(old, new, {b"X"})[b"X"]
+
+
 def test_bases_are_returned_only_for_wanted_chunks() -> None:
     assert find_replaced_chunks(chunks("abc"), chunks("XbY"), {b"Y"}) == {b"Y": (b"c",)}
 

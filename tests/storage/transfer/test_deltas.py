@@ -26,6 +26,15 @@ def _has_the_old_chunk(node: Repository) -> None:
     store_chunk(node, OLD)
 
 
+@pytest.mark.parametrize("position", range(4))
+def test_a_delta_finds_its_data_in_each_of_four_large_bases(position: int) -> None:
+    bases = [Random(number).randbytes(MAX_CHUNK) for number in range(4)]
+    new = b"edit" + bases[position][4:]
+    delta = make_delta(new, b"".join(bases))
+    assert len(delta) < 1000
+    assert apply_delta(delta, b"".join(bases), len(new)) == new
+
+
 def store_chunk(node: Repository, plain: bytes) -> bytes:
     name = chunk_id(plain)
     node.receive_chunks([compress_chunk(name, plain)])
