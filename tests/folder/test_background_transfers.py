@@ -35,6 +35,7 @@ from tests.folder.scenarios import (
     are_equal,
     create_and_sync,
     has_event,
+    idle,
     paths_and_reasons,
     record_calls,
     watching,
@@ -72,12 +73,15 @@ async def test_a_large_file_replaced_during_download_contains_no_old_data(
     async with watching(b, client):
         await until(lambda: client.asked == 5)
         a.write("film", new := big[::-20])
+        downloads = b.folder._open_pair.transfers.downloads
         await a.sync_async()
-        await asyncio.sleep(0.5)
+        await until(lambda: downloads._cancelled)
+        [old] = downloads._cancelled
         for gate in client.gates:
+            waiting = old.in_flight
             gate.set()
-            await asyncio.sleep(0.3)
-        await until((b.path / "film").exists)
+            await until(lambda waiting=waiting: old.in_flight < waiting)
+        await idle(b)
         assert (b.path / "film").read_bytes() == new
 
 
@@ -179,7 +183,8 @@ async def test_an_uploaded_large_file_is_not_read_again_after_a_failed_commit(
 
     monkeypatch.setattr(SyncCalls, "commit", fails_once)
     async with watching(a):
-        await until(lambda: has_event(a, Uploaded))
+        await idle(a)
+        assert has_event(a, Uploaded)
     checked = [one for some in asked for one in some]
     assert SyncCalls.commit is commit
     assert len(checked) == len(set(checked)) > 0

@@ -12,7 +12,6 @@ from aeorsync.folder.disk.root import DiskError, SafeRoot
 from aeorsync.folder.model.events import (
     Conflicted,
     Downloaded,
-    PassEnded,
     Problem,
     ProblemReason,
     Uploaded,
@@ -24,9 +23,9 @@ from aeorsync.runtime.system import changes
 from aeorsync.runtime.system.checking import closing_descriptor
 from tests.folder.scenarios import (
     has_event,
+    idle,
     paths_and_reasons,
     sync,
-    wait_for_content,
     watching_all,
 )
 from tests.support.loops import until
@@ -67,14 +66,16 @@ async def receive(a, b, text):
     # read can be taken for a reopening, if a program also reads it back at once.
     os.utime(b.path / "doc", (time.time() - 10.5,) * 2)
     await b.sync_async()
-    await until(lambda: has_event(a, Downloaded) and isinstance(a.events[-1], PassEnded))
+    await idle(a)
+    assert has_event(a, Downloaded)
 
 
 @asynccontextmanager
 async def uploading(a):
     a.events.clear()
     yield
-    await until(lambda: has_event(a, Uploaded))
+    await idle(a)
+    assert has_event(a, Uploaded)
 
 
 def versions(a, b):
@@ -135,7 +136,8 @@ async def save_over_an_unread_conflict(a, b):
         a.events.clear()
         b.write("doc", THEIRS)
         await b.sync_async()
-        await until(lambda: has_event(a, Conflicted) and isinstance(a.events[-1], PassEnded))
+        await idle(a)
+        assert has_event(a, Conflicted)
         async with uploading(a):
             save_by_rename(a, "an export\n")
 
@@ -185,7 +187,8 @@ async def test_a_bulk_download_does_not_displace_the_most_recently_used_file(a, 
         for path in others:
             b.write(path, "changed")
         await b.sync_async()
-        await until(lambda: all((a.path / path).stat().st_size == 7 for path in others))
+        await idle(a)
+        assert all((a.path / path).stat().st_size == 7 for path in others)
         async with uploading(a):
             save_by_rename(a, OURS)
     assert await to_thread(versions, a, b) == {THEIRS, OURS}
@@ -281,11 +284,12 @@ async def test_a_download_waits_while_a_program_closes_its_document_to_save_it(a
             b.write("doc", THEIRS)
             await b.sync_async()
             await until(lambda: a.folder.status().waiting == 1)
-        async with uploading(a):  # this pass follows the one that noticed the close
-            a.write("other", "text")
+        a.write("other", "text")  # its pass follows the one that noticed the close
+        await until(lambda: has_event(a, Uploaded))
         assert a.read("doc") == DRAFT
-        async with uploading(a):
-            save_by_rename(a, OURS)
+        a.events.clear()
+        save_by_rename(a, OURS)
+        await until(lambda: has_event(a, Uploaded))
     assert await to_thread(versions, a, b) == {THEIRS, OURS}
 
 
@@ -296,7 +300,8 @@ async def test_a_download_arrives_once_the_document_stays_closed(a, b, monkeypat
             b.write("doc", THEIRS)
             await b.sync_async()
             await until(lambda: a.folder.status().waiting == 1)
-        await until(lambda: a.read("doc") == THEIRS)
+        await idle(a)
+        assert a.read("doc") == THEIRS
 
 
 async def test_a_download_waits_for_a_reader_but_not_forever(a, b, monkeypatch):
@@ -358,7 +363,8 @@ async def test_a_stale_save_conflicts_with_an_edit_over_webdav(a, b):
         a.read("doc")
         a.events.clear()
         a.root_request("PUT", f"/dav{a.remote}/doc", content=THEIRS)
-        await until(lambda: has_event(a, Downloaded) and isinstance(a.events[-1], PassEnded))
+        await idle(a)
+        assert has_event(a, Downloaded)
         async with uploading(a):
             save_by_rename(a, OURS)
     assert await to_thread(versions, a, b) == {THEIRS, OURS}
@@ -372,7 +378,8 @@ async def test_a_stale_save_that_the_key_may_not_upload_stays_on_the_disk(a, b):
         await receive(a, b, THEIRS)
         a.events.clear()
         save_by_rename(a, OURS)
-        await until(lambda: has_event(a, Problem))
+        await idle(a)
+        assert has_event(a, Problem)
     await b.sync_async()
     assert (a.read("doc"), b.read("doc"), b.copies) == (OURS, THEIRS, [])
     a.token = None
@@ -386,7 +393,8 @@ async def test_a_stale_save_does_not_replace_another_file_that_reuses_the_name(a
         b.move("doc", "renamed")
         b.write("doc", "")
         await receive(a, b, THEIRS)
-        await wait_for_content(a, "renamed", DRAFT)
+        await idle(a)
+        assert a.read("renamed") == DRAFT
         async with uploading(a):
             save_by_rename(a, OURS)
     assert await to_thread(versions, a, b) == {THEIRS, OURS}

@@ -23,6 +23,7 @@ from tests.folder.scenarios import (
     are_equal,
     create_and_sync,
     create_conflict,
+    idle,
     paths_and_reasons,
     sync,
     wait_for_content,
@@ -125,7 +126,8 @@ async def test_a_problem_ends_when_its_file_is_deleted_on_the_server(a: Person) 
     async with watching_all(a):
         assert [one.why for one in a.folder.status().problems] == [ProblemReason.REMOTE_CHANGE]
         a.root_request("DELETE", url)
-        await until(lambda: not a.folder.status().problems)
+        await idle(a)
+        assert not a.folder.status().problems
         assert any(isinstance(event, Mended) for event in a.events)
         assert a.folder.status().waiting == 0
 
@@ -166,7 +168,8 @@ async def test_a_temporary_file_that_moved_with_its_directory_is_removed_while_w
     async with watching_all(a):
         _leave_partial_download(a, "films/new")
         a.move("films", "movies")
-        await until(lambda: a.names == ["movies", "movies/old"])
+        await idle(a)
+        assert a.names == ["movies", "movies/old"]
 
 
 def _rename_on_server(who: Person, source: str, target: str) -> None:
@@ -254,4 +257,5 @@ async def test_the_problem_of_an_unprintable_name_ends_when_it_is_renamed(a: Per
     a.create_files("bell\a")
     async with watching_all(a):
         a.move("bell\a", "bell")
-        await until(lambda: any(isinstance(event, Mended) for event in a.events))
+        await idle(a)
+        assert any(isinstance(event, Mended) for event in a.events)

@@ -16,7 +16,6 @@ from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import (
     Offline,
-    PassEnded,
     PassStarted,
     Problem,
     ProblemReason,
@@ -25,6 +24,7 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.holds import release_deletions
+from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.folder.watch.watch import FolderWatcher
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
@@ -35,50 +35,51 @@ from tests.folder.scenarios import (
     are_equal,
     create_conflict,
     has_event,
+    idle,
     sync,
-    wait_for_content,
     watching,
     watching_all,
 )
+from tests.support.client_activity import folder_activity
+from tests.support.idle import await_idle
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 
 
-async def wait_until_uploaded(who: Person, path: str) -> None:
-    async with who.client() as client:
-        while not await client.exists(f"{who.remote}/{path}"):  # noqa: ASYNC110  # polls a server
-            await asyncio.sleep(0.05)
-
-
-async def wait_until_deleted(who: Person, *paths: str) -> None:
-    await until(lambda: not any((who.path / path).exists() for path in paths))
+def is_uploaded(who: Person, path: str) -> bool:
+    return who.node.read(f"{who.remote}/{path}") is not None
 
 
 async def test_changes_made_while_the_watcher_starts_are_not_missed(a: Person) -> None:
     enter = FolderWatcher.__aenter__
 
     async def late(watch: FolderWatcher) -> FolderWatcher:
-        await asyncio.sleep(0.3)
+        await asyncio.sleep(0.3)  # a slow start, which a pass must not overtake
         a.create_files("late.txt")
         return await enter(watch)
 
     with patch.object(FolderWatcher, "__aenter__", late):
         async with watching_all(a):
-            await wait_until_uploaded(a, "late.txt")
+            await idle(a)
+            assert is_uploaded(a, "late.txt")
 
 
 async def test_edits_moves_and_deletions_sync_automatically(a: Person, b: Person) -> None:
     async with watching_all(a, b):
         for number, (one, other) in enumerate([(a, b), (b, a)] * 2):
             one.write("f.txt", f"text {number}")
-            await wait_for_content(other, "f.txt", f"text {number}")
+            await idle(a, b)
+            assert other.read("f.txt") == f"text {number}"
         a.write("d/e/x", "x")
-        await wait_for_content(b, "d/e/x", "x")
+        await idle(a, b)
+        assert b.read("d/e/x") == "x"
         b.move("d", "moved")
-        await wait_for_content(a, "moved/e/x", "x")
-        await wait_until_deleted(a, "d")
+        await idle(a, b)
+        assert a.read("moved/e/x") == "x"
+        assert not (a.path / "d").exists()
         a.delete("moved")
-        await wait_until_deleted(b, "moved")
+        await idle(a, b)
+        assert not (b.path / "moved").exists()
     assert are_equal(a, b)
 
 
@@ -87,18 +88,18 @@ async def test_one_save_causes_one_pass_and_concurrent_remote_saves_still_arrive
 ) -> None:
     async with watching_all(a, b):
         a.create_files("first")
-        await until(lambda: has_event(a, Uploaded) and isinstance(a.events[-1], PassEnded))
-        await asyncio.sleep(0.5)
+        await idle(a, b)
         a.events.clear()
         a.create_files("note")
-        await until(lambda: has_event(a, Uploaded) and has_event(a, PassEnded))
-        await asyncio.sleep(0.5)
+        await idle(a, b)
+        assert has_event(a, Uploaded)
         assert [one.reason for one in a.events if isinstance(one, PassStarted)] == ["local"]
         for number in "012":
             a.write("note", number)
             b.create_files(number)
-            await wait_for_content(a, number, number)
-            await wait_for_content(b, "note", number)
+            await idle(a, b)
+            assert a.read(number) == number
+            assert b.read("note") == number
     assert are_equal(a, b)
 
 
@@ -109,11 +110,14 @@ async def test_an_invalid_name_is_reported_until_removed_while_the_rest_syncs(
     a.create_files("d/first")
     async with watching_all(a):
         a.write(f"d/{name}", "x")
-        await until(lambda: has_event(a, Problem))
+        await idle(a)
+        assert has_event(a, Problem)
         a.create_files("d/other")
-        await wait_until_uploaded(a, "d/other")
+        await idle(a)
+        assert is_uploaded(a, "d/other")
         a.delete(f"d/{name}")
-        await until(lambda: not a.folder.status().problems)
+        await idle(a)
+        assert not a.folder.status().problems
 
 
 MANY = 20
@@ -169,19 +173,36 @@ async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
         a, lambda: a.write("many/7", "edited") if is_edited else a.delete("many/7")
     )
     async with watching(a, client):
-        await until(lambda: client.asked[-1:] == ["diff"])  # it reacts to a notification
+        await idle(a)
         client.asked.clear()
         (b.path / "many").rename(a.path / "many")
+        await idle(a)
         then = f"commit of {int(is_edited)}"
-        await until(lambda: then in client.asked)
         assert client.asked[client.asked.index(f"commit of {MANY}") + 1] == then
         # The changes of the large commit are still fetched, without a full listing.
-        await until(lambda: client.asked[-1] == "diff")
-        await until(lambda: not a.folder._open_pair.ledger.journal.unreported_changes)
-        await until(lambda: isinstance(a.events[-1], PassEnded))
+        assert client.asked[-1] == "diff"
+        assert not a.folder._open_pair.ledger.journal.unreported_changes
         assert "listing" not in client.asked
     await b.sync_async()
     assert are_equal(a, b)
+
+
+async def test_a_folder_is_not_idle_before_it_has_noticed_a_change(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`idle` neither relies on a notification nor replaces it."""
+    b.create_files("remote")
+    async with watching_all(a):
+        await idle(a)
+        a.create_files("local")
+        assert (await folder_activity(a.folder)).busy
+        await idle(a)
+        assert is_uploaded(a, "local")
+        monkeypatch.setattr(PassTriggers, "add_remote", lambda *_: None)
+        await b.sync_async()
+        with pytest.raises(TimeoutError, match=r"folder a: unread changes on the server.*remote"):
+            await asyncio.to_thread(await_idle, a, seconds=0)
+        assert a.names == ["local"]
 
 
 async def test_the_watcher_runs_a_full_scan_periodically(a: Person) -> None:
@@ -195,12 +216,14 @@ async def test_an_unreachable_server_is_retried(a: Person, b: Person, tmp_path: 
         a.node = b.node = node
         async with watching_all(a, b):
             a.create_files("before")
-            await wait_for_content(b, "before", "before")
+            await idle(a, b)
+            assert b.read("before") == "before"
             node.kill()
             a.create_files("meanwhile")
             await until(lambda: has_event(a, Offline))
             node.start()
-            await wait_for_content(b, "meanwhile", "meanwhile")
+            await idle(a, b)
+            assert b.read("meanwhile") == "meanwhile"
 
 
 async def test_a_folder_that_vanishes_ends_the_watch_and_deletes_nothing(
@@ -236,23 +259,25 @@ async def test_mass_deletions_are_held_until_released_while_other_changes_sync(
         for name in names[:28]:
             a.delete(name)  # one by one, as a program does
             await asyncio.sleep(0.01)
-        await until(
-            lambda: any(isinstance(e, Problem) and e.why is ProblemReason.HELD for e in a.events)
-        )
+        await idle(a, b)
+        assert any(isinstance(e, Problem) and e.why is ProblemReason.HELD for e in a.events)
         a.create_files("note")
-        await wait_for_content(b, "note", "note")
+        await idle(a, b)
+        assert b.read("note") == "note"
         with Ledger(a.ledger) as ledger:
             held = list(ledger.journal.held.all())
         assert len(held) > 10
         # Partial scans must not let a held deletion through.
         a.write(held[0], "made anew")
-        await wait_for_content(b, held[0], "made anew")
+        await idle(a, b)
+        assert b.read(held[0]) == "made anew"
         assert all((b.path / path).exists() for path in held)
         with Ledger(a.ledger) as ledger:
             assert release_deletions(ledger, Side.REMOTE) == len(held) - 1
-        await wait_until_deleted(b, *set(names[:28]) - {held[0]})
+        await idle(a, b)
+        assert set(b.texts) == {*names[28:], held[0], "note"}
         with Ledger(a.ledger) as ledger:
-            await until(lambda: waiting(ledger) == 0)
+            assert waiting(ledger) == 0
 
 
 def waiting(ledger: Ledger) -> int:
@@ -303,11 +328,13 @@ async def test_a_release_applies_only_to_the_deletions_that_were_held(
     async with watching_all(a, b):
         a.delete("build")
         with Ledger(a.ledger) as ledger:
-            await until(lambda: waiting(ledger) == 5)
+            await idle(a, b)
+            assert waiting(ledger) == 5
             a.delete("photos")
             assert release_deletions(ledger, Side.REMOTE) == 5
-            await wait_until_deleted(b, "build")
-            await until(lambda: waiting(ledger) == 5)
+            await idle(a, b)
+            assert not (b.path / "build").exists()
+            assert waiting(ledger) == 5
         assert len(list((b.path / "photos").iterdir())) == 5
 
 
@@ -322,6 +349,7 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
     async with watching_all(a, b):
         for number in range(3):
             a.move(f"name{number}", f"name{number + 1}")
-            await wait_for_content(b, f"name{number + 1}/11", "name0/11")
-            await wait_until_deleted(b, f"name{number}")
+            await idle(a, b)
+            assert b.read(f"name{number + 1}/11") == "name0/11"
+            assert not (b.path / f"name{number}").exists()
     assert not has_event(a, Problem)

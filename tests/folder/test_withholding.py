@@ -19,13 +19,13 @@ from aeorsync.folder.sync_pass import SyncPass
 from tests.folder.scenarios import (
     PULL,
     Person,
+    idle,
     paths_and_reasons,
     sync,
     sync_with_failure,
     wait_for_content,
     watching_all,
 )
-from tests.support.loops import until
 
 RULES = f"shop/{IGNORE_FILE_NAME}"
 WITHHELD = [("shop/.env", ProblemReason.WITHHELD), ("shop/build", ProblemReason.WITHHELD)]
@@ -202,13 +202,16 @@ async def test_a_watcher_withholds_ignored_files_and_uploads_them_once_released(
 ) -> None:
     async with watching_all(a, b):
         a.delete(RULES)
-        await until(lambda: paths_and_reasons(b.folder.status().problems) == WITHHELD)
+        await idle(a, b)
+        assert paths_and_reasons(b.folder.status().problems) == WITHHELD
         b.create_files("shop/build/deep/y", "shop/later")
-        await wait_for_content(a, "shop/later", "shop/later")
+        await idle(a, b)
+        assert a.read("shop/later") == "shop/later"
         assert ignored_paths_on_server(a) == []
         release(b, "")
-        await wait_for_content(a, "shop/.env", "secret")
-        await until(lambda: not b.folder.status().problems)
+        await idle(a, b)
+        assert a.read("shop/.env") == "secret"
+        assert not b.folder.status().problems
 
 
 @pytest.mark.parametrize("is_made_before", [False, True], ids=["new", "empty"])
@@ -243,7 +246,8 @@ async def test_a_renamed_directory_does_not_wait(
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
     async with watching_all(a, b):
         a.move("old", "new")
-        await wait_for_content(b, "new/x", "old/x")
+        await idle(a, b)
+        assert b.read("new/x") == "old/x"
 
 
 async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follows(
@@ -256,7 +260,8 @@ async def test_a_renamed_directory_without_files_does_not_wait_so_its_link_follo
     async with watching_all(a, b):
         a.move("inbox", "received")
         a.create_files("later")
-        await wait_for_content(b, "later", "later")
+        await idle(a, b)
+        assert b.read("later") == "later"
     assert f'"{a.remote}/received"' in a.root_request("GET", "/auth/keys").text
 
 
@@ -268,7 +273,8 @@ async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
         while not any(isinstance(event, Uploaded) for event in a.events):
             a.create_files(f"frames/{len(a.names)}")
             await asyncio.sleep(0.05)
-        await wait_for_content(b, "frames/0", "frames/0")
+        await idle(a, b)
+        assert b.read("frames/0") == "frames/0"
 
 
 def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
