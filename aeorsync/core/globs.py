@@ -25,6 +25,7 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import lru_cache
 from itertools import pairwise
 from typing import Protocol
 
@@ -83,6 +84,7 @@ class Glob:
     _pattern: _Pattern = field(repr=False, compare=False)
 
     @classmethod
+    @lru_cache(MAX_GLOBS)  # a request's globs are parsed to validate them, and again to use them
     def parse(cls, text: str) -> "Glob":
         """Parse ``text`` as a glob."""
         try:
@@ -314,6 +316,9 @@ def _expand_braces(sequence: _Sequence) -> list[_Symbols]:
     """Return every sequence of symbols that the braces of ``sequence`` allow."""
     expansions: list[_Symbols] = [[]]
     for item in sequence:
+        if isinstance(item, bytes) and len(expansions) == 1 and len(expansions[0]) < MAX_EXPANDED:
+            expansions[0].append(item)  # the usual case, such as an encrypted path
+            continue
         tails = (
             [tail for alternative in item.alternatives for tail in _expand_braces(alternative)]
             if isinstance(item, _BraceGroup)
