@@ -140,7 +140,8 @@ def test_only_chunks_missing_on_the_server_are_uploaded(
 def test_an_interrupted_upload_resumes(
     client: Client, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    body = seeded_bytes(40_000_000)
+    monkeypatch.setattr("aeorsync.client.calls.uploads.BATCH_SIZE", 1 << 20)
+    body = seeded_bytes(15_000_000)
     sent: list[Chunk] = []
     send = AsyncClient.send_chunks
     calls = 0
@@ -158,7 +159,7 @@ def test_an_interrupted_upload_resumes(
         client.put(f"{folder}/a", io.BytesIO(body))
     assert not client.exists(f"{folder}/a")
     before = sum(chunk.size for chunk in sent)
-    assert before > 4_000_000
+    assert before > 1_000_000
     client.put(f"{folder}/a", io.BytesIO(body))
     assert client.read(f"{folder}/a") == body
     assert sum(chunk.size for chunk in sent) <= len(body)

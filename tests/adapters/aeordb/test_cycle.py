@@ -29,6 +29,7 @@ from tests.support.cycles import remove
 from tests.support.loops import run
 from tests.support.repositories import entry_at, files, get, memory_repository, put
 
+pytestmark = pytest.mark.usefixtures("virtual_time")
 PATHS = ("/a", "/b", "/d/c")
 LINK = PeerConnectionRecord(id=5, address="http://x")
 

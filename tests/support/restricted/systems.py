@@ -91,6 +91,8 @@ def _shorten(text: str) -> str:
 
 def _fold_like_ntfs(name: str) -> str:
     """Convert each character by itself, so that ``ß`` and ``SS`` stay different."""
+    if name.isascii():
+        return name.upper()
     return "".join(one if len(one.upper()) > 1 else one.upper() for one in name)
 
 
