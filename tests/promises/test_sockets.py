@@ -234,7 +234,7 @@ def test_a_list_of_ten_million_is_refused(node: NodeProcess, client: httpx.Clien
         ("/blobs/commit", "deletes", b"{}", 10_000_000),
         ("/sync/conflicts", "paths", b'"/"', 300_000),
     ):
-        body = b'{"%b":[' % field.encode() + b",".join([item] * count) + b"]}"
+        body = b'{"%b":[' % field.encode() + (item + b",") * (count - 1) + item + b"]}"
         reply = client.post(path, content=body)
         assert reply.status_code in {400, 413, 422, 429}, path
     assert resident_bytes(node) - before < 300 * MIB

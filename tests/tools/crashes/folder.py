@@ -17,7 +17,7 @@ import copy
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -37,11 +37,13 @@ from aeorsync.folder.model.events import Outcome
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.session import FolderSync
 from aeorsync.remote.connection import Connection
+from aeorsync.runtime.concurrency import threads
 from aeorsync.storage.changes import operations
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from tests.support.api.nodes import running
 from tests.support.clock import FakeClock
+from tests.support.crews import InlineCrew
 from tests.support.cycles import random_bytes
 from tests.support.folders import AheadClock
 from tests.support.loops import run
@@ -105,11 +107,11 @@ class Server:
     @contextmanager
     def repository(self) -> Iterator[Repository]:
         """To change what it has."""
-        repository = Repository(self.store, self.wall)
-        try:
+        with (
+            threads.use_worker_pool(InlineCrew()),
+            closing(Repository(self.store, self.wall)) as repository,
+        ):
             yield repository
-        finally:
-            repository.close()
 
     def tree(self) -> dict[str, object]:
         """What readers see of it, and the names of all versions."""
@@ -137,9 +139,14 @@ class Server:
             for key, data in items
         }
 
-    def sync(self, base: Path) -> Outcome:
-        """Make a folder equal to it, as a client does in one pass."""
+    def sync(self, base: Path, *, uses_threads: bool = False) -> Outcome:
+        """Make a folder equal to it, as a client does in one pass.
+
+        Only the pass that is interrupted needs real threads. The others are faster without.
+        """
         with ExitStack() as stack:
+            if not uses_threads:
+                stack.enter_context(threads.use_worker_pool(InlineCrew()))
             stack.enter_context(patch.object(local_writer, "MAX_INDIVIDUAL_FSYNCS", self.few))
             for name in ("MIN_REQUEST_BYTES", "MAX_REQUEST_BYTES", "INITIAL_REQUEST_BYTES"):
                 stack.enter_context(patch.object(transfers, name, _LARGE))
@@ -249,7 +256,7 @@ class FolderStory:
         dots = server.dots()
         disk.mark(server.state())
         server.listener = lambda _: disk.mark(server.state())
-        outcome = server.sync(base)
+        outcome = server.sync(base, uses_threads=True)
         assert not outcome.failures
         server.listener = lambda _: None
         self._note(base / "folder")

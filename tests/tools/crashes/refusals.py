@@ -180,7 +180,7 @@ def refuse_pass(story: FolderStory, folder: Path, at: int, how: Refusal) -> set[
         disk.refuses = refuser
         # It is told as a problem, or ends the pass; or what was refused was not needed.
         with suppress(AeorError):
-            again.server.sync(folder)
+            again.server.sync(folder, uses_threads=True)
         refuser.is_mended = True
         again.require_old_or_new(folder / "folder")
         again.make_up(again.server, folder)

@@ -46,7 +46,7 @@ class Name:
         except UnicodeEncodeError:
             return self.text.encode("utf-8", "surrogatepass")
 
-    @property
+    @cached_property
     def is_text(self) -> bool:
         """Whether it can be sent in JSON."""
         return not any("\ud800" <= char <= "\udfff" for char in self.text)
