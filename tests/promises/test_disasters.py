@@ -20,9 +20,11 @@ from random import Random
 
 import pytest
 
+from tests.support import probed_client
 from tests.support.clock import SKEW, skewed
 from tests.support.command_runner import CommandRunner, runner
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.idle import Activity, await_idle
+from tests.support.nodes import NodeProcess
 
 __all__ = ["runner"]
 
@@ -46,8 +48,9 @@ class Laptop:
     @contextmanager
     def running(self, *words: str) -> Iterator["subprocess.Popen[str]"]:
         """Start a command, and end it afterwards if it still runs."""
+        module = probed_client.MODULE if "--watch" in words else "aeorsync"
         with subprocess.Popen(
-            [sys.executable, "-m", "aeorsync", *words],
+            [sys.executable, "-m", module, *words],
             cwd=self.folder,
             env=self._environment(),
             stdin=subprocess.PIPE,
@@ -55,6 +58,7 @@ class Laptop:
             stderr=subprocess.STDOUT,
             text=True,
         ) as process:
+            self._process = process
             try:
                 yield process
             finally:
@@ -75,13 +79,17 @@ class Laptop:
         assert code in {None, done.returncode}, output
         return output
 
+    def activity(self) -> Activity:
+        return probed_client.read_activity(self._process)
+
     def sync(self) -> str:
         return self.run("sync", str(self.folder), self.url)
 
     @contextmanager
     def watching(self) -> Iterator[None]:
         with self.running("sync", str(self.folder), self.url, "--watch", "--quiet"):
-            wait_until(lambda: "; watching;" in self.run("sync", "status", code=None))
+            await_idle(self)
+            assert "; watching;" in self.run("sync", "status", code=None)
             yield
 
     def write(self, name: str, text: str) -> None:
@@ -111,8 +119,9 @@ class World:
         watcher = watcher or self.bob
         self.ada.sync()
         assert self.ada.files() == good
-        wait_until(lambda: watcher.files() == good)
-        wait_until(lambda: "  in sync; watching" in watcher.run("sync", "status", code=None))
+        await_idle(watcher)
+        assert watcher.files() == good
+        assert "  in sync; watching" in watcher.run("sync", "status", code=None)
         stored = {path.removeprefix("/docs/"): self.node.read(path) for path in self.node.paths()}
         assert stored == good
 
@@ -163,8 +172,7 @@ def test_the_command_in_the_status_undoes_ransomware_that_renames(world: World) 
         (bob.folder / name).rename(bob.folder / f"{name}.locked")
     bob.write("READ_ME.txt", "pay")
     with bob.watching():
-        wait_until(lambda: "aeorsync restore" in bob.run("sync", "status", code=None))
-        wait_until(lambda: len(world.node.paths()) == 2 * len(good) + 1)
+        assert len(world.node.paths()) == 2 * len(good) + 1
         world.ada.sync()
         bob.run(*printed(bob.run("sync", "status", code=None), "restore"))
         assert bob.files() == good
@@ -176,7 +184,8 @@ def test_the_command_in_the_timeline_brings_back_a_deleted_subfolder(world: Worl
     with world.bob.watching():
         shutil.rmtree(ada.folder / "taxes")
         ada.sync()
-        wait_until(lambda: not (world.bob.folder / "taxes").exists())
+        await_idle(world.bob)
+        assert not (world.bob.folder / "taxes").exists()
         ada.run(*printed(ada.run("history", ".", "--commands"), "restore"))
         world.check(good)
 
@@ -189,7 +198,8 @@ def test_the_command_in_the_timeline_undoes_an_old_backup_copied_over_the_folder
         for path in world.backup.rglob("*.txt"):  # as a file manager does
             shutil.copy2(path, ada.folder / path.relative_to(world.backup))
         ada.sync()
-        wait_until(lambda: world.bob.files() == ada.files())
+        await_idle(world.bob)
+        assert world.bob.files() == ada.files()
         timeline = ada.run("history", ".")
         assert "replaced by older ones" in timeline
         ada.run(*printed(timeline, "restore"))

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.failing_disk import SmallDisk
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.seeded import seeded_bytes
 from tests.tools.folders.clients import FolderProcess
@@ -65,7 +66,8 @@ def goes_on(folder: Folder, fill: Callable[[], None], empty: Callable[[], None])
     with folder.process:
         old = folder.put(5, 1000)
         folder.process.start()
-        wait_until(lambda: folder.here() == old, 60)
+        await_idle(folder.process)
+        assert folder.here() == old
         fill()
         new = folder.put(6)
         wait_until(folder.problems, 60)

@@ -13,7 +13,8 @@ from aeorsync.folder.observe import forgeries
 from aeorsync.folder.plan.holds import release_forged
 from aeorsync.runtime import randomness
 from aeorsync.wire.sync import VersionStatusReply
-from tests.support.nodes import NodeProcess, pair, root_of, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, pair
 from tests.support.private import YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
 from tests.support.synced_folders import RandomEditModel, tree
 from tests.tools.crashes.stories import scratch
@@ -227,7 +228,7 @@ class Lagging(RandomEditModel):
         for _ in range(10):
             outcomes = []
             for who in self.people:
-                wait_until(lambda: len(set(map(root_of, self.nodes))) == 1)
+                await_idle(*self.nodes)
                 outcomes.append(who.sync())
                 assert not forged_paths(outcomes[-1]), outcomes[-1]
             if not any(outcome.changes or outcome.failures for outcome in outcomes):
@@ -238,7 +239,7 @@ class Lagging(RandomEditModel):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_honest_nodes_are_never_reported_as_forging_despite_clock_skew(nodes, base, seed):
     diary = PrivateFolderSetup(nodes[0], f"/honest{seed}", base)
-    wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
+    await_idle(*nodes)
     clocks = SkewedClock(0), SkewedClock(50 * YEAR_MS), SkewedClock(-YEAR_MS)
     people = [diary.add_device(nodes[n % 2], clock) for n, clock in enumerate(clocks)]
     model = Lagging(people, seed, nodes)
