@@ -18,6 +18,7 @@ from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.storage.data_folder import DataFolder
 from tests.support import nodes
 from tests.support.command_runner import CommandRunner
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess
 from tests.tools.folders.trees import Seen, digest, look_at_server
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, parent_of
@@ -89,10 +90,6 @@ class Account:
         return json.loads(self.require(*words, "--json"))
 
 
-def _root_hash(client: httpx.Client) -> str:
-    return client.get("/sync/status").raise_for_status().json()["root_hash"]
-
-
 class Deployment:
     """One node, or two that replicate, set up with the features of a script."""
 
@@ -111,6 +108,7 @@ class Deployment:
             self.nodes.append(self._start_peer("node1"))
             nodes.await_peer_connections(*self.nodes)
         self.is_cut = False
+        self._roots: dict[NodeProcess, tuple[object, str]] = {}
         self._trees: dict[tuple[int, str], Seen] = {}
         self._observers = [self.http(node, first.key) for node in self.nodes]
         self._libraries = [*map(self._library, self.nodes)]
@@ -144,10 +142,8 @@ class Deployment:
         self.nodes.append(new)
         self._observers.append(self.http(new, self.nodes[0].key))
         self._libraries.append(self._library(new))
-        nodes.await_peer_connections(*self.nodes)
-        # The other nodes connect to it only after it has downloaded the files from the first one.
-        nodes.wait_until(lambda: {len(one.peers()) for one in self.nodes} == {len(self.nodes) - 1})
-        nodes.await_peer_connections(*self.nodes)
+        await_idle(*self.nodes)
+        assert {len(one.peers()) for one in self.nodes} == {len(self.nodes) - 1}
         return self.nodes
 
     def account(self, name: str, node: int, *, is_limited: bool) -> Account:
@@ -181,17 +177,26 @@ class Deployment:
         """Return the checker's own client, which has the root key."""
         return self._observers[self.nodes.index(node)]
 
+    def _root_hash(self, node: NodeProcess) -> str:
+        """Return a node's root hash. The status is costly, so it is read once for each commit."""
+        progress: Any = node.activity().progress
+        commit = progress and progress[:2]  # the node's start time and sequence number
+        if not commit or node not in self._roots or self._roots[node][0] != commit:
+            status = self.observer(node).get("/sync/status").raise_for_status().json()
+            self._roots[node] = commit, status["root_hash"]
+        return self._roots[node][1]
+
     def tree(self, node: NodeProcess) -> Seen:
         """Return a node's files as of one moment, although a watching client may be writing."""
         client = self.observer(node)
-        while (node.port, root := _root_hash(client)) not in self._trees:
+        while (node.port, root := self._root_hash(node)) not in self._trees:
             try:
                 seen = look_at_server(client, TOP)
             except httpx.HTTPStatusError:
-                if _root_hash(client) == root:
+                if self._root_hash(node) == root:
                     raise
             else:
-                if _root_hash(client) == root:
+                if self._root_hash(node) == root:
                     self._trees[node.port, root] = seen
         return self._trees[node.port, root]
 
@@ -221,7 +226,7 @@ class Deployment:
     def await_replication(self) -> None:
         """Wait until the nodes have the same tree, unless the connection between them is cut."""
         if len(self.nodes) > 1 and not self.is_cut:
-            nodes.wait_until(lambda: len({*map(_root_hash, self._observers)}) == 1)
+            nodes.wait_until(lambda: len({*map(self._root_hash, self.nodes)}) == 1)
 
     def set_cut(self, *, is_cut: bool) -> None:
         if len(self.nodes) > 1 and is_cut != self.is_cut:
