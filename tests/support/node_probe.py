@@ -268,10 +268,13 @@ class _Probe:
                     busy.append(f"identifying the node at {connection.record.address}")
                 else:
                     unconnected[connection.record.node_id] = _state_of(connection)
-        requests = sum(node.counters.requests.values())
+        # Not the number of requests, because observing a client makes it send one.
+        cycles = [
+            (peer.since, peer.sync_status, peer.last_push_at) for peer in node.member.peers()
+        ]
         return Activity(
             busy,
-            progress=[node.started_ms, node.repository.head.seq, requests, self._events],
+            progress=[node.started_ms, node.repository.head.seq, cycles, self._events],
             node_id=node.member.node_id,
             unconnected=unconnected,
             sent={position.peer_id: position.events for position in self._outgoing.values()},
