@@ -318,11 +318,6 @@ def await_peer_connections(*nodes: NodeProcess) -> None:
     wait_until(lambda: all(map(is_active, nodes)))
 
 
-def await_same_tree(*nodes: NodeProcess) -> None:
-    """Wait until these nodes have the same tree."""
-    wait_until(lambda: len(set(map(root_of, nodes))) == 1)
-
-
 def pause(a: NodeProcess, b: NodeProcess, *, is_paused: bool) -> None:
     """Pause or resume the peer connections between two nodes."""
     a.change(b, enabled=not is_paused)
