@@ -13,6 +13,7 @@ import pytest
 
 from tests.support.fake_macos import process
 from tests.support.nodes import NodeProcess, wait_until
+from tests.support.patches import FAST_KDF, patched
 
 PASSPHRASE = "correct horse battery staple"
 
@@ -23,7 +24,9 @@ class Mac:
     def __init__(self, home: Path, node: NodeProcess, *, has_library: bool) -> None:
         self.home, self.node, self.has_library = home, node, has_library
         directories = {f"XDG_{kind}_HOME": str(home / kind) for kind in ("CONFIG", "STATE")}
-        self.environment = os.environ | node.environment | directories | {"HOME": str(home)}
+        self.environment = (
+            os.environ | patched(FAST_KDF) | node.environment | directories | {"HOME": str(home)}
+        )
         self.environment["AEORSYNC_PASSPHRASE"] = PASSPHRASE
 
     def start(self, *words: object) -> subprocess.Popen[str]:

@@ -33,8 +33,10 @@ exec env --ignore-signal=CHLD cat
 """Process 1 of a machine. It exits when its input closes, and the kernel then kills all others."""
 
 _SYSTEMCTL: Final = [sys.executable, "-IS", str(Path(__file__).with_name("systemctl.py"))]
+_ACTIONS: Final = "*start*|*stop*|*kill*|*--now*"
+"""The calls that need Python. The others do nothing, and ``accept`` polls with one of them."""
 _SUBSTITUTES: Final = {
-    "systemctl": f'exec {shlex.join(_SYSTEMCTL)} "$@"',
+    "systemctl": f'case "$*" in {_ACTIONS}) exec {shlex.join(_SYSTEMCTL)} "$@";; esac',
     "journalctl": "exit 0",
     "loginctl": "exit 0",
     "crontab": "exit 1",

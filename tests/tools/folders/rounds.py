@@ -46,7 +46,8 @@ TOP: Final = "/team"
 SHARED: Final = "shared"
 QUIET_S: Final = 120.0
 NUDGE_S: Final = 45.0
-_STEADY_S: Final = 1.0
+_LOOK_PAUSE_S: Final = 1.0
+_IDLE_TIMEOUT_S: Final = 10.0
 
 
 class WrongError(Exception):
@@ -247,7 +248,7 @@ class World:
             actors.unpack(self._archive, self._unpacked)
 
     def _settle(self) -> list[Seen]:
-        """Wait until all folders and servers are equal and stay so.
+        """Wait until all folders and servers are equal, and are idle or stay equal.
 
         Raises:
             WrongError: They do not become so.
@@ -255,18 +256,17 @@ class World:
         self._start_missing()
         end = time.monotonic() + QUIET_S
         nudge_at = time.monotonic() + NUDGE_S
-        equal_since = None
+        was_equal = False
         while True:
+            is_idle = self._becomes_idle()
             seen = self._look_at_all()
             wrong = unequal(seen, self._clients, self._servers)
             now = time.monotonic()
             if wrong:
-                equal_since = None
                 clear_clashes(seen, self._clients, self._editors)
-            elif equal_since is None:
-                equal_since = now
-            elif now - equal_since > _STEADY_S:
+            elif is_idle or was_equal:
                 return seen
+            was_equal = not wrong
             if wrong and now > nudge_at:
                 nudge_at = end + QUIET_S
                 self._nudge(wrong)
@@ -275,7 +275,16 @@ class World:
             if any(not client.is_running for client in self._clients):
                 raise self._report("a client ended by itself", [])
             # A look hashes every file and lists every folder, which the clients have to wait for.
-            time.sleep(_STEADY_S)
+            time.sleep(_LOOK_PAUSE_S)
+
+    def _becomes_idle(self) -> bool:
+        """Wait briefly for all work to end. A clash that needs `clear_clashes` may prevent it."""
+        running = [client for client in self._clients if client.is_running]
+        try:
+            await_idle(*self._servers, *running, seconds=_IDLE_TIMEOUT_S)
+        except TimeoutError:
+            return False
+        return len(running) == len(self._clients)
 
     def _nudge(self, wrong: list[str]) -> None:
         """Have everything looked at, as happens every five minutes by itself; say so."""
