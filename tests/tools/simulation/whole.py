@@ -118,6 +118,7 @@ class Whole(Small):
             for task in tasks:
                 if task is ours:
                     continue
+                asyncio._unregister_task(task)  # or each later `all_tasks` visits it
                 if task.done():
                     if not task.cancelled():
                         task.exception()
