@@ -6,14 +6,19 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from itertools import count
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync import Client
+from aeorsync.core.private.slots import Kdf
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import private_marker
+from tests.support import patches
+from tests.support.fast_kdf import derive_keys
+from tests.support.idle import await_idle
 from tests.support.mounted import MountProcess
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes import NodeProcess
 from tests.support.relay import Relay
 
 PASSPHRASE = "a long enough passphrase"
@@ -27,6 +32,7 @@ class Place:
         self, stack: ExitStack, node: NodeProcess, base: Path, *, is_private: bool, relay=Relay
     ) -> None:
         self.node, self.root = node, f"/place-{next(_NUMBERS)}"
+        stack.enter_context(patch.object(Kdf, "derive_keys", derive_keys))
         self.relay = stack.enter_context(relay(node.port))
         self.server = stack.enter_context(Client(node.url, node.key))
         if is_private:
@@ -34,6 +40,7 @@ class Place:
             self.server = self.server.private(self.root, passphrase=PASSPHRASE)
         url = self.relay.url + self.root
         self.mount = MountProcess(base, url, node.key, AEORSYNC_PASSPHRASE=PASSPHRASE)
+        self.mount.environment |= patches.patched(patches.FAST_KDF)
         stack.callback(self.mount.close)
 
     def start(self, files: dict[str, bytes], *flags: str) -> Path:
@@ -62,7 +69,9 @@ class Place:
         return (self.mount.state.backing / path).exists()
 
     def await_shown(self, path: str, data: bytes | None) -> None:
-        wait_until(lambda: read_or_none(self.mount.path / path) == data)
+        """Wait until the mount is idle, and assert that it shows this content."""
+        await_idle(self.mount)
+        assert read_or_none(self.mount.path / path) == data
 
 
 @contextmanager

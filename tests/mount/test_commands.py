@@ -17,6 +17,7 @@ from aeorsync.config.values import Exit
 from aeorsync.runtime.clock import SystemClock, format_exact_time
 from tests.support.advice import find_recommended_command
 from tests.support.commands.recommended import advised
+from tests.support.idle import await_idle
 from tests.support.mounted import MountFailedError, MountProcess
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import REFUSING_URL
@@ -49,7 +50,7 @@ def relay(node: NodeProcess) -> Iterator[Relay]:
 
 
 @pytest.fixture
-def idle(node: NodeProcess, relay: Relay, root: str, tmp_path: Path) -> Iterator[MountProcess]:
+def prepared(node: NodeProcess, relay: Relay, root: str, tmp_path: Path) -> Iterator[MountProcess]:
     """Yield a mount through the relay that is not started. Its path needs quoting."""
     url = relay.url + root
     process = MountProcess(tmp_path / "my files", url, node.key)
@@ -58,9 +59,9 @@ def idle(node: NodeProcess, relay: Relay, root: str, tmp_path: Path) -> Iterator
 
 
 @pytest.fixture
-def mount(idle: MountProcess) -> MountProcess:
-    idle.start()
-    return idle
+def mount(prepared: MountProcess) -> MountProcess:
+    prepared.start()
+    return prepared
 
 
 def names(directory: Path) -> list[str]:
@@ -134,25 +135,26 @@ def test_a_killed_mount_is_reported_and_starts_again_while_the_server_is_silent(
     mount.run("mount", "status", code=Exit.NODE_UNREACHABLE)
     relay.restore()
     (mount.path / "new.txt").write_text("new")
-    wait_until(lambda: node.read(f"{root}/new.txt") == b"new", 120)
+    await_idle(mount)
+    assert node.read(f"{root}/new.txt") == b"new"
 
 
 def test_a_first_mount_without_a_server_or_a_valid_key_fails_and_leaves_no_state(
-    idle: MountProcess,
+    prepared: MountProcess,
 ) -> None:
-    idle.environment["AEORSYNC_KEY"] = f"aeor_k_{'0' * 16}_{'0' * 64}"
-    assert start_fails(idle).code == Exit.NODE_REFUSED
-    idle.url = f"{REFUSING_URL}/docs"
-    assert start_fails(idle).code == Exit.NODE_UNREACHABLE
-    assert not list(Path(idle.environment["XDG_STATE_HOME"]).rglob("mount.json"))
+    prepared.environment["AEORSYNC_KEY"] = f"aeor_k_{'0' * 16}_{'0' * 64}"
+    assert start_fails(prepared).code == Exit.NODE_REFUSED
+    prepared.url = f"{REFUSING_URL}/docs"
+    assert start_fails(prepared).code == Exit.NODE_UNREACHABLE
+    assert not list(Path(prepared.environment["XDG_STATE_HOME"]).rglob("mount.json"))
 
 
-def test_a_directory_with_files_is_refused(idle: MountProcess) -> None:
-    idle.path.mkdir()
-    (idle.path / "mine.txt").write_text("mine")
-    error = start_fails(idle)
+def test_a_directory_with_files_is_refused(prepared: MountProcess) -> None:
+    prepared.path.mkdir()
+    (prepared.path / "mine.txt").write_text("mine")
+    error = start_fails(prepared)
     assert (error.code, "is not empty" in error.output) == (Exit.CONFIG, True)
-    assert names(idle.path) == ["mine.txt"]
+    assert names(prepared.path) == ["mine.txt"]
 
 
 def test_a_second_mount_at_the_same_directory_is_refused(mount: MountProcess) -> None:
@@ -165,10 +167,10 @@ def test_a_second_mount_at_the_same_directory_is_refused(mount: MountProcess) ->
 
 
 def test_a_synced_folder_is_refused_as_a_mount_point(
-    node: NodeProcess, idle: MountProcess
+    node: NodeProcess, prepared: MountProcess
 ) -> None:
-    idle.run("sync", idle.path, node.url + next(_ROOTS))
-    error = start_fails(idle)
+    prepared.run("sync", prepared.path, node.url + next(_ROOTS))
+    error = start_fails(prepared)
     assert (error.code, "is a synced folder" in error.output) == (Exit.CONFIG, True)
 
 
@@ -226,35 +228,37 @@ def test_deleting_the_state_ends_the_mount_and_deletes_nothing_on_the_server(
     assert node.read(f"{root}/a.txt") == b"a.txt"
 
 
-def test_reads_follow_a_new_login(node: NodeProcess, idle: MountProcess, tmp_path: Path) -> None:
-    del idle.environment["AEORSYNC_KEY"]
-    idle.environment["XDG_CONFIG_HOME"] = str(tmp_path / "config")
-    server = idle.url.rpartition("/")[0]
-    created = json.loads(idle.run("keys", "create", "--json", *node.client_flags).stdout)
-    idle.run("login", server, "--key", created["key"])
-    idle.start()
-    assert (idle.path / "a.txt").read_text() == "a.txt"
-    idle.run("keys", "revoke", created["key_id"], "--yes", *node.client_flags)
-    idle.run("login", server, "--key", str(node.key))
+def test_reads_follow_a_new_login(
+    node: NodeProcess, prepared: MountProcess, tmp_path: Path
+) -> None:
+    del prepared.environment["AEORSYNC_KEY"]
+    prepared.environment["XDG_CONFIG_HOME"] = str(tmp_path / "config")
+    server = prepared.url.rpartition("/")[0]
+    created = json.loads(prepared.run("keys", "create", "--json", *node.client_flags).stdout)
+    prepared.run("login", server, "--key", created["key"])
+    prepared.start()
+    assert (prepared.path / "a.txt").read_text() == "a.txt"
+    prepared.run("keys", "revoke", created["key_id"], "--yes", *node.client_flags)
+    prepared.run("login", server, "--key", str(node.key))
 
     def is_readable() -> bool:
         try:
-            return (idle.path / "docs/b.txt").read_text() == "docs/b.txt"
+            return (prepared.path / "docs/b.txt").read_text() == "docs/b.txt"
         except OSError:
             return False
 
     wait_until(is_readable)
 
 
-def test_a_terminal_shows_the_mount_and_ctrl_c_ends_it(idle: MountProcess) -> None:
-    command = [sys.executable, "-m", "aeorsync", "mount", idle.url, str(idle.path)]
-    with Terminal(command, idle.environment) as terminal:
+def test_a_terminal_shows_the_mount_and_ctrl_c_ends_it(prepared: MountProcess) -> None:
+    command = [sys.executable, "-m", "aeorsync", "mount", prepared.url, str(prepared.path)]
+    with Terminal(command, prepared.environment) as terminal:
         terminal.await_text("mounted")
-        (idle.path / "typed.txt").write_text("typed")
+        (prepared.path / "typed.txt").write_text("typed")
         terminal.await_text("typed.txt")
         terminal.type("\x03")
         assert terminal.await_end() == Exit.OK
-    assert not os.path.ismount(idle.path)
+    assert not os.path.ismount(prepared.path)
 
 
 # Status and pins
@@ -265,11 +269,12 @@ def test_status_has_the_fields_of_sync_status_and_the_pins_and_cache_size(
 ) -> None:
     mount.run("sync", tmp_path / "synced", node.url + next(_ROOTS))
     [synced] = json.loads(mount.run("sync", "status", "--json").stdout)["folders"]
-    status = mount.await_in_sync()
+    mount.await_in_sync()
+    status = mount.status()
     assert status.keys() == {*synced, "pinned", "cache_bytes"}
     assert (status["local"], status["pinned"], status["is_running"]) == (str(mount.path), [], True)
     (mount.path / "a.txt").read_bytes()
-    wait_until(lambda: mount.status()["cache_bytes"] > 0)
+    wait_until(lambda: mount.read_status()["cache_bytes"] > 0)
     mount.run("mount", "status", tmp_path, code=Exit.USAGE)
 
 
@@ -309,12 +314,12 @@ def test_the_advice_for_a_conflict_of_an_online_only_file_resolves_it(
     mount.run("put", __file__, f"{root}/both.txt", *fork)
     node.put(f"{root}/both.txt", b"main")
     mount.run("fork", "promote", "other", *node.client_flags, code=None)
-    mount.await_state("conflicts")
+    assert mount.await_in_sync()["state"] == "conflicts"
     shown = mount.run("mount", "status", code=Exit.CONFLICTS).stdout
     assert "deleted" not in shown
     mount.run(*advised(shown, "conflicts show"))
     mount.run(*advised(shown, "conflicts resolve"))
-    mount.await_state("in-sync")
+    assert mount.await_in_sync()["state"] == "in-sync"
 
 
 # Held deletions, and forgetting
@@ -331,8 +336,9 @@ def hold_deletions(node: NodeProcess, root: str, mount: MountProcess, side: str)
         mount.run("rm", "-r", "--yes", f"{root}/many", *node.client_flags)
     else:
         shutil.rmtree(mount.path / "many")
-    mount.await_state("problems")
-    wait_until(lambda: any(one["count"] >= 25 for one in mount.status()["held"]))
+    status = mount.idle_status()
+    assert status["state"] == "problems"
+    assert any(one["count"] >= 25 for one in status["held"])
     assert_no_backing_folder(mount)
     return mount.run("mount", "status", code=Exit.PROBLEMS).stdout
 
@@ -343,50 +349,51 @@ def count_on_server(node: NodeProcess, root: str) -> int:
 
 @pytest.mark.parametrize("side", ["mount", "server"])
 def test_the_advised_release_carries_out_held_deletions(
-    node: NodeProcess, root: str, idle: MountProcess, side: str
+    node: NodeProcess, root: str, prepared: MountProcess, side: str
 ) -> None:
-    shown = hold_deletions(node, root, idle, side)
-    idle.run(*advised(shown, "mount release"))
-    idle.await_state("in-sync")
-    wait_until(lambda: not count_on_server(node, root) and not names(idle.path / "many"))
-    idle.run("mount", "release", idle.path, code=Exit.USAGE)
+    shown = hold_deletions(node, root, prepared, side)
+    prepared.run(*advised(shown, "mount release"))
+    assert prepared.await_in_sync()["state"] == "in-sync"
+    assert (count_on_server(node, root), names(prepared.path / "many")) == (0, [])
+    prepared.run("mount", "release", prepared.path, code=Exit.USAGE)
 
 
 def test_the_advised_restore_brings_back_files_that_were_deleted_in_the_mount(
-    node: NodeProcess, root: str, idle: MountProcess
+    node: NodeProcess, root: str, prepared: MountProcess
 ) -> None:
-    shown = hold_deletions(node, root, idle, "mount")
-    result = idle.run(*advised(shown, "mount restore")).stdout
+    shown = hold_deletions(node, root, prepared, "mount")
+    result = prepared.run(*advised(shown, "mount restore")).stdout
     if "aeorsync restore" in result:  # some were deleted before the limit was reached
-        idle.run(*advised(result, "restore"), "--yes")
-    wait_until(lambda: len(names(idle.path / "many")) == 30)
-    idle.await_in_sync()
+        prepared.run(*advised(result, "restore"), "--yes")
+    prepared.await_in_sync()
+    assert len(names(prepared.path / "many")) == 30
     assert count_on_server(node, root) == 30
-    idle.run("mount", "restore", idle.path, code=Exit.USAGE)
+    prepared.run("mount", "restore", prepared.path, code=Exit.USAGE)
 
 
 def test_the_advised_restore_brings_back_files_that_were_deleted_on_the_server(
-    node: NodeProcess, root: str, idle: MountProcess
+    node: NodeProcess, root: str, prepared: MountProcess
 ) -> None:
-    shown = hold_deletions(node, root, idle, "server")
-    idle.run(*advised(shown, "restore"), "--yes")
-    idle.await_state("in-sync")
-    assert count_on_server(node, root) == len(names(idle.path / "many")) == 30
+    shown = hold_deletions(node, root, prepared, "server")
+    prepared.run(*advised(shown, "restore"), "--yes")
+    assert prepared.await_in_sync()["state"] == "in-sync"
+    assert count_on_server(node, root) == len(names(prepared.path / "many")) == 30
 
 
 def test_the_advised_release_uploads_a_withheld_file(
-    node: NodeProcess, root: str, idle: MountProcess
+    node: NodeProcess, root: str, prepared: MountProcess
 ) -> None:
     node.put(f"{root}/.aeorsyncignore", b"*.env\n")
-    idle.start()
-    (idle.path / "local.env").write_text("secret")
-    idle.await_in_sync()
+    prepared.start()
+    (prepared.path / "local.env").write_text("secret")
+    prepared.await_in_sync()
     node.put(f"{root}/.aeorsyncignore", b"")
-    [problem] = idle.await_state("problems")["problems"]
-    assert_no_backing_folder(idle)
+    [problem] = prepared.idle_status()["problems"]
+    assert_no_backing_folder(prepared)
     assert node.read(f"{root}/local.env") is None
-    idle.run(*find_recommended_command(problem["message"], "mount release"))
-    wait_until(lambda: node.read(f"{root}/local.env") == b"secret")
+    prepared.run(*find_recommended_command(problem["message"], "mount release"))
+    prepared.await_in_sync()
+    assert node.read(f"{root}/local.env") == b"secret"
 
 
 def test_forget_keeps_ignored_files_unless_told_to_discard_them(
@@ -438,37 +445,37 @@ def test_a_private_mount_asks_for_its_passphrase_once_and_stays_private(
 
 
 def test_the_past_is_mounted_read_only_and_leaves_no_files_even_after_a_kill(
-    node: NodeProcess, root: str, idle: MountProcess
+    node: NodeProcess, root: str, prepared: MountProcess
 ) -> None:
     with Client(node.url, node.key) as client:
         then = client.stat(f"{root}/docs/deep/c.txt").updated_at
     wait_until(lambda: SystemClock().now_ms() > then + 10)
     node.put(f"{root}/a.txt", b"changed")
-    idle.flags = ("--snapshot", "unknown")
-    assert start_fails(idle).code == Exit.NOT_FOUND
-    idle.flags = ("--at", format_exact_time(then))
-    idle.start()
-    assert (idle.path / "a.txt").read_text() == "a.txt"
+    prepared.flags = ("--snapshot", "unknown")
+    assert start_fails(prepared).code == Exit.NOT_FOUND
+    prepared.flags = ("--at", format_exact_time(then))
+    prepared.start()
+    assert (prepared.path / "a.txt").read_text() == "a.txt"
     with pytest.raises(OSError, match="Read-only"):
-        (idle.path / "new.txt").write_text("new")
-    state = Path(idle.environment["XDG_STATE_HOME"])
+        (prepared.path / "new.txt").write_text("new")
+    state = Path(prepared.environment["XDG_STATE_HOME"])
     [scratch] = state.rglob("past")
     assert stat.S_IMODE(scratch.stat().st_mode) == 0o700
     (scratch / "left").touch()
-    idle.kill()
-    idle.start()
+    prepared.kill()
+    prepared.start()
     assert not (scratch / "left").exists()
-    assert idle.stop(signal.SIGINT) == Exit.OK
+    assert prepared.stop(signal.SIGINT) == Exit.OK
     assert not scratch.exists()
-    assert not os.path.ismount(idle.path)
+    assert not os.path.ismount(prepared.path)
 
 
 def test_a_snapshot_is_mounted_with_its_files(
-    node: NodeProcess, root: str, idle: MountProcess
+    node: NodeProcess, root: str, prepared: MountProcess
 ) -> None:
-    idle.run("snapshots", "create", "before", *node.client_flags)
+    prepared.run("snapshots", "create", "before", *node.client_flags)
     node.put(f"{root}/a.txt", b"changed")
-    idle.flags = ("--snapshot", "before")
-    idle.start()
-    assert names(idle.path) == ["a.txt", "docs/b.txt", "docs/deep/c.txt"]
-    assert (idle.path / "a.txt").read_text() == "a.txt"
+    prepared.flags = ("--snapshot", "before")
+    prepared.start()
+    assert names(prepared.path) == ["a.txt", "docs/b.txt", "docs/deep/c.txt"]
+    assert (prepared.path / "a.txt").read_text() == "a.txt"

@@ -10,6 +10,7 @@ import pytest
 
 from aeorsync.config.values import Exit
 from tests.mount.places import error_of, files_in, read_or_none
+from tests.support.idle import await_idle
 from tests.support.mounted import MountProcess
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
@@ -51,7 +52,8 @@ def test_a_mount_follows_its_node_to_another_address(laptop):
     with Relay(node.port) as moved:
         mount.run("addresses", "try", https_url(moved))
         wait_until(lambda: read_or_none(mount.path / "b") == b"/photos/b")
-        wait_until(lambda: node.read("/photos/new") == b"new")
+        await_idle(mount)
+        assert node.read("/photos/new") == b"new"
         (mount.path / "c").rename(mount.path / "renamed")
         assert node.read("/photos/renamed") == b"/photos/c"
 
@@ -63,7 +65,7 @@ def test_a_revoked_device_reads_nothing_new_and_keeps_its_unsent_files(laptop):
     node.request_json("DELETE", f"/auth/keys/{laptop.key_id}")
     laptop.relay.restore()
     assert error_of((mount.path / "a").read_bytes) == errno.EIO
-    wait_until(lambda: "access was revoked" in mount.status()["reason"])
+    wait_until(lambda: "access was revoked" in mount.read_status()["reason"])
     assert (mount.path / "new").read_bytes() == b"new"
     assert mount.stop() == Exit.PROBLEMS
     assert node.paths() == {"/photos/a", "/photos/b", "/photos/c", "/payroll/d"}
@@ -74,7 +76,7 @@ def test_a_device_that_may_only_read_changes_nothing_and_reports_its_changes(lap
     node, mount = laptop.node, laptop.mount
     assert error_of(lambda: (mount.path / "a").rename(mount.path / "renamed")) == errno.EACCES
     (mount.path / "new").write_bytes(b"new")
-    [problem] = mount.await_state("problems")["problems"]
+    [problem] = mount.idle_status()["problems"]
     assert problem["path"] == "new"
     assert files_in(mount.path) == {x: f"/photos/{x}".encode() for x in "abc"} | {"new": b"new"}
     assert node.paths() == {"/photos/a", "/photos/b", "/photos/c", "/payroll/d"}

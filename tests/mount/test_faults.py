@@ -12,6 +12,7 @@ import pytest
 
 from aeorsync.wire.limits import MIB
 from tests.mount.places import error_of, files_in, names_in, place_on
+from tests.support.idle import await_idle
 from tests.support.mounts import disk
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
@@ -79,7 +80,8 @@ def test_on_a_full_disk_reads_work_and_writes_fail_until_there_is_space(node, tm
         (small / "filler").unlink()
         (top / "new").write_bytes(b"new")
         expected = {"large": LARGE, "other": LARGE[1:], "new": b"new"}
-        wait_until(lambda: place.remote_files() == expected)
+        await_idle(place.mount)
+        assert place.remote_files() == expected
 
 
 class CommitCutter(Relay):
@@ -106,8 +108,8 @@ def test_a_rename_whose_response_is_lost_leaves_each_file_under_one_name(
         wait_until(lambda: place.read("e/0") == b"0")
         place.relay.restore()
         expected = {f"e/{number}": b"%d" % number for number in range(15)} | {"d/local": b"local"}
-        wait_until(lambda: files_in(top) == expected)
         assert place.mount.await_in_sync()["held"] == []
+        assert files_in(top) == expected
         assert place.remote_files() == expected
 
 
@@ -119,11 +121,11 @@ def test_a_file_that_a_node_drops_from_a_private_folder_stays_listed_and_is_repo
         top = place.start({"diary": b"secret"})
         [stored] = node.paths() - before
         node.delete(stored)
-        [problem] = place.mount.await_state("problems")["problems"]
+        [problem] = place.mount.idle_status()["problems"]
         assert (problem["path"], problem["why"], names_in(top)) == ("diary", "forged", ["diary"])
         place.mount.run("mount", "release", top)
-        wait_until(lambda: names_in(top) == [])
         place.mount.await_in_sync()
+        assert names_in(top) == []
 
 
 @pytest.mark.parametrize("was_listed", [False, True])
@@ -140,10 +142,10 @@ def test_a_release_deletes_a_private_file_that_fails_authentication_and_is_not_l
         node.put(stored, b"not encrypted with the folder's key")
         if not was_listed:
             place.start({})
-        [problem] = place.mount.await_state("problems")["problems"]
+        [problem] = place.mount.idle_status()["problems"]
         assert (problem["path"], problem["why"]) == ("diary", "forged")
         assert "local version" not in problem["message"]
         place.mount.run("mount", "release", place.mount.path)
-        wait_until(lambda: stored not in node.paths(), 20)
         place.mount.await_in_sync()
+        assert stored not in node.paths()
         assert place.remote_files() == files_in(place.mount.path) == {"other": b"other"}

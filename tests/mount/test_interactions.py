@@ -17,8 +17,9 @@ from aeorsync.folder.model import remote
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.wire.limits import MIB
 from tests.mount.places import PASSPHRASE, Place, files_in, names_in, place_on
+from tests.support.idle import await_idle
 from tests.support.mounted import copy_data
-from tests.support.nodes import NodeProcess, await_same_tree, pair, pause, wait_until
+from tests.support.nodes import NodeProcess, pair, pause, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -33,8 +34,8 @@ def place(node: NodeProcess, tmp_path: Path) -> Iterator[Place]:
         yield made
 
 
-def await_marker(place: Place, name: str) -> None:
-    """Wait until the mount has handled all earlier remote changes."""
+def sync_another_file(place: Place, name: str) -> None:
+    """Cause one more pass, which must not bring anything else back."""
     place.put(name, b"")
     place.await_shown(name, b"")
 
@@ -45,12 +46,13 @@ def test_a_server_restored_to_before_a_rename_keeps_its_only_copy(place, tmp_pat
     top = place.start({})
     (top / "old").rename(top / "new")
     place.put("later", b"never read")
-    wait_until((top / "later").exists)
+    await_idle(place.mount)
+    assert (top / "later").exists()
     assert place.mount.stop() == 0
     copy_data(place.node, tmp_path / "backup", place.node.data)
     place.mount.start()
-    place.await_shown("new", None)
     place.mount.await_in_sync()
+    assert not (top / "new").exists()
     assert place.remote_files() == files_in(top) == {"old": b"only copy"}
 
 
@@ -68,7 +70,8 @@ def test_a_file_stays_listed_if_a_restored_server_has_lost_its_new_mode(place, t
         ledger.journal.unreported_changes.update({"script": ChangeKind.EDITED})
     copy_data(place.node, tmp_path / "backup", place.node.data)
     place.mount.start()
-    wait_until(lambda: not os.access(top / "script", os.X_OK))
+    await_idle(place.mount)
+    assert not os.access(top / "script", os.X_OK)
     place.await_shown("script", b"text")
 
 
@@ -79,12 +82,13 @@ def test_directories_that_become_hidden_are_removed_and_return_with_the_access(p
     rules = [{f"{place.root}/closed/**": "--------"}, {"/**": "crudlify"}]
     place.mount.environment["AEORSYNC_KEY"] = place.server.make_key(rules=rules).key
     place.mount.start()
-    wait_until(lambda: names_in(top / "closed") == [])
     place.mount.await_in_sync()
+    assert names_in(top / "closed") == []
     assert place.mount.stop() == 0
     place.mount.environment["AEORSYNC_KEY"] = place.node.key
     place.mount.start()
-    wait_until(lambda: files_in(top) == files)
+    await_idle(place.mount)
+    assert files_in(top) == files
     assert place.remote_files() == files
 
 
@@ -104,7 +108,8 @@ def test_an_uncached_file_that_is_moved_into_a_pinned_directory_is_downloaded(pl
     place.mount.run("mount", "pin", top / "pinned")
     for name in names:
         (top / name).rename(top / "pinned" / name)
-    wait_until(lambda: all(place.is_local(f"pinned/{name}") for name in names))
+    await_idle(place.mount)
+    assert all(place.is_local(f"pinned/{name}") for name in names)
 
 
 def test_a_directory_that_is_renamed_repeatedly_leaves_no_empty_directories(place):
@@ -112,7 +117,7 @@ def test_a_directory_that_is_renamed_repeatedly_leaves_no_empty_directories(plac
     for number in range(4):
         (top / str(number)).rename(top / str(number + 1))
     place.mount.await_in_sync()
-    await_marker(place, "later")
+    sync_another_file(place, "later")
     assert names_in(top) == ["4", "later"]
 
 
@@ -131,7 +136,7 @@ def test_renaming_the_parent_of_a_private_folder_moves_that_folder(place):
     top = place.start({"a/plain": b"plain"})
     (top / "a").rename(top / "b")
     place.mount.await_in_sync()
-    await_marker(place, "later")
+    sync_another_file(place, "later")
     assert place.server.private(after, passphrase=PASSPHRASE).read(f"{after}/diary") == b"secret"
     assert names_in(top) == ["b", "later"]
 
@@ -139,7 +144,8 @@ def test_renaming_the_parent_of_a_private_folder_moves_that_folder(place):
 def test_a_removed_directory_with_ignored_files_on_the_server_is_not_an_unsent_change(place):
     top = place.start({IGNORE_FILE_NAME: b"*.key\n", "d/a.key": b"key", "d/b": b"b"})
     shutil.rmtree(top / "d")
-    wait_until(lambda: place.read("d/b") is None)
+    await_idle(place.mount)
+    assert place.read("d/b") is None
     assert place.mount.stop() == 0
     assert place.read("d/a.key") == b"key"
 
@@ -158,7 +164,8 @@ def test_a_renamed_directory_does_not_overwrite_remote_files_that_were_never_sho
     (top / "draft/report").write_bytes(b"ours")
     (top / "draft").rename(top / "final")
     place.relay.restore()
-    wait_until(lambda: {*files_in(top).values()} == {b"ours", b"theirs"})
+    await_idle(place.mount)
+    assert {*files_in(top).values()} == {b"ours", b"theirs"}
 
 
 def test_a_new_remote_file_is_shown_in_a_directory_whose_deletion_is_held(place):
@@ -167,26 +174,31 @@ def test_a_new_remote_file_is_shown_in_a_directory_whose_deletion_is_held(place)
     place.relay.cut()
     shutil.rmtree(top / "d")
     place.relay.restore()
-    wait_until(lambda: place.mount.status()["held"])
+    await_idle(place.mount)
+    assert place.mount.read_status()["held"]
     place.put("d/new", b"new")
-    wait_until(lambda: files_in(top) == {"d/new": b"new"})
+    await_idle(place.mount)
+    assert files_in(top) == {"d/new": b"new"}
 
 
 @pytest.mark.parametrize("path", ["d/new", "d/sub/new", "d/sub/old"])
 def test_a_file_from_another_node_is_shown_in_a_directory_that_the_mount_deleted(tmp_path, path):
     with pair(tmp_path) as (ours, theirs), place_on(ours, tmp_path) as place:
         top = place.start({"d/sub/old": b"old", "other": b"other"})
-        await_same_tree(ours, theirs)
+        await_idle(ours, theirs)
         pause(ours, theirs, is_paused=True)
         shutil.rmtree(top / "d")
-        wait_until(lambda: f"{place.root}/d" not in ours.paths())
-        await_marker(place, "later")
+        await_idle(place.mount)
+        assert f"{place.root}/d" not in ours.paths()
+        sync_another_file(place, "later")
         theirs.put(f"{place.root}/{path}", b"theirs")
         pause(ours, theirs, is_paused=False)
-        wait_until(lambda: files_in(top).get(path) == b"theirs", 15)
+        await_idle(ours, theirs)
         place.mount.await_in_sync()
+        assert files_in(top).get(path) == b"theirs"
         shutil.rmtree(top / "d")
-        wait_until(lambda: f"{place.root}/d" not in ours.paths(), 15)
+        await_idle(place.mount)
+        assert f"{place.root}/d" not in ours.paths()
 
 
 def test_directories_that_a_new_ignore_file_covers_are_never_shown(place):
@@ -196,19 +208,19 @@ def test_directories_that_a_new_ignore_file_covers_are_never_shown(place):
     place.put(f"d/{IGNORE_FILE_NAME}", b"build/\n")
     place.relay.restore()
     place.await_shown(f"d/{IGNORE_FILE_NAME}", b"build/\n")
-    await_marker(place, "later")
+    sync_another_file(place, "later")
     assert names_in(top / "d") == [IGNORE_FILE_NAME]
 
 
 def test_a_first_mount_shows_a_directory_that_exists_only_through_its_files(tmp_path):
     with pair(tmp_path) as (ours, theirs), place_on(ours, tmp_path) as place:
         place.put("d/sub/old", b"old")
-        await_same_tree(ours, theirs)
+        await_idle(ours, theirs)
         pause(ours, theirs, is_paused=True)
         ours.request_json("DELETE", f"/files{place.root}/d?recursive=true")
         theirs.put(f"{place.root}/d/sub/new", b"new")
         pause(ours, theirs, is_paused=False)
-        await_same_tree(ours, theirs)
+        await_idle(ours, theirs)
         assert files_in(place.start({})) == {"d/sub/new": b"new"}
         place.mount.await_in_sync()
 
@@ -224,9 +236,11 @@ def test_editing_a_conflict_copy_keeps_a_visible_version_that_was_fetched(
         visible = (top / "plan").read_bytes()
         (top / "plan").chmod(0o664)  # this fetches the file, and is not a change to upload
         (top / IGNORE_FILE_NAME).write_bytes(b"*.key\n")  # the conflict is listed again
-        wait_until(lambda: list(top.glob("plan?*")))
+        await_idle(place.mount)
+        assert list(top.glob("plan?*"))
         next(top.glob("plan?*")).write_bytes(b"edited")
-        wait_until(lambda: any(one["path"] == "plan" for one in place.mount.events("uploaded")))
+        await_idle(place.mount)
+        assert any(one["path"] == "plan" for one in place.mount.events("uploaded"))
         assert place.read("plan") == visible
 
 
@@ -237,15 +251,17 @@ def test_a_restored_private_folder_is_reported_and_a_release_accepts_its_files(n
         top = place.start({})
         (top / "old").rename(top / "new")
         place.put("later", b"never read")
-        wait_until((top / "later").exists)
+        await_idle(place.mount)
+        assert (top / "later").exists()
         assert place.mount.stop() == 0
         copy_data(node, tmp_path / "backup", node.data)
         place.mount.start()
-        problems = place.mount.await_state("problems")["problems"]
+        problems = place.mount.idle_status()["problems"]
         forged = {one["path"] for one in problems if one["why"] == "forged"}
         assert (forged, names_in(top)) == ({"later", "new", "old"}, ["later", "new"])
         place.mount.run("mount", "release", top)
-        wait_until(lambda: files_in(top) == {"old": b"only copy"})
+        await_idle(place.mount)
+        assert files_in(top) == {"old": b"only copy"}
 
 
 def test_an_uncached_file_that_is_renamed_to_an_ignore_file_applies_at_once(place):
@@ -267,8 +283,8 @@ def test_packing_refs_on_both_sides_does_not_rewind_an_uncached_branch(place):
     (top / "r/.git/packed-refs").write_text(f"{old} refs/heads/main\n{old} refs/heads/ours\n")
     place.put("r/.git/packed-refs", f"{old} refs/heads/theirs\n".encode())
     place.relay.restore()
-    wait_until(lambda: place.read("r/.git/refs/heads/ours"))
     place.mount.await_in_sync()
+    assert place.read("r/.git/refs/heads/ours")
     assert place.read("r/.git/refs/heads/main") == f"{new}\n".encode()
     assert not place.is_local("r/.git/objects/x")
 
@@ -285,7 +301,7 @@ def test_what_is_removed_during_the_download_of_a_pin_stays_removed(place, remov
     wait_until(lambda: place.relay.bytes_returned > before + 20_000)
     subprocess.run(["rm", "-r", top / removed], check=True)
     place.relay.rate = 0
-    wait_until(lambda: place.is_local("d/b"))
     place.mount.await_in_sync()
+    assert place.is_local("d/b")
     assert not (top / removed).exists()
     assert place.remote_files() == files_in(top) == {"d/b": b"kept"}

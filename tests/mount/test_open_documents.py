@@ -4,7 +4,8 @@ import pytest
 
 from aeorsync.errors import NotFoundError
 from tests.mount.places import place_on
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess
 
 DRAFT, THEIRS, OURS = b"draft\n", b"Bob's afternoon\ndraft\n", b"Ada's comma\ndraft\n"
 
@@ -21,14 +22,17 @@ def receive(place, name, data):
     """Store a version on the server, and wait for it in the mount without reading it."""
     place.put(name, data)
     path = place.mount.path / name
-    wait_until(lambda: path.exists() and path.stat().st_size == len(data))
+    await_idle(place.mount)
+    assert path.exists()
+    assert path.stat().st_size == len(data)
 
 
 def versions_after_save(place, name):
     path = place.mount.path / name
     path.with_suffix(".tmp").write_bytes(OURS)
     path.with_suffix(".tmp").replace(path)
-    wait_until(lambda: place.read(name) == OURS)
+    await_idle(place.mount)
+    assert place.read(name) == OURS
     try:
         conflict = place.server.conflict(f"{place.root}/{name}")
     except NotFoundError:
@@ -41,9 +45,11 @@ def test_a_save_over_an_unread_conflict_replaces_none_of_its_versions(place):
     receive(place, name, DRAFT)
     base = place.server.stat(path).etag
     (place.mount.path / name).write_bytes(b"first save\n")
-    wait_until(lambda: place.read(name) == b"first save\n")
+    await_idle(place.mount)
+    assert place.read(name) == b"first save\n"
     place.server.put(path, THEIRS, base=base)
-    wait_until(lambda: (place.mount.path / name).stat().st_size == len(THEIRS))
+    await_idle(place.mount)
+    assert (place.mount.path / name).stat().st_size == len(THEIRS)
     assert versions_after_save(place, name) == {b"first save\n", THEIRS, OURS}
 
 
@@ -55,7 +61,8 @@ def test_a_save_conflicts_with_a_remote_edit_unless_it_was_read(
     name = f"document-{is_local}-{reopens}"
     if is_local:
         (place.mount.path / name).write_bytes(DRAFT)
-        wait_until(lambda: place.read(name) == DRAFT)
+        await_idle(place.mount)
+        assert place.read(name) == DRAFT
     else:
         receive(place, name, DRAFT)
     assert (place.mount.path / name).read_bytes() == DRAFT

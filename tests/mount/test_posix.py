@@ -54,11 +54,12 @@ def test_the_time_of_a_directory_changes_when_an_uncached_file_arrives_or_goes(p
         lambda: (top / "d/c").rename(top / "e/moved"),
         lambda: (top / "e/moved").rename(top / "d/back"),
     ]
+    place.mount.await_in_sync()
     for change in changes:
-        place.mount.await_in_sync()
         os.utime(top / "d", (1000, 1000))
         change()
-        wait_until(lambda: (top / "d").stat().st_mtime > 1000)
+        place.mount.await_in_sync()
+        assert (top / "d").stat().st_mtime > 1000
 
 
 def test_signals_during_the_first_write_do_not_restart_the_download(place):
@@ -83,9 +84,8 @@ def test_offline_a_cached_directory_can_be_renamed_and_pinned(place):
     assert place.is_local("c/d/4")
     place.relay.restore()
     expected = {"moved/1": b"1", "moved/b/2": b"2", "c/3": b"3", "c/d/4": b"4"}
-    wait_until(lambda: place.remote_files() == expected)
     assert place.mount.await_in_sync()["conflicts"] == []
-    assert files_in(top) == expected
+    assert place.remote_files() == files_in(top) == expected
 
 
 def test_stopping_the_mount_during_a_save_does_not_publish_half_a_file(place):

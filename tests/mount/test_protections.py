@@ -16,6 +16,7 @@ from aeorsync.runtime import private_marker
 from tests.mount.places import Place, error_of, files_in, place_on
 from tests.support.commands.recommended import advised
 from tests.support.desktop_page import computer_with_page
+from tests.support.idle import await_idle
 from tests.support.mounted import MountProcess, copy_data
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
@@ -99,14 +100,19 @@ def test_a_private_folder_that_is_copied_into_a_plain_mount_is_not_uploaded(
     shutil.copy(tmp_path / "diary" / private_marker.FILE, top / "diary")
     (top / "diary/page").write_text("secret")
     (top / "public").write_text("public")
-    wait_until(lambda: place.read("public") and place.mount.status()["problems"])
+    await_idle(place.mount)
+    assert place.read("public")
+    assert place.mount.read_status()["problems"]
     (top / "diary").chmod(0o750)  # a scan of only this path must not clear its problem
     (top / "later").write_text("later")
-    wait_until(lambda: place.read("later") and not place.mount.status()["waiting"])
+    await_idle(place.mount)
+    assert place.read("later")
+    assert not place.mount.read_status()["waiting"]
     assert [problem["path"] for problem in place.mount.status()["problems"]] == ["diary"]
     assert place.remote_files() == {"public": b"public", "later": b"later"}
     place.mount.run("private", "unmark", top / "diary", "--yes")
-    wait_until(lambda: place.read("diary/page") == b"secret")
+    await_idle(place.mount)
+    assert place.read("diary/page") == b"secret"
 
 
 def test_a_sync_inside_a_mount_may_not_feed_it(place: Place) -> None:
@@ -202,7 +208,8 @@ def test_a_metered_network_pauses_a_mount_until_it_is_left(place: Place) -> None
     (top / "a").write_bytes(b"a")
     assert (place.mount.status()["state"], place.read("a")) == ("paused", None)
     pauses.end_metered()
-    wait_until(lambda: place.read("a") == b"a")
+    await_idle(place.mount)
+    assert place.read("a") == b"a"
 
 
 def test_a_folder_in_a_mount_is_not_converted_to_a_private_one(place: Place) -> None:
@@ -230,7 +237,6 @@ def test_a_mount_syncs_after_its_home_directory_is_copied(
     subprocess.run(["cp", option, tmp_path / "old disk", top.parent], check=True)
     place.mount.start()
     (top / "today").write_bytes(b"6")
-    place.await_shown("d/changed", b"elsewhere")
     assert place.mount.await_in_sync()["state"] == "in-sync"
     expected = {"online": b"1", "d/pinned": b"2", "d/changed": b"elsewhere"}
     assert place.remote_files() == files_in(top) == {**expected, "unsent": b"5", "today": b"6"}
@@ -249,7 +255,7 @@ def test_the_advice_after_a_server_is_reinstalled_keeps_all_local_files(tmp_path
             mount.environment["AEORSYNC_KEY"] = new.key
             with mount:
                 (mount.path / "today").write_bytes(b"today")
-                wait_until(lambda: "--keep-files" in mount.status()["reason"])
+                wait_until(lambda: "--keep-files" in mount.read_status()["reason"])
                 advice = advised(mount.status()["reason"], "mount forget")
                 assert mount.unmount() == Exit.PROBLEMS
             assert "today" in mount.run("mount", "forget", mount.path, code=Exit.PROBLEMS).stderr
@@ -275,6 +281,7 @@ def test_cached_files_that_a_restored_server_has_lost_are_uploaded_again(
         assert place.mount.stop() == Exit.OK
         copy_data(node, tmp_path / "backup", node.data)
         place.mount.start()
-        wait_until(lambda: place.remote_files() == cached)
+        await_idle(place.mount)
+        assert place.remote_files() == cached
         assert {path: (top / path).read_bytes() for path in cached} == cached
         assert "uncached" in [event["path"] for event in place.mount.events("noted")]

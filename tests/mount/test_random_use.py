@@ -17,8 +17,9 @@ import pytest
 
 from aeorsync.runtime import private_marker
 from tests.mount.places import Place, files_in, place_on
+from tests.support.idle import await_idle
 from tests.support.mounted import MountProcess
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes import NodeProcess
 
 SEEDS = range(int(os.environ.get("MOUNT_SEEDS", "4")))
 DIRECTORIES = ("d", "e", "d/d", "e/d")
@@ -91,11 +92,11 @@ def fill_from_server(place: Place, model: Path, source: random.Random) -> None:
 
     place.put("marker", marker := source.randbytes(8))
     (model / "marker").write_bytes(marker)
-    place.await_shown("marker", marker)
     place.mount.await_in_sync()
-    wait_until(lambda: describe(place.mount.path) == describe(model))
-    for path in replaced:  # a save without reopening the file would rightly be a conflict
-        place.await_shown(path, (model / path).read_bytes())
+    assert describe(place.mount.path) == describe(model)
+    # A save without reopening the file would rightly be a conflict.
+    for path in ("marker", *replaced):
+        assert (place.mount.path / path).read_bytes() == (model / path).read_bytes()
 
 
 @pytest.mark.parametrize("seed", SEEDS)
@@ -144,6 +145,7 @@ def test_no_line_is_lost_while_two_mounts_append_to_the_same_files(node, tmp_pat
 
         with ThreadPoolExecutor() as pool:
             written = dict(zip(mounts, pool.map(append_lines, mounts), strict=True))
+        await_idle(*mounts.values())
         for mount in mounts.values():
             mount.await_in_sync()
         for name, path in own.items():
@@ -158,4 +160,5 @@ def test_no_line_is_lost_while_two_mounts_append_to_the_same_files(node, tmp_pat
                 x for data in files_in(mount.path).values() for x in (data or b"").splitlines()
             }
 
-        wait_until(lambda: all(lines <= shown_lines(mount) for mount in mounts.values()))
+        await_idle(*mounts.values())
+        assert all(lines <= shown_lines(mount) for mount in mounts.values())

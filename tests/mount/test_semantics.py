@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from aeorsync.wire.limits import KIB, MIB
-from tests.mount.places import Place, error_of, files_in, names_in, place_on
+from tests.mount.places import Place, error_of, files_in, names_in, place_on, read_or_none
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 
 LARGE = random.Random(1).randbytes(3 * MIB)
@@ -45,7 +46,7 @@ def test_offline_the_tree_is_listed_and_an_uncached_read_fails_with_eio(place):
     assert error_of(lambda: (top / "a/b/unseen").chmod(0o700)) == errno.EHOSTDOWN
     (top / "seen").rename(top / "moved")
     place.relay.restore()
-    place.await_shown("a/b/unseen", b"remote")
+    wait_until(lambda: read_or_none(top / "a/b/unseen") == b"remote")
     place.mount.await_in_sync()
     assert place.remote_files() == {"moved": b"cached", "a/b/unseen": b"remote"}
 
@@ -81,8 +82,9 @@ def test_emptying_the_backing_folder_deletes_nothing_on_the_server(place):
     (backing / "link").unlink()
     (backing / ".aeorsyncignore").unlink()
     place.mount.start()
-    wait_until(lambda: files_in(top) == before and place.is_local(".aeorsyncignore"))
     place.mount.await_in_sync()
+    assert files_in(top) == before
+    assert place.is_local(".aeorsyncignore")
     assert (place.remote_files(), (top / "link").readlink()) == (before, Path("d"))
 
 
@@ -95,7 +97,8 @@ def test_a_remote_edit_gets_a_new_inode_and_an_open_file_keeps_its_version(place
         place.await_shown("file", b"new")
         assert (top / "file").stat().st_ino != os.fstat(old.fileno()).st_ino
         assert first + old.readall() == LARGE
-    wait_until(lambda: names_in(top) == ["file"])
+    await_idle(place.mount)
+    assert names_in(top) == ["file"]
     assert not place.is_local("file")
 
 
@@ -109,7 +112,8 @@ def test_an_edit_on_both_sides_keeps_both_versions(place, mode):
     place.put("plan.txt", b"theirs")
     place.relay.restore()
     ours = b"base ours" if mode == "ab" else b" ours"
-    wait_until(lambda: set(files_in(top).values()) == {ours, b"theirs"})
+    await_idle(place.mount)
+    assert set(files_in(top).values()) == {ours, b"theirs"}
 
 
 @plain_only
@@ -118,9 +122,10 @@ def test_a_remote_edit_does_not_replace_a_file_that_is_open_for_writing(place):
     with (top / "plan.txt").open("r+b") as file:
         place.put("plan.txt", b"theirs")
         place.put("later", b"x")
-        place.await_shown("later", b"x")
+        wait_until(lambda: read_or_none(top / "later") == b"x")  # an open file is not idle
         file.write(b"ours")
-    wait_until(lambda: set(files_in(top).values()) == {b"ours", b"theirs", b"x"})
+    await_idle(place.mount)
+    assert set(files_in(top).values()) == {b"ours", b"theirs", b"x"}
 
 
 @plain_only
@@ -131,8 +136,8 @@ def test_a_remote_edit_wins_over_a_deletion_that_had_not_seen_it(place):
     place.put("d/file", b"new")
     place.put("d/other", b"other")
     place.relay.restore()
-    wait_until(lambda: files_in(top) == {"d/file": b"new", "d/other": b"other"})
     place.mount.await_in_sync()
+    assert files_in(top) == {"d/file": b"new", "d/other": b"other"}
     assert place.remote_files() == files_in(top)
 
 
@@ -166,8 +171,8 @@ def test_ignored_files_are_neither_shown_nor_sent_under_an_ignored_name(place):
     assert names_in(top) == [".aeorsyncignore", "b", "c.log"]
     (top / "b").rename(top / "b.key")
     place.put(".aeorsyncignore", b"*.key\n*.log\n")
-    wait_until(lambda: not (top / "c.log").exists())
     place.mount.await_in_sync()
+    assert not (top / "c.log").exists()
     assert (top / "b.key").read_bytes() == b"2"
     assert set(place.remote_files()) == {".aeorsyncignore", "a.key", "c.log"}
 
@@ -185,7 +190,8 @@ def test_a_mapped_write_and_a_write_to_a_removed_file_work(place):
         file.write(b"C")
         assert os.pread(file.fileno(), 10, 0) == b"Content"
     expected = {"mapped": LARGE[:MIB] + b"edit" + LARGE[MIB + 4 :]}
-    wait_until(lambda: place.remote_files() == expected)
+    await_idle(place.mount)
+    assert place.remote_files() == expected
 
 
 @plain_only
@@ -218,7 +224,9 @@ def test_eviction_spares_pinned_open_and_unsent_files(place):
     (top / "open").write_bytes(LARGE[1:])
     with (top / "open").open("rb"):
         (top / "closed").write_bytes(LARGE[2:])
-        wait_until(lambda: not place.is_local("closed") and place.is_local("pinned/later"))
+        await_idle(place.mount)
+        assert not place.is_local("closed")
+        assert place.is_local("pinned/later")
         assert place.is_local("open")
     wait_until(lambda: not place.is_local("open"))
     expected = {
@@ -239,5 +247,5 @@ def test_eviction_spares_pinned_open_and_unsent_files(place):
 def test_a_remote_rename_of_most_files_is_not_a_mass_deletion(place):
     top = place.start({f"a/{number}": b"%d" % number for number in range(30)})
     place.server.move(f"{place.root}/a", f"{place.root}/b")
-    wait_until(lambda: names_in(top) == ["b"])
-    assert (len(names_in(top / "b")), place.mount.await_in_sync()["held"]) == (30, [])
+    assert place.mount.await_in_sync()["held"] == []
+    assert (names_in(top), len(names_in(top / "b"))) == (["b"], 30)

@@ -12,6 +12,7 @@ import pytest
 
 from aeorsync.wire.limits import KIB, MIB
 from tests.mount.places import Place, error_of, names_in, place_on
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.small_disk import fill_disk, tmpfs
 
@@ -60,7 +61,8 @@ def test_reading_three_times_the_disk_leaves_room_for_a_save(place, disk):
         assert (top / path).read_bytes() == data
         assert free_bytes(disk) >= RESERVE
     (top / "letter").write_bytes(photos["photos/0"][1:])
-    wait_until(lambda: place.read("letter") == photos["photos/0"][1:])
+    await_idle(place.mount)
+    assert place.read("letter") == photos["photos/0"][1:]
 
 
 @pytest.mark.parametrize(
@@ -93,7 +95,8 @@ def test_offline_a_full_disk_fails_the_write_and_keeps_every_unsent_file(place, 
     (top / "online").unlink()
     place.relay.restore()
     expected = {path.removeprefix("./"): data for path, data in saved.items()}
-    wait_until(lambda: place.remote_files() == expected | {"note": b"a small file still fits"})
+    await_idle(place.mount)
+    assert place.remote_files() == expected | {"note": b"a small file still fits"}
 
 
 def test_a_file_that_cannot_fit_fails_unpublished_and_the_next_one_is_written(place):
@@ -103,7 +106,8 @@ def test_a_file_that_cannot_fit_fails_unpublished_and_the_next_one_is_written(pl
         assert error_of(lambda: write_all(file.fileno(), data)) == errno.ENOSPC
         assert place.read("large") is None
     (top / "next").write_bytes(data[: 5 * MIB])
-    wait_until(lambda: place.read("next") == data[: 5 * MIB])
+    await_idle(place.mount)
+    assert place.read("next") == data[: 5 * MIB]
 
 
 def test_files_can_be_deleted_after_another_program_has_filled_the_disk(place, disk):

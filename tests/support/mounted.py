@@ -19,12 +19,13 @@ from typing import Any, Self
 
 import pytest
 
+from aeorsync.cli.mount.status import _mount_to_dict, read_mount_status
 from aeorsync.config.mounts import MountState, mount_states
 from aeorsync.folder.on_demand.status import find_unsent
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
 from tests.support import probed_client
-from tests.support.idle import Activity
+from tests.support.idle import Activity, await_idle
 from tests.support.nodes import NodeProcess, wait_until
 
 TIMEOUT_S = 120
@@ -163,13 +164,24 @@ class MountProcess:
         status: dict[str, Any] = json.loads(done.stdout)["mounts"][0]
         return status
 
+    def read_status(self) -> dict[str, Any]:
+        """Return the same as `status` without starting a process."""
+        state = self.state
+        status = _mount_to_dict(state, read_mount_status(state))
+        return dict(json.loads(json.dumps(status)))
+
+    def idle_status(self) -> dict[str, Any]:
+        """Wait until the mount is idle, and return its status."""
+        await_idle(self, seconds=TIMEOUT_S)
+        return self.read_status()
+
     def await_state(self, *states: str) -> dict[str, Any]:
-        """Wait until the status has one of some states, and return it."""
+        """Wait for a state in which the mount is never idle, and return the status."""
         found: dict[str, Any] = {}
 
         def has_state() -> bool:
             assert self.is_running, self.output
-            found.update(self.status())
+            found.update(self.read_status())
             return found["state"] in states
 
         try:
@@ -179,21 +191,11 @@ class MountProcess:
         return found
 
     def await_in_sync(self) -> dict[str, Any]:
-        """Wait until all local changes are uploaded, and return the status. Conflicts may remain.
-
-        The mount may not have heard of a remote change yet; wait for that in the tree itself.
-        """
-        state = self.state
-
-        def is_uploaded() -> bool:
-            assert self.is_running, self.output
-            return not find_unsent(state.backing, state.record.ledger)
-
-        try:
-            wait_until(is_uploaded, TIMEOUT_S)
-        except TimeoutError as error:
-            raise TimeoutError(f"unsent: {self.status()}\n{self.output[-4000:]}") from error
-        return self.await_state("in-sync", "conflicts")
+        """Wait until the mount is idle, and check and return the status. Conflicts may remain."""
+        status = self.idle_status()
+        assert status["state"] in {"in-sync", "conflicts"}, (status, self.output[-4000:])
+        assert not find_unsent(self.state.backing, self.state.record.ledger)
+        return status
 
     def wait(self) -> int:
         """Wait until the process has exited, and return its exit code."""
