@@ -94,7 +94,8 @@ def _queued_work(folder: FolderSync) -> Iterator[str]:
         # The kernel reports a close only after the program has continued.
         yield f"files open for writing: {sorted(paths)}"
     if not _calls(FolderSync._wait_for_trigger, self=folder):
-        yield f"a pass is running or will be retried ({loops[0].cr_await.__qualname__})"
+        step = getattr(loops[0].cr_await, "__qualname__", "starting")
+        yield f"a pass is running or will be retried ({step})"
         return
     triggers, meter = _local(loops[0], "triggers"), _local(loops[0], "meter")
     transfers, watcher = folder._open_pair.transfers, _watcher(folder)
