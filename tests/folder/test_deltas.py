@@ -2,13 +2,15 @@
 
 from collections.abc import AsyncGenerator, Sequence
 from random import Random
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from pyfastcdc import FastCDC
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.hashing import chunk_id
+from aeorsync.folder.chunks import find_delta_bases
+from aeorsync.folder.model.local import CHUNK_REFERENCE
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.limits import KIB
@@ -97,15 +99,15 @@ def test_swapped_halves_transfer_only_their_seams_if_the_other_chunks_stay(
     assert received < 3000
 
 
-def test_edits_in_chunks_of_unequal_sizes_are_downloaded_as_deltas(a: Person, b: Person) -> None:
+def test_each_edited_chunk_gets_its_old_version_as_a_base_although_sizes_differ() -> None:
     """The downloading client does not know the sizes of new chunks, so it misjudges offsets."""
-    by_size = sorted(split(seeded_bytes(6_000_000))[:-1], key=len)
-    chunks = [*by_size[:2], *by_size[-2:]]
-    a.write("f", b"".join(chunks))
-    sync(a, b)
-    # The first 64 KiB of a chunk have no influence on where it ends.
-    _, received = measure_transfer(a, b, b"".join(b"edit" + chunk[4:] for chunk in chunks))
-    assert received < 3000
+    sizes = [70 * KIB] * 3 + [250 * KIB] * 3
+    old, new = ([chunk_id(b"%s %d" % (age, at)) for at in range(6)] for age in (b"old", b"new"))
+    download = Mock()
+    download.synced.chunks = b"".join(map(CHUNK_REFERENCE.pack, old, sizes))
+    download.remote.chunks, download.remote.size = b"".join(new), sum(sizes)
+    bases = find_delta_bases(download, old)
+    assert [old[at] in bases[new[at]] for at in range(6)] == [True] * 6
 
 
 @pytest.mark.parametrize("size", [200_000, 3_000_000], ids=["small", "large"])
