@@ -1,6 +1,7 @@
 """Fixtures: a folder and its ledger for disk tests, and users and a node for sync tests."""
 
 import asyncio
+import inspect
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, nullcontext
@@ -13,12 +14,43 @@ from aeorsync.folder import transfers
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.options import Options
+from aeorsync.runtime.concurrency import threads
 from aeorsync.wire.limits import KIB
 from tests.folder.scenarios import NO_DELETE_LIMIT, InProcessPerson, Person, PersonFactory
+from tests.support.crews import InlineCrew
 from tests.support.folders import ScannedFolder
 from tests.support.hosts import Host
 from tests.support.nodes import NodeProcess
 from tests.support.restricted import selection
+
+_RULE_MODULES = frozenset(
+    (
+        "test_concurrent_versions",
+        "test_conflicts",
+        "test_deletion_guard",
+        "test_deselection",
+        "test_desktop_trash",
+        "test_device_grants",
+        "test_empty_files",
+        "test_exclusions",
+        "test_file_identity",
+        "test_fresh_start",
+        "test_git",
+        "test_ignoring",
+        "test_keys",
+        "test_local_state",
+        "test_merge_policy",
+        "test_missing_files",
+        "test_mode_changes",
+        "test_modes",
+        "test_private",
+        "test_restricted_disks",
+        "test_server_rollback",
+        "test_status",
+        "test_withholding",
+    )
+)
+"""Modules that test what a pass decides. The others also test how its threads work together."""
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
@@ -31,6 +63,26 @@ def restricted_system(request: pytest.FixtureRequest) -> Iterator[None]:
     system = getattr(request, "param", None)
     with selection.running_on(system, request) if system else nullcontext():
         yield
+
+
+@pytest.fixture(autouse=True)
+def _rules_without_threads(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Make blocking calls in the event loop, which halves the cost of a pass.
+
+    Async tests, which watch folders, keep their threads, and so do those that use `real_threads`.
+    """
+    is_inline = (
+        request.path.stem in _RULE_MODULES
+        and not inspect.iscoroutinefunction(request.function)
+        and "real_threads" not in request.fixturenames
+    )
+    with threads.use_worker_pool(InlineCrew()) if is_inline else nullcontext():
+        yield
+
+
+@pytest.fixture
+def real_threads() -> None:
+    """Keep the worker threads in a test of a rule module, so that a call may wait for another."""
 
 
 @pytest.fixture

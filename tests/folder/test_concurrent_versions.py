@@ -114,6 +114,7 @@ def scan_while_etags_are_void(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.parametrize("is_scan_late", [False, True], ids=["any scan", "late scan"])
 @pytest.mark.parametrize("is_bob_later", [False, True])
+@pytest.mark.usefixtures("real_threads")
 def test_after_clusters_merge_an_offline_deletion_removes_only_the_version_it_saw(
     person: PersonFactory,
     hosts: Callable[..., Host],

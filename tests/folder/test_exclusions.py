@@ -20,11 +20,11 @@ from tests.folder.scenarios import (
     PersonFactory,
     are_equal,
     create_and_sync,
+    idle,
     names_on_server,
     paths_and_reasons,
     sync,
     sync_with_failure,
-    wait_for_content,
     watching_all,
 )
 from tests.support.mounts import mounted
@@ -179,12 +179,14 @@ async def test_a_directory_that_replaces_an_outside_link_is_synced_immediately(
     async with watching_all(a, b):
         b.write("films/two", "2")
         a.create_files("x")
-        await wait_for_content(b, "x", "x")
+        await idle(a, b)
+        assert b.read("x") == "x"
         a.delete("films")
         (tmp_path / "large/three").write_text("3")
         (tmp_path / "large").rename(a.path / "films")
-        await wait_for_content(a, "films/two", "2")
-        await wait_for_content(b, "films/three", "3")
+        await idle(a, b)
+        assert a.read("films/two") == "2"
+        assert b.read("films/three") == "3"
     assert a.names == b.names == ["films", "films/one", "films/three", "films/two", "x"]
 
 

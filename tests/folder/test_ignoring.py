@@ -24,9 +24,9 @@ from tests.folder.scenarios import (
     PersonFactory,
     are_equal,
     create_and_sync,
+    idle,
     names_on_server,
     sync,
-    wait_for_content,
     watching_all,
 )
 
@@ -88,14 +88,17 @@ async def test_the_watcher_applies_changed_ignore_rules_immediately(a: Person, b
     await a.sync_async()
     async with watching_all(a, b):
         a.write(IGNORE_FILE_NAME, "docs/\n")
-        await wait_for_content(b, "build/deep/x", "build/deep/x")
+        await idle(a, b)
+        assert b.read("build/deep/x") == "build/deep/x"
         a.write("build/deep/x", "2")
-        await wait_for_content(b, "build/deep/x", "2")
+        await idle(a, b)
+        assert b.read("build/deep/x") == "2"
         # A newly ignored file stays on both sides and is no longer synced.
         a.write("docs/y", "2")
         b.delete("docs/y")
         b.create_files("build/z")
-        await wait_for_content(a, "build/z", "build/z")
+        await idle(a, b)
+        assert a.read("build/z") == "build/z"
     await asyncio.to_thread(sync, a, b)
     assert (a.read("docs/y"), "docs/y" in b.names) == ("2", False)
     a.write(IGNORE_FILE_NAME, "")
@@ -228,7 +231,8 @@ async def test_the_watcher_uploads_included_files_in_subdirectories_immediately(
     a.create_files("docs/deep/x.txt")
     async with watching_all(a, b):
         a.write("docs/deep/x.txt", "2")
-        await wait_for_content(b, "docs/deep/x.txt", "2")
+        await idle(a, b)
+        assert b.read("docs/deep/x.txt") == "2"
 
 
 def test_a_deleted_directory_is_removed_once_its_last_ignored_file_is_gone(
@@ -262,11 +266,14 @@ async def test_the_watcher_drops_the_rules_of_a_project_that_was_moved_aside(
     a.create_files("site/public/old", "site/index")
     async with watching_all(a, b):
         a.move("site", "site-old")
-        await wait_for_content(b, "site-old/index", "site/index")
+        await idle(a, b)
+        assert b.read("site-old/index") == "site/index"
         a.create_files("site/public/first")
-        await wait_for_content(b, "site/public/first", "site/public/first")
+        await idle(a, b)
+        assert b.read("site/public/first") == "site/public/first"
         a.create_files("site/public/second")
-        await wait_for_content(b, "site/public/second", "site/public/second")
+        await idle(a, b)
+        assert b.read("site/public/second") == "site/public/second"
 
 
 def apple_double(fork_size: int) -> bytes:

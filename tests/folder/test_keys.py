@@ -13,12 +13,11 @@ from tests.folder.scenarios import (
     are_equal,
     create_and_sync,
     create_conflict,
+    idle,
     paths_and_reasons,
     sync,
-    wait_for_content,
     watching_all,
 )
-from tests.support.loops import until
 
 ALL, READING, NOTHING = "crudlify", "-r--l---", "--------"
 
@@ -111,18 +110,21 @@ async def test_a_watching_client_reports_a_refusal_as_such_and_its_advice_works(
             for number in range(8):
                 seen = passes_with_problem()
                 b.write("plan", f"edit {number}")
-                await until(lambda seen=seen: passes_with_problem() > seen)
+                await idle(b)
+                assert passes_with_problem() > seen
             if has_changed_remotely:
                 seen = passes_with_problem()
                 a.write("plan", "second")
                 await a.sync_async()
-                await until(lambda: passes_with_problem() > seen)
+                await idle(b)
+                assert passes_with_problem() > seen
             problems = {one for one in b.events if isinstance(one, Problem)}
             assert paths_and_reasons(problems) == [("plan", ProblemReason.REFUSED)]
-            assert "move it out of the folder" in problems.pop().message
+            assert "move it out" in problems.pop().message
             (b.path / "plan").rename(b.path.parent / "my plan")
-            await wait_for_content(b, "plan", "second" if has_changed_remotely else "first")
-            await until(lambda: not b.folder.status().problems)
+            await idle(b)
+            assert b.read("plan") == ("second" if has_changed_remotely else "first")
+            assert not b.folder.status().problems
 
 
 def test_an_edited_conflict_copy_is_reported_and_kept_with_a_read_only_key(

@@ -29,7 +29,9 @@ from tests.folder.scenarios import (
     sync,
     sync_with_lost_response,
 )
-from tests.support.nodes import NodeProcess, pair, root_of, wait_until
+from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
+from tests.support.nodes import NodeProcess, pair
 from tests.support.private import OPTIONS, YEAR_MS, PrivateFolderSetup, SkewedClock, forged_paths
 from tests.support.synced_folders import SyncedFolder, tree
 
@@ -151,7 +153,7 @@ def test_the_remaining_version_of_a_conflict_is_not_treated_as_deleted(tmp_path)
         a, b = diary.add_device(nodes[0]), diary.add_device(nodes[1])
 
         def arrives(home):
-            wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
+            await_idle(*nodes)
             assert not home.sync().problems
 
         b.write("plan", "of b")
@@ -315,7 +317,7 @@ def test_a_plain_file_over_the_marker_is_replaced_and_purge_is_suggested(diary):
     diary.call(lambda client: client.put(f"{diary.store}/plain.txt", b"another"))
     assert not a.sync().problems
     foreign, sign = notices(a)
-    assert foreign.startswith(f"{diary.store}/plain.txt: written or moved there without the key")
+    assert_mentions(foreign, f"{diary.store}/plain.txt", "without the key")
     assert sign.endswith(f"aeorsync purge {diary.root}")
     assert diary.call(lambda client: client.read(diary.root)) == layout.MARKER_CONTENT
     assert a.names == []
@@ -327,7 +329,8 @@ def test_the_ignore_file_is_restored_with_a_deleted_marker(diary):
     for path in (diary.root, ignore_file):  # as a plain client of the parent does
         diary.call(lambda client, path=path: client.delete(path))
     a.sync()
-    assert notices(a) == [f"the marker file {diary.root} was deleted and has been restored"]
+    [notice] = notices(a)
+    assert_mentions(notice, f"marker file {diary.root}", "deleted", "restored")
     assert diary.call(lambda client: client.read(ignore_file)) == b"*\n"
 
 

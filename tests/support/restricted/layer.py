@@ -5,7 +5,8 @@ import os
 import re
 import stat
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, BinaryIO, Final, NamedTuple
@@ -46,8 +47,18 @@ class _Entry(NamedTuple):
 
 def _absolute(target: StrPath | int, directory: int | None = None) -> str:
     if isinstance(target, int):
-        return str(Path(f"/proc/self/fd/{target}").readlink())
-    return str(Path(Path.cwd() if directory is None else _absolute(directory), target))
+        return os.readlink(f"/proc/self/fd/{target}")  # noqa: PTH115
+    path = os.fspath(target)
+    if path.startswith("/"):
+        return _join("", path)
+    return _join(str(Path.cwd()) if directory is None else _absolute(directory), path)
+
+
+def _join(parent: str, path: str) -> str:
+    """Join and normalize as `Path` does, which is too slow to use for each system call."""
+    joined = f"{parent}/{path}" if parent and not path.startswith("/") else path
+    is_normal = "//" not in f"{joined}/" and "/./" not in f"/{joined}/" and joined
+    return joined if is_normal else str(Path(parent, path))
 
 
 def _error(kind: type[OSError], number: int, name: object = None) -> OSError:
@@ -59,6 +70,7 @@ class _RestrictedFiles:
 
     def __init__(self, system: System, trees: re.Pattern[str]) -> None:
         self._system, self._trees = system, trees
+        self._name_error = cache(system.name_error)
         self._real = SimpleNamespace(**vars(files))
 
     def _find(self, path: StrPath, directory: int | None = None, access: str = "") -> _Entry:
@@ -69,18 +81,20 @@ class _RestrictedFiles:
         first = max(0, len(names) - absolute[tree.end() :].count("/")) if tree else len(names)
         base = "" if directory is None else f"/proc/self/fd/{directory}"
         for at in range(first, len(names)):
-            names[at] = self._look_up(Path(base, "/".join(names[:at])), names[at])
-        entry = _Entry("/".join(names), str(Path(base, "/".join(names))))
+            names[at] = self._look_up(
+                _join(base, "/".join(names[:at])) if at else base or ".", names[at]
+            )
+        entry = _Entry("/".join(names), _join(base, "/".join(names)))
         if self._system.volume.has_mandatory_locks and programs.is_denied(entry.absolute, access):
             raise _error(FileInUseError, errno.EBUSY, os.fspath(path))
         return entry
 
-    def _look_up(self, parent: Path, name: str) -> str:
+    def _look_up(self, parent: str, name: str) -> str:
         if name in {"", "."}:
             return name
-        if not self._system.has(Capability.ANY_NAME) and (reason := self._system.name_error(name)):
+        if not self._system.has(Capability.ANY_NAME) and (reason := self._name_error(name)):
             raise ImpossibleNameError(errno.EINVAL, reason, name)
-        if os.path.lexists(parent / name):
+        if os.path.lexists(f"{parent}/{name}"):
             return name
         try:
             with os.scandir(parent) as entries:
@@ -112,6 +126,9 @@ class _RestrictedFiles:
         return self._real.open_directory(self._find(path).path)
 
     def open_subdirectory(self, name: str, directory: int) -> int:
+        if not self._name_error(name):
+            with suppress(FileNotFoundError):  # an exact match needs no slow lookup
+                return self._real.open_subdirectory(name, directory)
         return self._real.open_subdirectory(self._find(name, directory).path, directory)
 
     def open_beneath(self, _path: str, _directory: int) -> None:
