@@ -169,7 +169,7 @@ def test_large_folder_sorts_in_both_directions_and_the_order_is_remembered(
         ("name", "scan-1599.txt"),
     ):
         with large_folder.expect_response("**/files/archive/?*"):
-            press(large_folder, f"Sort by {column}")
+            press(large_folder, containing(f"Sort by {column}"))
         expect(top, f"by {column}").to_contain_text(first)
     navigate(large_folder, "files/notes")
     large_folder.reload()
