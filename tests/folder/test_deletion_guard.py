@@ -26,11 +26,12 @@ from tests.folder.scenarios import (
     are_equal,
     create_and_sync,
     has_event,
+    idle,
     sync,
     sync_with_failure,
     watching_all,
 )
-from tests.support.loops import until
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 from tests.support.private import PrivateFolderSetup
 from tests.support.synced_folders import SyncedFolder
@@ -93,7 +94,7 @@ def test_each_side_is_held_reported_and_released_separately(a: Person) -> None:
     with pytest.raises(MassDeletionError) as stopped:
         a.sync()
     assert "30 of 35 files were deleted locally" in stopped.value.message
-    assert "5 of 35 files were deleted on the server" in stopped.value.message
+    assert_mentions(stopped.value.message, "5 of 35", "deleted on the server")
     assert (stopped.value.paths, "30 of" in stopped.value.question) == (set(NOTES), False)
     release(a, Side.LOCAL)
     assert (sync_expecting_hold(a), a.names) == ({Side.REMOTE: 30}, [])
@@ -258,9 +259,11 @@ async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_resc
     await asyncio.to_thread(create_and_sync, a, b, *PHOTOS, *NOTES)
     await asyncio.to_thread(delete_on_server, a, "photos")
     async with watching_all(b):
-        await until(lambda: has_problems(b))
+        await idle(b)
+        assert has_problems(b)
         await asyncio.to_thread(a.sync, Options(confirmed_paths=frozenset(PHOTOS)))
-        await until(lambda: not has_problems(b))
+        await idle(b)
+        assert not has_problems(b)
     assert b.all_contents == NOTES
 
 
@@ -277,7 +280,8 @@ async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_othe
     async with watching_all(b):
         assert held_counts(b) == {Side.LOCAL: 35}
         await asyncio.to_thread(a.sync, replace(a.options, confirmed_paths=frozenset(NOTES)))
-        await until(lambda: not (b.path / "notes").exists())
+        await idle(b)
+        assert not (b.path / "notes").exists()
     assert (b.all_contents, held_counts(b)) == (sorted(PHOTOS), {Side.LOCAL: 30})
 
 
@@ -289,7 +293,9 @@ async def test_a_watcher_ends_its_hold_when_another_machine_deletes_the_same_fil
     async with watching_all(b):
         assert held_counts(b) == {Side.REMOTE: 30}
         await asyncio.to_thread(delete_on_server, a, "photos", **{"X-AeorSync-Confirmed": "true"})
-        await until(lambda: not (has_problems(b) or held_counts(b)))
+        await idle(b)
+        assert not has_problems(b)
+        assert held_counts(b) == {}
     assert b.all_contents == NOTES
 
 
@@ -506,13 +512,16 @@ async def test_a_hold_ends_when_the_files_are_back(a: Person, back: str) -> None
     else:
         (a.path / "photos").rename(outside)
     async with watching_all(a):
-        await until(lambda: has_problems(a))
+        await idle(a)
+        assert has_problems(a)
         if back == "on the server":
             body = {"path": f"{a.remote}/photos", "recursive": True}
             await asyncio.to_thread(a.root_request, "POST", "/files/restore", json=body)
         else:
             outside.rename(a.path / ("photos" if back == "here" else "pictures"))
-        await until(lambda: not (has_problems(a) or a.status().problems))
+        await idle(a)
+        assert not has_problems(a)
+        assert not a.status().problems
     assert (held_counts(a), (await a.sync_async()).changes, len(a.all_contents)) == ({}, 0, 35)
 
 

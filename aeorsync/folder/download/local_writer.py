@@ -44,6 +44,7 @@ from aeorsync.folder.disk.directory import (
 )
 from aeorsync.folder.disk.root import (
     BadNameError,
+    ParentGoneError,
     SafeRoot,
     translate_disk_errors,
 )
@@ -327,6 +328,13 @@ class LocalWriter:
             try:
                 folder, name = folders.open_parent(step.path, create=False), local.name(step.path)
             except NotADirectoryConflictError:
+                return {step.path: None}
+            except ParentGoneError:
+                # A scan finds a synced parent missing. It does not look below a forgotten one, as
+                # is left when a directory's deletion was synced and that of its files was held.
+                if self._context.ledger.synced_state(local.parent(step.path)) is not None:
+                    raise
+                self._context.root.require_present()
                 return {step.path: None}
             if step.fingerprint.kind is Kind.DIRECTORY:
                 folders.release(step.path)
