@@ -36,8 +36,9 @@ from tests.folder.scenarios import (
     sync_with_failure,
     sync_with_lost_response,
 )
+from tests.support.idle import await_idle
 from tests.support.name_folding import fold_case
-from tests.support.nodes import NodeProcess, pair, pause, root_of, wait_until
+from tests.support.nodes import NodeProcess, pair, pause
 from tests.support.synced_folders import tree
 
 REFUSED = UnavailableError("the disk refused the ledger")
@@ -314,10 +315,6 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Nodes]:
         yield both
 
 
-def wait_until_replicated(nodes: Nodes) -> None:
-    wait_until(lambda: root_of(nodes[0]) == root_of(nodes[1]))
-
-
 INTERVENING_ACTIONS: dict[str, Callable[[Person], None]] = {
     "moved": lambda who: who.move("docs", "papers"),
     "edited": lambda who: who.write("docs/new.txt", "edited by another"),
@@ -336,7 +333,7 @@ def test_later_changes_to_a_commit_without_response_apply_at_another_node(
     b.sync()
     INTERVENING_ACTIONS[what](b)
     b.sync()
-    wait_until_replicated(nodes)
+    await_idle(*nodes)
     wanted, a.node = tree(b.path), nodes[1]
     assert a.sync().conflicts == 0
     b.sync()
@@ -350,7 +347,7 @@ def test_a_directory_removed_through_a_lagging_node_is_eventually_removed_everyw
     a.node = b.node = nodes[0]
     a.consistency = "eventual"  # waiting for the other node would time out
     create_and_sync(a, b, "docs/old.txt")
-    wait_until_replicated(nodes)
+    await_idle(*nodes)
     pause(*nodes, is_paused=True)
     create_and_sync(b, a, "docs/new.txt")
     a.node = nodes[1]
@@ -358,8 +355,8 @@ def test_a_directory_removed_through_a_lagging_node_is_eventually_removed_everyw
     wanted = tree(a.path)
     assert {one.path for one in a.sync().failures} == {"docs/new.txt"}
     pause(*nodes, is_paused=False)
-    wait_until_replicated(nodes)
+    await_idle(*nodes)
     assert a.sync().failures == ()
-    wait_until_replicated(nodes)
+    await_idle(*nodes)
     b.sync()
     assert tree(a.path) == tree(b.path) == wanted
