@@ -113,7 +113,8 @@ def test_unresponsive_node_is_reported_and_retried(node: NodeProcess) -> None:
     async def wait(pilot: Pilot[None], view: ClusterView) -> None:
         await asyncio.to_thread(node.stop)
         await until(pilot, lambda: "not responding" in text_of(view, "#title"))
-        assert "cannot reach" in text_of(view, "#note")
+        # A request during the shutdown first shows a different reason.
+        await until(pilot, lambda: "cannot reach" in text_of(view, "#note"))
         await asyncio.to_thread(node.start)
         await until(pilot, lambda: "2 nodes" in text_of(view, "#title"))
         await asyncio.to_thread(conflict, node, "/later.txt")
