@@ -103,10 +103,10 @@ def _normalize_tree(system: System, tree: synced_folders.Tree) -> synced_folders
 
 def _skip_at_impossible_actions(system: System, base: Path, patch: pytest.MonkeyPatch) -> None:
     def needed_by_name(path: Path) -> Iterator[Capability]:
-        for one in (path, *path.parents):
-            if base in one.parents and system.name_error(one.name):
+        for one in (path, *path.parents)[: len(path.parts) - len(base.parts)]:
+            if system.name_error(one.name):
                 yield Capability.ANY_NAME
-            if base in one.parents and one.parent.is_dir() and not os.path.lexists(one):
+            if not os.path.lexists(one) and one.parent.is_dir():
                 twin = system.look_up(one.name, [entry.name for entry in one.parent.iterdir()])
                 if twin != one.name:
                     is_case = twin.casefold() == one.name.casefold()
