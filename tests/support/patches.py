@@ -21,16 +21,16 @@ FAST_KDF: Final = (
 
 def patched(*statements: str) -> dict[str, str]:
     """Return the variables that make a process run these statements before its program."""
-    return {"PYTHONPATH": SITE, _VARIABLE: "\n".join(statements)}
+    paths = filter(None, (SITE, os.environ.get("PYTHONPATH")))
+    return {"PYTHONPATH": os.pathsep.join(paths), _VARIABLE: "\n".join(statements)}
 
 
 def without_patch(environment: Mapping[str, str]) -> dict[str, str]:
     """Return an environment without the variables of `patched`."""
-    return {
-        name: value
-        for name, value in environment.items()
-        if name != _VARIABLE and (name, value) != ("PYTHONPATH", SITE)
-    }
+    plain = {name: value for name, value in environment.items() if name != _VARIABLE}
+    if paths := plain.pop("PYTHONPATH", "").removeprefix(SITE).removeprefix(os.pathsep):
+        plain["PYTHONPATH"] = paths
+    return plain
 
 
 def apply() -> None:
