@@ -24,7 +24,7 @@ from tests.support.commands.processes import COMMAND
 from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
 from tests.support.namespaces import NamespacePair
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes import NodeProcess, is_active, wait_until
 from tests.support.ports import free_port
 from tests.support.terminal import Terminal
 
@@ -243,6 +243,7 @@ def test_a_code_logs_in_and_lets_a_node_join(
     with NodeProcess(tmp_path / "b", "--tls", "auto", *joining) as b:
         b.key = nas.key
         await_idle(nas, b)
+        assert is_active(b)
         b.restart()  # the code is used up, and no longer needed
 
 

@@ -126,7 +126,6 @@ def test_the_old_keys_are_refused_and_the_new_one_works_on_every_node(tmp_path: 
         a.start()
         a.key = b.key = new["root_key"]
         await_idle(a, b)
-        assert works(b, new["root_key"])
         for node in (a, b):
             assert works(node, new["root_key"])
             assert not works(node, old)

@@ -102,7 +102,7 @@ def test_a_removed_node_is_refused_everywhere_and_comes_back_empty(
     assert caught.value.code == Exit.JOIN_REFUSED
     shutil.rmtree(c.data)
     c.start()
-    await_idle(a, c)
+    await_idle(*trio)
     assert is_active(c)
     assert root_of(a) == root_of(c)
     assert c.node_id != old
@@ -393,7 +393,8 @@ def test_star_topology_reconnects_when_its_hub_leaves(tmp_path: Path, run: Run) 
     with pair(tmp_path, *flags) as (hub, a), hub.start_peer(tmp_path / "c", *flags) as b:
         await_idle(hub, a, b)
         a.put("/before")
-        await_idle(a, b)
+        await_idle(hub, a, b)
+        assert b.read("/before")
         run("cluster", "leave", "--remove", "--yes", *hub.client_flags)
         hub.stop()
         a.put("/a")

@@ -85,6 +85,7 @@ def test_conflicts_from_a_partition_appear_on_both_nodes_and_resolve_on_either(
         b.request_json("PUT", "/links/kind", json={"target": "elsewhere"})
         a.start()
         await_idle(a, b)
+        assert have_same_tree(a, b)
 
         expected = {
             "/both": "ConcurrentModify",

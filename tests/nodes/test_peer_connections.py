@@ -71,7 +71,7 @@ def test_lifting_a_bandwidth_limit_applies_to_transfers_in_progress(nodes: Pair)
     a.put("/crawling", body)
     wait_until(lambda: b.get("/sync/status")["peers"][0]["progress"])
     b.change(a, bandwidth_limit=0)
-    await_idle(a, b)
+    await_idle(a, b, seconds=20)  # at the old limit, the transfer would take a minute
     assert b.read("/crawling") == body
 
 
@@ -87,6 +87,7 @@ def test_removing_a_peer_removes_the_connection_on_both_nodes(tmp_path: Path) ->
         a.post("/sync/peers", address=b.url)
         b.post("/sync/peers", address=a.url)
         await_idle(a, b)
+        assert b.read("/after") == b"1"
         b.kill()
         answer = a.request_json("DELETE", f"/sync/peers/{b.node_id}")
         assert (answer["removed"], answer["peer_told"]) == (True, False)
@@ -107,7 +108,6 @@ def test_a_change_goes_through_a_chain_and_no_chunk_comes_back(tmp_path: Path) -
         everybody = (a, b, c)
         await_idle(*everybody)
         assert [len(node.peers()) for node in everybody] == [1, 2, 1]
-        await_idle(*everybody)
         before = wire.bytes_returned
         a.put("/chain", body)
         await_idle(*everybody)

@@ -168,6 +168,7 @@ def test_writes_on_other_nodes_are_reported_once_across_disconnects(
         moved = {"to": f"{names[5]}-moved"}
         c.request_json("PATCH", f"/files{names[5]}", json=moved)
         await_idle(a, b, c)
+        assert a.read(moved["to"])
         relay.restore()
         there |= {*names[:4], *names[6:], moved["to"]}
         wait_until(partial(listener.has, there))

@@ -133,6 +133,7 @@ def test_cluster_with_automatic_tls_revokes_and_readmits_a_node(
             await_idle(a, b)
             a.put("/x")
             await_idle(a, b)
+            assert b.read("/x")
             listed = {item["node_id"]: item for item in a.get("/sync/certificates")["items"]}
             assert [item["revoked_at"] for item in listed.values()] == [None, None]
             assert all(item["serial"] for item in listed.values())

@@ -196,6 +196,7 @@ def test_purge_leaves_no_trace_of_a_secret_on_any_node(nodes: Pair, run: Run) ->
             assert client.put("/files/docs/secret", content=body).status_code == 201
         assert client.post("/versions/snapshots", json={"name": "monday"}).status_code == 201
     await_idle(a, b)
+    assert b.read("/docs/secret") == SECRET
     b.stop()
     a.put("/docs/other", b"new")
     assert traces(a.data) != []
