@@ -39,6 +39,7 @@ from tests.benchmarks.slow_line import SLOW_LINE_WORKS
 from tests.benchmarks.small_requests import SMALL_REQUEST_WORKS
 from tests.benchmarks.stages import STAGES_WORKS
 from tests.benchmarks.timeline import TIMELINE_WORKS
+from tests.support.nodes import NodeProcess
 
 WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **NODE_WORKS,
@@ -176,4 +177,5 @@ def finish(works: recording.Works, options: argparse.Namespace) -> None:
 
 
 if __name__ == "__main__":
+    NodeProcess.module = "aeorsync"  # the probe would add to startup time and memory
     main()

@@ -19,12 +19,12 @@ import msgspec
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.remote.trust import trust_cluster
 from aeorsync.storage.data_folder import DataFolder
+from tests.support.checkout import ROOT
 from tests.support.idle import Activity, await_idle
 from tests.support.ports import free_port
 
 NO_TLS = ssl.create_default_context()
 """A shared context, because creating one per client takes longer than most requests."""
-_CHECKOUT = Path(__file__).parents[2]
 _ACTIVITY = msgspec.json.Decoder(Activity)
 
 
@@ -45,6 +45,7 @@ class NodeFailedError(Exception):
 class NodeProcess:
     """A running ``aeorsync start`` process and the details that it printed at startup."""
 
+    module = "tests.support.node_probe"
     _probe: socket.socket | None = None
 
     def __init__(self, data: Path, *flags: str, port: int = 0, **environment: str) -> None:
@@ -68,13 +69,13 @@ class NodeProcess:
 
     def launch(self) -> None:
         """Start the process without waiting."""
-        command = [sys.executable, "-m", "tests.support.node_probe", "start", "-D", str(self.data)]
+        command = [sys.executable, "-m", self.module, "start", "-D", str(self.data)]
         command += ["--host", "127.0.0.1", "--port", str(self.port), "--log-format", "json"]
         self._probe, probe_end = socket.socketpair()
         with probe_end, self.log_file.open("ab") as log:
             self.process = subprocess.Popen(
                 [*command, *self.flags],
-                cwd=_CHECKOUT,  # where Python finds the module
+                cwd=ROOT,  # where Python finds the module
                 stdin=probe_end,
                 stdout=subprocess.PIPE,
                 stderr=log,
@@ -273,6 +274,7 @@ def pair(folder: Path, *flags: str, **environment: str) -> Iterator[Pair]:
         a.start_peer(folder / "b", *flags, **environment) as b,
     ):
         await_idle(a, b)
+        assert all(map(is_active, (a, b)))
         yield a, b
 
 
