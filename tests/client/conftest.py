@@ -12,7 +12,7 @@ from tests.support.nodes import NodeProcess
 _NUMBERS = count()
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     with NodeProcess(tmp_path_factory.mktemp("client") / "data") as process:
         yield process

@@ -1,7 +1,7 @@
 """Fixtures for console tests: a node with sample files, and browser pages.
 
-Tests share the node and the loaded console. Each test stays inside its own `folder` and starts by
-calling `go`.
+The tests of a module share the node and the loaded console. Each test stays inside its own
+`folder` and starts by calling `navigate`.
 """
 
 from collections.abc import Iterator
@@ -40,7 +40,7 @@ def browser() -> Iterator[Browser]:
         yield browser
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
     data = tmp_path_factory.mktemp("console") / "data"
     with NodeProcess(data, **cached_assets.VARIABLES) as node, node.client() as client:
@@ -49,13 +49,13 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
         yield node
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def window(browser: Browser, node: NodeProcess) -> Iterator[Window]:
     with closing(Window(browser, node)) as window:
         yield window
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def other_window(browser: Browser, node: NodeProcess) -> Iterator[Window]:
     with closing(Window(browser, node)) as window:
         yield window
@@ -86,7 +86,7 @@ def client(node: NodeProcess) -> Iterator[httpx.Client]:
         yield client
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def ada(node: NodeProcess) -> Iterator[httpx.Client]:
     """A second user's client. Her versions are kept even if overwritten immediately."""
     with node.client() as root, node.client(make_key(root, "Ada", {"**": "crudl---"})) as client:

@@ -107,9 +107,9 @@ def ledger(tmp_path: Path) -> Iterator[Ledger]:
         yield ledger
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[NodeProcess]:
-    """A node shared by all tests, so it also stores the chunks of other tests."""
+    """A node that the tests of a module share, so it also stores their chunks."""
     with NodeProcess(tmp_path_factory.mktemp("engine") / "node") as process:
         yield process
 

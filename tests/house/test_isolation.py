@@ -29,6 +29,13 @@ MAY_USE_RANDOMNESS = re.compile(
     r"urandom|getrandom|secrets|uuid[14]|import random|Random\(\)|from random import (?!Random\n)"
 )
 
+WIDE_FIXTURE = re.compile(r'scope="(?:package|session)".*\ndef ([a-z]\w*)')
+STATELESS_FIXTURES = {
+    "browser",  # each module opens its own windows
+    "postgres",  # each test creates its own database
+    "furnished",  # a test that changes it fails
+}
+
 
 def imported_test_modules(source: str) -> list[str]:
     if not MAY_IMPORT_A_TEST.search(source):
@@ -51,6 +58,12 @@ def unseeded_randomness(source: str) -> list[str]:
 def test_nothing_imports_from_a_conftest_or_a_test_module() -> None:
     imports = {file: names for file in SOURCES if (names := imported_test_modules(SOURCES[file]))}
     assert imports == {}, "move the shared code to tests/support"
+
+
+def test_no_state_is_shared_between_modules() -> None:
+    """Which modules run on the same worker differs from run to run."""
+    names = {name for source in SOURCES.values() for name in WIDE_FIXTURE.findall(source)}
+    assert names == STATELESS_FIXTURES, 'use scope="module"'
 
 
 def test_random_data_is_seeded() -> None:
