@@ -58,12 +58,9 @@ class Users:
 def collect_often(node: NodeProcess) -> int:
     """Run garbage collection repeatedly, and return the number of chunks removed."""
     collected = 0
-    with node.client() as client:
-        for _ in range(6):
-            make_old(node.data)
-            answer = client.post("/system/gc")
-            assert answer.status_code == 200, answer.text
-            collected += answer.json()["garbage_chunks"]
+    for _ in range(6):
+        make_old(node.data)
+        collected += node.collect_garbage()["garbage_chunks"]
     return collected
 
 

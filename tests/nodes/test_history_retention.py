@@ -9,7 +9,7 @@ from aeorsync.core.hashing import content_hash
 from tests.support.clock import skewed
 from tests.support.commands.processes import SOON, Run, told
 from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, have_same_tree, pair, wait_until
+from tests.support.nodes import NodeProcess, have_same_tree, pair
 from tests.support.seeded import seeded_bytes
 from tests.support.small_disk import fill_disk, remove_files, tmpfs
 
@@ -47,7 +47,7 @@ def test_cluster_leave_hands_over_trash_history_and_snapshots(
             left = run("cluster", "leave", "--remove", "--yes", *old.client_flags)
             assert b"all of its data" in left.stdout
             old.kill()
-            new.request_json("POST", "/system/gc")
+            new.collect_garbage()
             check_history(new, run)
             run("snapshots", "restore", "monday", "--path", "docs/saved", *new.client_flags)
             assert new.read("/docs/saved") == b"in a snapshot"
@@ -93,7 +93,7 @@ def test_a_full_node_refuses_a_flood_until_an_administrator_frees_space(
         ]
         assert replies[-1].status_code == 507
         assert "last good versions" in replies[-1].json()["error"]
-        wait_until(lambda: node.request("POST", "/system/gc").is_success)
+        node.collect_garbage()
         assert b"last good version of" in b" ".join(
             run("status", *node.client_flags).stdout.split()
         )
@@ -119,9 +119,9 @@ def test_node_filled_by_backups_still_allows_restore_delete_and_the_advised_poli
         assert not all(map(upload, paths))
         node.environment = skewed(2 * 3600)
         node.restart()
-        wait_until(lambda: node.request("POST", "/system/gc").is_success)
+        node.collect_garbage()
         assert not all(map(upload, paths[-4:]))
-        wait_until(lambda: node.request("POST", "/system/gc").is_success)
+        node.collect_garbage()
         assert "--keep-versions 0" in node.get("/sync/status")["old_versions"]
 
         (kept,) = node.get(f"/versions/history{paths[0]}")["kept"]

@@ -195,7 +195,7 @@ def some_files(count: int) -> dict[str, bytes]:
 
 def bytes_after_collection(nodes: Nodes) -> int:
     for node in nodes:
-        node.post("/system/gc")
+        node.collect_garbage()
     return sum(node.get("/system/stats")["sizes"]["chunk_bytes"] for node in nodes)
 
 

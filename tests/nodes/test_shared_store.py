@@ -39,7 +39,7 @@ def test_restore_drill_on_the_real_bucket_deletes_nothing_from_the_real_node(sit
     assert copy.read("/film") == FILM
     copy.delete("/film")
     for age in ("made = now() - interval '2 hours'", "dead = now() - interval '8 days'"):
-        said = copy.post("/system/gc?deleted=true")
+        said = copy.collect_garbage(deleted=True)
         assert "another copy" in said["held_back"]
         with psycopg.connect(site.conninfo("drill")) as db:
             db.execute(f"UPDATE packs SET {age}")  # noqa: S608
@@ -59,7 +59,7 @@ def test_hanging_bucket_blocks_only_the_requests_that_need_it(site: Site) -> Non
     first = site.node("first")
     first.put("/film", FILM)
     first.put("/small", b"x")
-    first.request("POST", "/system/gc").raise_for_status()  # which moves it into the bucket
+    first.collect_garbage()  # which moves it into the bucket
     node = site.node("second")
     site.bucket.fault = "hangs"
     with ThreadPoolExecutor(40) as pool, node.client() as client:
@@ -213,7 +213,7 @@ def test_two_processes_keep_their_files_in_a_real_bucket(
                     reader.delete(path).raise_for_status()
                     del bodies[path]
                 wait_until(lambda: have_same_tree(one, other))
-                writer.post("/system/gc?deleted=true", timeout=120).raise_for_status()
+                one.collect_garbage(deleted=True)
         one.restart()
         for path, body in bodies.items():
             assert one.request("GET", path).content == body

@@ -79,7 +79,7 @@ def test_deletions_commands_and_startup_work_on_a_completely_full_disk(
             fill_disk(small / "others")
             b.delete("/files/gone").raise_for_status()
             wait_until(lambda: has(a, "gone", 404))
-            assert b.post("/system/gc").status_code == 200
+            nodes[1].collect_garbage()
         assert nodes[1].stop() == 0
         fill_disk(small / "others")
         for command in ("gc", "verify"):

@@ -44,7 +44,7 @@ def test_a_shared_store_takes_writes_and_keeps_its_files_through_garbage_collect
         node.key = sample.facts["key"]
         for path, content in new.items():
             node.put(path, content)
-        node.post("/system/gc")
+        node.collect_garbage()
         node.restart()
         assert {path: node.read(path) for path in new} == new
         with node.client() as client:

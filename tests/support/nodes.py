@@ -196,6 +196,18 @@ class NodeProcess:
         """Delete a file."""
         self.request_json("DELETE", f"/files{path}")
 
+    def collect_garbage(self, **query: Any) -> Any:
+        """Run a collection after any that the node has scheduled itself; return its report."""
+        responses = []
+
+        def was_accepted() -> bool:
+            responses.append(self.request("POST", "/system/gc", params=query, timeout=120))
+            return responses[-1].status_code != 409
+
+        wait_until(was_accepted)
+        assert responses[-1].status_code == 200, responses[-1].text
+        return responses[-1].json()
+
     def paths(self) -> set[str]:
         """Return the paths of all files and symlinks."""
         return {one["path"] for one in self.get("/files/?depth=-1&limit=1000")["items"]}

@@ -198,7 +198,7 @@ def test_a_linux_data_folder_survives_a_kill_collection_and_backup_on_windows(
 
     assert node.read("/garbage") == LARGE  # its pack is open now
     node.delete("/garbage")
-    node.post("/system/gc?deleted=true")
+    node.collect_garbage(deleted=True)
     assert pack_bytes(data) < len(LARGE) / 2
     assert node.stop() == 0
     assert not problems(node)
