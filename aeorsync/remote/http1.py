@@ -96,7 +96,7 @@ class Http1Connection(asyncio.BufferedProtocol):
     def abort(self) -> None:
         """Close the connection immediately."""
         # A transport that is aborted inside `connection_lost` would call that again, and fail.
-        if not self._is_lost:
+        if self._transport is not None and not self._is_lost:
             self._transport.abort()
 
     def fail(self, error: Exception) -> None:

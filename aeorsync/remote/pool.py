@@ -283,18 +283,19 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         except BaseException:
             sock.close()
             raise
+        line = Http1Connection(origin, buffer, sock, proxy)
         try:
-            transport, line = await loop.create_connection(
-                lambda: Http1Connection(origin, buffer, sock, proxy),
+            transport, _ = await loop.create_connection(
+                lambda: line,
                 sock=sock,
                 ssl=trust,
                 server_hostname=None if trust is None else host.partition("%")[0],
             )
         except BaseException:
-            _give_up_socket(sock)
+            _give_up_socket(sock, line)
             raise
         if transport.is_closing():
-            _give_up_socket(sock)
+            _give_up_socket(sock, line)
         if trust is not None and self._is_cluster_trust(trust):
             line.serial = int(transport.get_extra_info("peercert")["serialNumber"], 16)
         return line
@@ -334,13 +335,16 @@ def origin_of(url: httpx.URL) -> tuple[str, str, int]:
     return url.scheme, unquote(url.raw_host.decode("ascii")), port
 
 
-def _give_up_socket(sock: socket.socket) -> None:
+def _give_up_socket(sock: socket.socket, line: Http1Connection) -> None:
     """Release a socket whose connection has ended while the event loop was taking it over.
 
     uvloop closes the descriptor itself, and may not tell the socket object. The garbage collector
     would then close whichever file has that descriptor next.
+
+    asyncio keeps polling the descriptor until a TLS shutdown has finished, unless it is aborted.
     """
     if isinstance(asyncio.get_running_loop(), asyncio.BaseEventLoop):
+        line.abort()
         sock.close()
     else:
         sock.detach()

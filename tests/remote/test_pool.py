@@ -4,6 +4,7 @@ import asyncio
 import gc
 import select
 import socket
+import ssl
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -14,6 +15,7 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
 from aeorsync.runtime.system import processes
 from tests.remote.servers import OK, Server, listening, serving
+from tests.support.certificates import CertificateAuthority
 from tests.support.loops import until
 
 
@@ -77,6 +79,30 @@ def test_a_connection_that_is_reset_at_once_closes_no_other_file(monkeypatch, ru
     for other in others:
         other.bind(("127.0.0.1", 0))  # fails if the descriptor was closed
         other.close()
+
+
+@pytest.mark.parametrize("run", [processes.run, asyncio.run], ids=["product", "asyncio"])
+def test_cancelling_a_tls_handshake_at_any_moment_breaks_no_later_request(tmp_path, run) -> None:
+    authority = CertificateAuthority(tmp_path, "ca")
+    _, certificate, _, key = authority.issue("127.0.0.1")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(certificate, key)
+    trust = ssl.create_default_context(cafile=authority.file)
+
+    async def cancel_and_call(iterations: int) -> bytes:
+        has_begun = asyncio.Event()
+        tls.sni_callback = lambda *_: has_begun.set()
+        async with serving(Server(OK), tls, trust=trust) as connection:
+            request = asyncio.create_task(connection.call("GET", "/"))
+            await has_begun.wait()
+            for _ in range(iterations):
+                await asyncio.sleep(0)
+            request.cancel()
+            await asyncio.wait([request])
+            return await connection.call("GET", "/")
+
+    for iterations in range(10):
+        assert run(cancel_and_call(iterations)) == b"{}"
 
 
 async def test_all_addresses_are_tried_and_unknown_schemes_are_rejected(
