@@ -124,7 +124,7 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
             await reader.read()  # never respond to probes
         for _ in range(SIZE // (32 * KIB)):
             await reader.readexactly(32 * KIB)
-            await asyncio.sleep(0.01)
+            await asyncio.sleep(0.05)
         writer.write(OK)
 
     pieces, fields = [bytes(KIB)] * (SIZE // KIB), {"Content-Length": str(SIZE)}
@@ -132,7 +132,7 @@ async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
         "PUT", "/", lambda: stream_pieces(pieces), fields, may_repeat=False, idle_s=600
     )
     async with (
-        checked_connection(sip, LivenessTimeouts(first_s=0.5, probe_s=0.7)) as way,
+        checked_connection(sip, LivenessTimeouts(first_s=2.5, probe_s=3.5)) as way,
         way.exchange(asked) as answer,
     ):
         assert answer.status == 200
