@@ -139,7 +139,7 @@ def test_chosen_lines_can_be_undone_behind_a_proxy_that_weakens_etags(
     page.route("**/files/**/weak.txt", weaken_etag)
     press(page, "Choose lines")
     press(page, "Merge both")
-    expect_text(page, containing("Merged the versions"))
+    expect_text(page.locator("#notices"), containing("Merged the versions"))
     assert page.locator("#notices").get_by_role("button", name="Undo").is_visible()
     press(page.locator("#notices"), "Undo")
     expect_text(page, containing("is in conflict again"))
