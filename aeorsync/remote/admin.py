@@ -1,7 +1,7 @@
 """Sends single requests of command-line tools to a running node."""
 
 from pathlib import Path
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
@@ -10,6 +10,17 @@ from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import CALL_TIMEOUT_S, request_id_header
 from aeorsync.remote.trust import load_trust
+
+_Struct = TypeVar("_Struct")
+
+
+class JsonOf(dict[str, Any], Generic[_Struct]):
+    """The type of one of the server's structs as decoded JSON. For annotations only.
+
+    mypy checks field names and types against the struct (``tests/tools/json_types.py``). The value
+    is the plain dict that the node sent: it keeps unknown fields and has no defaults. Use ``get``
+    for a field that older nodes or AeorDB omit.
+    """
 
 
 async def request_json(  # the parts of a request
