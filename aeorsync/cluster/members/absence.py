@@ -3,15 +3,10 @@
 The members drop a tombstone when all have acknowledged it and it is older than the retention time
 (`core.replication.knowledge`). A node that was restored from an older backup may still have files
 whose tombstones were dropped, and its first cycle would recreate these files on all nodes. A node
-cannot know that it was restored, but it knows when it last ran:
-
-    situation                               result
-    ---------                               ------
-    it ran within the retention time        it syncs: every tombstone that it lacks still exists
-    otherwise, until a peer responds        it syncs neither with nodes nor with folder clients
-    the peer dropped no tombstone of        it syncs
-    its files
-    the peer dropped such a tombstone       it waits for a user's decision (`decide`)
+cannot know that it was restored, but it knows when it last ran. If that was longer ago than the
+retention time, it syncs neither with nodes nor with folder clients until it has compared its files
+with a peer. If the peer deleted some of them, a user decides. The decision table is in
+`core.replication.absence`.
 
 A restored node may also run alone until those tombstones are gone. If the retention time passes
 between its start and its first contact with a peer, it therefore checks with that peer too. Until
@@ -58,6 +53,7 @@ from aeorsync.core.hashing import parse_hash
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
+from aeorsync.core.replication.absence import Action, Event, absence_state, decide_action
 from aeorsync.core.replication.knowledge import Knowledge, is_subset, merge_vectors
 from aeorsync.core.replication.remote_deletions import FileOutcome, decide_outcome
 from aeorsync.core.tree.diff import Difference, RemoteTreeWalk
@@ -160,7 +156,21 @@ class MissedDeletionGuard:
         self._no_contact_since: int | None = None
         self._held_since: float | None = None  # when a peer's request was first held back
         self._began = wall.monotonic()
-        self.may_sync = True  # whether this node may exchange files
+        self._was_offline = False  # and syncing has not resumed since
+
+    @property
+    def may_sync(self) -> bool:
+        """Whether this node may exchange files."""
+        return self._decide(Event.CLIENT_REQUEST) is Action.SYNC
+
+    def _decide(self, event: Event) -> Action:
+        state = absence_state(
+            has_missed_deletions=self._missed_deletions is not None,
+            is_joining=self._is_from_other_cluster,
+            was_offline=self._was_offline,
+            is_contact_overdue=self._is_peer_contact_overdue(),
+        )
+        return decide_action(state, event)
 
     async def load(self) -> None:
         """Load the time of the last run and any pending decision, and check the clock."""
@@ -171,30 +181,24 @@ class MissedDeletionGuard:
             self._since = await blocking.run(self._read_last_running_time)
             await blocking.run(self._record_start_without_contact)
             self._missed_deletions = await blocking.run(_MISSED_DELETIONS.read, self._repository)
-            self.may_sync = self._missed_deletions is None and not self._is_from_other_cluster
             await self.recheck_clock()
 
     async def recheck_clock(self) -> None:
         """Check against the current clock whether this node was offline for a long time."""
-        if (
-            self._missed_deletions is not None
-            or self._is_from_other_cluster
-            or self._was_offline_too_long() != self.may_sync
-        ):
-            return  # nothing has changed, or a decision is pending regardless of the clock
-        if not self.may_sync:
+        action = self._decide(
+            Event.CLOCK_GAP if self._was_offline_too_long() else Event.NO_CLOCK_GAP
+        )
+        if action is Action.RESUME:
             await self._resume_syncing("the absence was caused by a wrong clock")
+        if action is not Action.PAUSE:
             return
         others = await blocking.run(self._connected_members)
         if not others:
             await self._record_running()
-        elif self.may_sync:
-            self._others, self._unreliable_peers, self._began = (
-                others,
-                set(),
-                self._wall.monotonic(),
-            )
-            self.may_sync = False
+        elif self.may_sync:  # unless a concurrent check has paused it
+            self._was_offline = True
+            self._others, self._unreliable_peers = others, set()
+            self._began = self._wall.monotonic()
             _log.warning(
                 "this node was offline for a long time; checking for missed deletions before "
                 "syncing"
@@ -226,13 +230,14 @@ class MissedDeletionGuard:
         The message names no paths, because the caller may not be allowed to see all of them.
         """
         await self.recheck_clock()
-        if not self.may_sync:
+        action = self._decide(Event.PEER_REQUEST if for_node else Event.CLIENT_REQUEST)
+        if action is Action.REJECT:
             raise LongOfflineError(
                 "this node was away for longer than deletions are remembered; it will sync "
                 "again once the deletions that it missed are resolved: on that node, run "
                 "aeorsync status"
             )
-        if for_node and self._is_peer_contact_overdue():
+        if action is Action.WAIT:
             if self._held_since is None:
                 self._held_since = self._wall.monotonic()
             if self._wall.monotonic() - self._held_since < RELIABLE_PEER_WAIT_S:
@@ -248,10 +253,11 @@ class MissedDeletionGuard:
         Raises LongOfflineError if a user must decide first, or if another node must respond.
         """
         await self.recheck_clock()
-        if self.may_sync and not self._is_peer_contact_overdue():
+        action = self._decide(Event.PEER_CONNECTED)
+        if action is Action.SYNC:
             await self.record_peer_contact()
             return
-        if self._missed_deletions is None:
+        if action is Action.COMPARE:
             remote = dial()
             remote.connection.look_only()
             try:
@@ -271,16 +277,17 @@ class MissedDeletionGuard:
         Files that the other nodes deleted are either deleted locally too, or restored on all
         nodes. Raises ConflictError if there is nothing to decide, or not yet.
         """
-        if self.may_sync:
-            raise ConflictError("there is nothing to decide: this node is already syncing")
-        if deletes and self._missed_deletions is None:
-            raise ConflictError(
-                "no other node has responded yet, so the deleted files are not known"
-            )
-        if self._is_from_other_cluster and self._missed_deletions is None:
+        action = self._decide(Event.USER_DELETES if deletes else Event.USER_KEEPS)
+        if action is Action.REJECT:
+            if self.may_sync:
+                raise ConflictError("there is nothing to decide: this node is already syncing")
+            if deletes:
+                raise ConflictError(
+                    "no other node has responded yet, so the deleted files are not known"
+                )
             # Without the comparison, the deletions of each side would remove files of the other.
             raise ConflictError(f"no node of the cluster has responded yet; {_STANDALONE_HINT}")
-        if self._missed_deletions is not None:
+        if action is Action.RESOLVE:
             await self.record_peer_contact()
         found = self._missed_deletions or {}
         count = await blocking.run(self._delete_entries, found, author) if deletes else 0
@@ -292,16 +299,12 @@ class MissedDeletionGuard:
         return count
 
     async def _handle_peer_findings(self, node_id: int, found: MissedDeletions) -> None:
-        if self._missed_deletions is not None or (
-            self.may_sync and not self._is_peer_contact_overdue()
-        ):
+        if self._decide(Event.PEER_CONNECTED) is not Action.COMPARE:
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
         files = {key: dots for key, dots in found.entries.items() if key not in system}
-        self._missed_deletions = (
-            files or None
-        )  # set now, so that no other peer's response ends the absence
-        self.may_sync = self.may_sync and not files
+        if files:  # set now, so that no other peer's response ends the absence
+            self._missed_deletions, self._was_offline = files, True
         try:
             await blocking.run(self._apply_findings, found, system, files)
         except BaseException:
@@ -310,15 +313,15 @@ class MissedDeletionGuard:
             raise
         if self._missed_deletions is None:
             await self.record_peer_contact()
-        if self.may_sync:
-            return
-        pending = None if self._missed_deletions is None else self.pending_check()
-        if pending is not None:  # found by this peer, or by another one meanwhile
+        pending = self.pending_check()
+        if pending is not None and pending.files is not None:  # found by this peer or another one
             _log.warning(
                 "a user must decide about missed deletions", why=_describe_pending(pending)
             )
+        action = self._decide(Event.NONE_MISSED if found.is_reliable else Event.NONE_REPORTED)
+        if action is Action.NONE:
             return
-        if not found.is_reliable:
+        if action is Action.WAIT:
             self._unreliable_peers.add(node_id)
             is_patient = self._wall.monotonic() - self._began < RELIABLE_PEER_WAIT_S
             if is_patient and not self._others <= self._unreliable_peers:
@@ -326,7 +329,8 @@ class MissedDeletionGuard:
         await self._resume_syncing("no local file was deleted elsewhere")
 
     async def _resume_syncing(self, why: str, **counts: int) -> None:
-        self.may_sync, self._missed_deletions, self._is_from_other_cluster = True, None, False
+        self._was_offline = self._is_from_other_cluster = False
+        self._missed_deletions = None
         await blocking.run(end_absence, self._repository)
         _log.info("syncing resumed after a long absence", why=why, **counts)
         await self._record_running()
