@@ -10,6 +10,7 @@ import sqlite3
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import islice
 from pathlib import Path
 from typing import Any, Final, Self
 
@@ -21,6 +22,8 @@ from aeorsync.runtime.system import files
 
 _BUSY_TIMEOUT_S: Final = 10.0
 _BUSY_RETRY_S: Final = 0.01
+_MAX_CANDIDATES: Final = 500
+"""Values in one ``IN`` list. Older SQLite versions accept at most 999 parameters."""
 
 SCHEMA_VERSION: Final = 1
 PRIVATE_SCHEMA_VERSION: Final = 2
@@ -291,6 +294,14 @@ class LedgerFile:
                 return self._db.execute(text, tuple(values)).fetchall()
             except sqlite3.DatabaseError as error:
                 raise CorruptError(f"{self.path} cannot be read: {error}") from error
+
+    def select_among(self, text: str, candidates: Iterable[str], *values: object) -> list[Any]:
+        """Return the rows of a query whose text ends in a column that must be a candidate."""
+        rows: list[Any] = []
+        remaining = iter(candidates)
+        while batch := tuple(islice(remaining, _MAX_CANDIDATES)):
+            rows += self.select(f"{text} IN ({','.join('?' * len(batch))})", values + batch)
+        return rows
 
     def write(self, text: str, rows: Iterable[tuple[object, ...]]) -> None:
         """Run a statement for each row, with the transaction around it or in one of its own."""
