@@ -96,6 +96,18 @@ class KeyFinder:
         # Past the last key of a tree the leaf is empty; any other ends at or after ``start``.
         return keys[at] if at < len(keys) else None
 
+    def items(self, start: bytes, stop: bytes) -> list[tuple[bytes, bytes]]:
+        """Return the items with start <= key < stop. For short ranges; see `merkle.scan`."""
+        items: list[tuple[bytes, bytes]] = []
+        while True:
+            self._load_leaf(start)
+            keys = self._keys
+            first, last = bisect_left(keys, start), bisect_left(keys, stop)
+            items += zip(keys[first:last], self._values[first:last], strict=True)
+            if last < len(keys) or not keys:
+                return items
+            start = keys[-1] + b"\0"
+
     def _load_leaf(self, key: bytes) -> None:
         """Read the leaf that covers ``key``, unless it is already cached."""
         if self._low < key and (self._high is None or key <= self._high):

@@ -50,8 +50,6 @@ from aeorsync.storage.commit.resolved_conflicts import (
     PastVersion,
     discarded_version_record,
     list_discarded_versions,
-    version_from_tombstone,
-    with_stamp_from_name,
 )
 from aeorsync.storage.commit.succession import (
     ArrivalRecorder,
@@ -71,10 +69,9 @@ MAX_KEY_LENGTH: Final = MAX_PATH - 128
 """Maximum length in bytes of a key whose versions can be retained."""
 _AFTER_STAMPS: Final = b"1"
 """The names of replaced versions sort before this value until the year 2527."""
-_HEX: Final = "[0-9a-f]{1,16}"
-_NAME: Final = re.compile(
-    rf"(?P<stamp>{_HEX})\.(?P<node>{_HEX})\.(?P<id>{_HEX}-{_HEX})(?P<deleted>\.deleted)?\Z"
-)
+_HEX: Final = b"([0-9a-f]{1,16})"
+_NAME: Final = re.compile(rb"%s\.%s\.%s-%s(\.deleted)?\Z" % ((_HEX,) * 4))
+"""The name of a replaced version: its stamp, its node, both parts of its dot, and the mark."""
 DELETED_MARK: Final = b".deleted"
 """The name suffix of a version that was a deletion."""
 MAX_BASE_SIZE: Final = 1 << 20
@@ -254,23 +251,28 @@ def parse(key: bytes, data: bytes, since: int = 0) -> PastVersion | None:
     The tombstones of a path are ordered by when their versions ended. ``since`` is the end of the
     previous version.
     """
-    name = _NAME.match(key.rpartition(b"\0")[2].decode("utf-8", "replace"))
+    name = _NAME.match(key, key.rfind(b"\0") + 1)
     if name is None:
         return None
+    stamp, node, incarnation, n, deleted_mark = name.groups()
     tombstone = visible_versions(decode_entry(data)).winner
-    version = version_from_tombstone(with_stamp_from_name(tombstone, name), name["id"])
-    if name["deleted"]:
+    version = msgspec.structs.replace(
+        tombstone,
+        deleted=False,
+        stamp=min(int(stamp, 16), tombstone.stamp),  # a peer's name cannot set a future stamp
+        node=int(node, 16),
+        incarnation=int(incarnation, 16),
+        n=int(n, 16),
+    )
+    if deleted_mark:
         return PastVersion(version, version.updated, "deleted", since)
     return PastVersion(version, tombstone.updated, "replaced")
 
 
 def dot_in_name(name: bytes) -> Dot | None:
     """Return the dot encoded in the name of a replaced version's tombstone, or None."""
-    found = _NAME.match(name.decode("utf-8", "replace"))
-    if found is None:
-        return None
-    incarnation, _, n = found["id"].partition("-")
-    return int(incarnation, 16), int(n, 16)
+    match = _NAME.match(name)
+    return None if match is None else (int(match[3], 16), int(match[4], 16))
 
 
 class ConflictBases:

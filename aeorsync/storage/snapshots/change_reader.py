@@ -149,9 +149,8 @@ class ChangeReader:
         if self._unscanned.next_ms >= max(1, *self._latest_time_bounds()):
             self._scan(self._unscanned.take(VERSION_WORK * versions))
         goal = self.version_count + versions
-        while self.version_count < goal and max(self._latest_time_bounds()) > self._dropped_ms:
+        while self.version_count < goal and self._read_next():
             self._check()
-            self._read_next()
             if len(self._past) > 2 * (max_changes := _MAX_CHANGES + 3 * self.path_count):
                 self._past.sort(key=time_of)
                 self._dropped_ms = max(self._dropped_ms, self._past[-max_changes].when)
@@ -164,17 +163,20 @@ class ChangeReader:
             -self._queues[0][0] if self._queues else 0,
         )
 
-    def _read_next(self) -> None:
-        """Read the path with the latest bound."""
+    def _read_next(self) -> bool:
+        """Read the path with the latest bound. Return False if that cannot move the horizon."""
         by_time, by_dot = self._latest_time_bounds()
+        if max(by_time, by_dot) <= self._dropped_ms:
+            return False
         if by_time >= by_dot:
             self._read_path(self._by_time.pop()[1])
-            return
+            return True
         _, queue = heappop(self._queues)
         paths = self._by_dot[queue]
         bound_ms = min(by_dot, self._read_path(paths.pop().key))
         if paths:
             heappush(self._queues, (-bound_ms, queue))
+        return True
 
     def _read_path(self, key: bytes) -> int:
         """Read a path's history if it is still unread, and return `PathHistory.previous_ms`."""
@@ -293,8 +295,9 @@ class ChangeReader:
         Ransomware creates such copies, and the mass-deletion guard may be holding the deletions of
         the originals.
         """
-        stem = without_extension(added.key)
-        if added.action != "added" or stem == added.key or added.when >= self._before_ms:
+        if added.action != "added" or added.when >= self._before_ms:
+            return added
+        if (stem := without_extension(added.key)) == added.key:
             return added
         data = self._live.get(stem) or self._tombstones.get(stem)
         if data is None or not self._access.may(from_key(stem), Op.READ):

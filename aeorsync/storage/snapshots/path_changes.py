@@ -1,9 +1,11 @@
 """Derives the changes of one path from its entry and its past versions."""
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, TypeAlias
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from aeorsync.core import dots, temporary_names
@@ -13,7 +15,6 @@ from aeorsync.core.paths import from_key
 from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.timeline.changes import Action, DamageKind, FileChange
-from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import REF_SIZE, Entry, Kind, Version
 from aeorsync.storage.changes.file_identity import SAVE_WINDOW_MS
@@ -31,12 +32,14 @@ _COARSE_SIZE_BITS: Final = 16
 _STAMP: Final = b"%016x"
 """Name prefix of a replaced version; see `past.replaced_version_key`."""
 _LAST_DOT: Final = (2**64 - 1, 2**64 - 1)
+_DIRECTORY: Final = int(Kind.DIRECTORY)
+_arrival_of: Final = attrgetter("arrived_ms")
 
 _Row: TypeAlias = tuple[bytes, bytes]
 """The name and encoded entry of a tombstone that stores a replaced version."""
 
 
-class PathHistory(NamedTuple):
+class PathHistory(Struct, frozen=True, gc=False):
     """The changes of a path, with statistics from reading its history."""
 
     changes: list[FileChange]
@@ -54,26 +57,29 @@ class PathHistoryReader:
         self._first_late_name = _STAMP % min(make_stamp(before_ms), MAX_STAMP)
         self._arrivals = ArrivalReader(view)
         self._records = KeyFinder(view.head.tombstone_root, view.cache.read)
+        self._replaced = KeyFinder(view.head.tombstone_root, view.cache.read)
         self._directory, self._has_arrivals = b"", False
 
     def read(self, key: bytes, entry: Entry) -> PathHistory:
         """Return a path's changes before the cutoff time, given its key and entry."""
         rows = self._replaced_version_rows(key)
         visible = visible_versions(entry)
-        sides = [] if visible.winner.kind == Kind.DIRECTORY else self._read_conflict_sides(key)
+        sides = [] if visible.winner.kind == _DIRECTORY else self._read_conflict_sides(key)
         is_plain = not sides and len(entry.versions) == 1 and visible.is_live
-        may_stop = is_plain and self._arrived_in_order(key, visible.winner, rows)
-        replaced, skipped = self._read_replaced_versions(key, rows, may_stop=may_stop)
+        stop_at = bisect_left(rows, (self._first_late_name,))
+        if not (is_plain and self._arrived_in_order(key, visible.winner, rows[stop_at:])):
+            stop_at = len(rows)
+        replaced, skipped = self._read_replaced_versions(key, rows, stop_at)
         # Versions after the first one past the cutoff do not affect the earlier changes.
         versions = (
             replaced
             if skipped
             else [*replaced, *self._read_current_versions(key, entry, replaced), *sides]
         )
-        files = [one for one in versions if one.version.kind != Kind.DIRECTORY]
-        files.sort(key=attrgetter("arrived_ms"))
+        files = [past for past in versions if past.version.kind != _DIRECTORY]
+        files.sort(key=_arrival_of)
         return PathHistory(
-            [one for one in _changes_between_versions(key, files) if one.when < self._before_ms],
+            _changes_before(key, files, self._before_ms),
             len(versions) + (skipped + 1 if skipped else 0),
             visible.winner.updated if skipped else _predecessor_time_ms(visible.winner, replaced),
         )
@@ -93,14 +99,9 @@ class PathHistoryReader:
 
     def _replaced_version_rows(self, key: bytes) -> list[_Row]:
         """Return the tombstones that store the replaced versions of a path, oldest first."""
-        view, prefix = self._view, REPLACED + key + b"\0"
-        rows = merkle.scan(view.head.tombstone_root, view.cache.read, prefix + b"0", prefix + b"1")
-        start = len(prefix)
-        return [
-            (name, data)
-            for record_key_bytes, data in rows
-            if 0 not in (name := record_key_bytes[start:])
-        ]
+        prefix = REPLACED + key + b"\0"
+        records, start = self._replaced.items(prefix + b"0", prefix + b"1"), len(prefix)
+        return [(name, data) for record, data in records if 0 not in (name := record[start:])]
 
     def _read_conflict_sides(self, key: bytes) -> list[PastVersion]:
         """Return the sides of the resolved conflicts of a path."""
@@ -110,9 +111,9 @@ class PathHistoryReader:
         sides = list_resolved_sides(self._view, from_key(key), self._arrivals)
         return [side for side_key, side in sides if side_key == key]
 
-    def _arrived_in_order(self, key: bytes, present: Version, rows: list[_Row]) -> bool:
-        """Whether some stamps are past the cutoff, and all versions arrived at their stamps."""
-        late = [name for name, _ in rows if name >= self._first_late_name]
+    def _arrived_in_order(self, key: bytes, present: Version, late_rows: list[_Row]) -> bool:
+        """Whether there are versions past the cutoff, and all of them arrived at their stamps."""
+        late = [name for name, _ in late_rows]
         if not late or late[-1] > _STAMP % present.stamp or DELETED_MARK in b"/".join(late):
             return False
         if not self._may_have_arrival(key):
@@ -121,21 +122,22 @@ class PathHistoryReader:
         return not any(dot and self._arrivals.find(key, dot) for dot in late_dots)
 
     def _read_replaced_versions(
-        self, key: bytes, rows: list[_Row], *, may_stop: bool
+        self, key: bytes, rows: list[_Row], stop_at: int
     ) -> tuple[list[PastVersion], int]:
-        """Return the versions in ``rows``, and the number of rows skipped as past the cutoff."""
+        """Return the versions in ``rows``, and the number of rows skipped as past the cutoff.
+
+        From the index ``stop_at`` on, the first file that arrived past the cutoff is the last one.
+        """
         versions, since = [], 0
         has_arrivals = self._may_have_arrival(key)
         for count, (name, data) in enumerate(rows, 1):
-            if (one := parse(name, data, since)) is None:
+            if (past := parse(name, data, since)) is None:
                 continue
-            since = max(since, one.until)
-            arrival = self._arrivals.find(key, one.version.dot) if has_arrivals else None
-            versions.append(one if arrival is None else replace(one, arrival=arrival))
-            is_late = (
-                may_stop and name >= self._first_late_name and one.arrived_ms >= self._before_ms
-            )
-            if is_late and one.version.kind != Kind.DIRECTORY:
+            since = max(since, past.until)
+            arrival = self._arrivals.find(key, past.version.dot) if has_arrivals else None
+            versions.append(past if arrival is None else replace(past, arrival=arrival))
+            is_late = count > stop_at and past.arrived_ms >= self._before_ms
+            if is_late and past.version.kind != _DIRECTORY:
                 return versions, len(rows) - count
         return versions, 0
 
@@ -203,29 +205,35 @@ def deletion_change(key: bytes, version: Version, since: int) -> FileChange | No
     )
 
 
-def _changes_between_versions(key: bytes, versions: list[PastVersion]) -> Iterator[FileChange]:
-    """Yield the changes between consecutive versions of a path. ``versions`` is sorted."""
+def _changes_before(key: bytes, versions: list[PastVersion], before_ms: int) -> list[FileChange]:
+    """Return the changes between the sorted versions of a path that happened before a time."""
+    changes: list[FileChange] = []
     previous: PastVersion | None = None
-    for one, following in zip(versions, [*versions[1:], None], strict=False):
-        deletion = (
-            deletion_change(key, one.version, one.arrived_ms) if one.end == "deleted" else None
-        )
-        if one.end == "deleted" and deletion is None:
+    for at, past in enumerate(versions, 1):
+        when, is_deleted = past.arrived_ms, past.end == "deleted"
+        deletion = deletion_change(key, past.version, when) if is_deleted else None
+        if is_deleted and deletion is None:
             continue
-        if previous is not None and _has_thinned_version_between(previous, one):
-            yield FileChange(previous.until, key, "changed", dots.NO_AUTHOR, "overwritten")
-        if one.version.is_merge:
-            yield merge_change(key, one.version, one.arrived_ms)
-        elif arrival := _classify_arrival(key, previous, one):
-            is_deleted = one.end == "deleted" and arrival.action != "restored"
-            yield (
-                replace(arrival, author=_author_of_deleted(one, versions))
-                if is_deleted
-                else arrival
+        if (
+            previous is not None
+            and previous.until < before_ms
+            and _has_thinned_version_between(previous, past)
+        ):
+            changes.append(
+                FileChange(previous.until, key, "changed", dots.NO_AUTHOR, "overwritten")
             )
-        if deletion is not None and not (following and _is_part_of_save(one, following)):
-            yield deletion
-        previous = one
+        if when < before_ms and past.version.is_merge:
+            changes.append(merge_change(key, past.version, when))
+        elif when < before_ms and (arrival := _classify_arrival(key, previous, past, when)):
+            if is_deleted and arrival.action != "restored":
+                arrival = replace(arrival, author=_author_of_deleted(past, versions))
+            changes.append(arrival)
+        if deletion is not None and deletion.when < before_ms:
+            following = versions[at] if at < len(versions) else None
+            if not (following and _is_part_of_save(past, following)):
+                changes.append(deletion)
+        previous = past
+    return changes
 
 
 def _has_thinned_version_between(previous: PastVersion, one: PastVersion) -> bool:
@@ -236,10 +244,10 @@ def _has_thinned_version_between(previous: PastVersion, one: PastVersion) -> boo
 
 
 def _classify_arrival(
-    key: bytes, previous: PastVersion | None, one: PastVersion
+    key: bytes, previous: PastVersion | None, one: PastVersion, when: int
 ) -> FileChange | None:
     """Return the change that introduced a version, or None if the content is unchanged."""
-    version, when = one.version, one.arrived_ms
+    version = one.version
     if version.base == RESTORED_BASE:
         return arrival_change(key, version, when, "restored")
     if previous is None:

@@ -74,6 +74,7 @@ def test_it_reads_like_a_sorted_map(seed: int) -> None:
             high = draw.choice([low, low + b"\0", draw.choice(keys)])
             expected = [(key, value) for key, value in model.items() if low <= key < high]
             assert list(merkle.scan(root, shelf.read, low, high)) == expected
+            assert finder.items(low, high) == expected
             assert merkle.has_key_in_range(root, shelf.read, low, high) == bool(expected)
             assert merkle.rank(root, shelf.read, low) == sum(key < low for key in model)
             assert merkle.get(root, shelf.read, low) == finder.get(low) == model.get(low)

@@ -1,5 +1,6 @@
 """The timeline of a directory groups its changes, and marks damage with the point just before."""
 
+import cProfile
 from collections import Counter
 from collections.abc import Iterable
 
@@ -325,6 +326,24 @@ def test_an_old_page_decodes_only_the_first_of_the_later_versions_of_a_file(
         page = timeline_page(view, parse("/d"), EVERYTHING, 20, began + 3 * DAY_MS // 2)
     assert [one.action for group in page.groups for one in group.changes] == ["added"] * 50
     assert len(decoded) == 2 * 50
+
+
+def test_an_old_page_does_not_cost_more_with_each_later_day(node, clock) -> None:
+    def calls_per_file() -> float:
+        with node.view() as view, cProfile.Profile() as profile:
+            [oldest] = timeline_page(view, parse("/d"), EVERYTHING, 20, before_ms).groups
+        assert len(oldest.changes) == 100
+        return sum(function.callcount for function in profile.getstats()) / 100
+
+    before_ms, costs = clock.now + 3 * DAY_MS // 2, {}
+    for day in range(20):
+        clock.now += DAY_MS
+        rewrite_all(node, 100, str(day))
+        if day in {2, 19}:
+            costs[day] = calls_per_file()
+    # The tree nodes are cached here. After a start, those of the later versions must be read too.
+    assert costs[19] < 1.05 * costs[2]
+    assert costs[19] < 170
 
 
 def test_short_pages_list_the_same_entries_as_one_long_page(node, clock, ada, request) -> None:
