@@ -18,7 +18,7 @@ intermediate state, so each of those states is reported as gone:
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from functools import cached_property, partial
+from functools import partial
 from itertools import filterfalse
 from typing import Final
 
@@ -167,7 +167,7 @@ def deleted_kinds(span: PathChangeSpan, now: int, *, exact: bool) -> set[int]:
     return set(had - {0, now})
 
 
-class FeedStep(msgspec.Struct, frozen=True, dict=True):
+class FeedStep(msgspec.Struct, frozen=True):
     """One entry for the reader, or only a new cursor."""
 
     cursor: Cursor  # the reader's cursor after this step
@@ -181,12 +181,12 @@ class FeedStep(msgspec.Struct, frozen=True, dict=True):
         False  # whether the filters of this node have hidden any change so far
     )
 
-    @cached_property
+    @property
     def entry(self) -> Entry | None:
         """The entry, live or deleted."""
         return self.current_entry if self.stored is None else decode_entry(self.stored)
 
-    @cached_property
+    @property
     def data(self) -> bytes | None:
         """The canonical bytes of the entry."""
         if self.stored is None and self.current_entry is not None:
@@ -362,9 +362,9 @@ def read_page(
                     break
             cursor = step.cursor
             kept_back = kept_back or step.has_hidden_changes
-            if step.key is not None and step.data is not None:
-                items.append((step.key, step.data))
-                size += len(step.key) + len(step.data)
+            if step.key is not None and (data := step.data) is not None:
+                items.append((step.key, data))
+                size += len(step.key) + len(data)
                 if step.span is not None and not step.span.via and len(fresh) < INLINE_FILE_LIMIT:
                     fresh += _contents_of_step(step)
             if len(items) >= PAGE_ITEMS or size >= PAGE_BYTES:
@@ -399,4 +399,4 @@ def contents_of(versions: Iterable[Version]) -> list[Content]:
 
 
 def _contents_of_step(step: FeedStep) -> list[Content]:
-    return [] if step.entry is None else contents_of(step.entry.versions)
+    return [] if (entry := step.entry) is None else contents_of(entry.versions)

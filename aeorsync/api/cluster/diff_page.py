@@ -100,10 +100,10 @@ class DiffPage:
             return True
         if self._count >= limits.MAX_PAGE or self._estimated_bytes >= _MAX_PAGE_BYTES:
             return False
-        if not self._limits_chunk_bytes or step.entry is None:
+        if not self._limits_chunk_bytes or (entry := step.entry) is None:
             return True
         # Chunks average at least 16 KiB, except for files with a single chunk.
-        size = visible_versions(step.entry).winner.content.size
+        size = visible_versions(entry).winner.content.size
         return (
             self._chunk_json_bytes + projected_json_size(size) + size // 128
             <= MAX_CHUNKS_JSON_BYTES
@@ -184,7 +184,7 @@ class DiffPage:
         self, path: TreePath, entry: Entry, visible: VisibleVersions, *, is_new: bool
     ) -> None:
         changes = self._changes
-        match Kind(visible.winner.kind):
+        match visible.winner.kind:
             case Kind.FILE:
                 files = changes.files_added if is_new else changes.files_modified
                 files.append(self._describe_file(path, entry, visible))
