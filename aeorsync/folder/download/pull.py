@@ -202,21 +202,26 @@ class _Pull:
     def _split_into_batches(self, downloads: list[Download]) -> Iterator[list[Download]]:
         """Yield batches that are fetched and written at once; set large files aside.
 
-        A batch is limited in bytes, files and folders.
+        A batch is limited in bytes, files and folders. In a long download, the first batches are
+        smaller. Equal ones would all end together, and leave the line idle until they are written.
         """
         batch: list[Download] = []
         folders: set[str] = set()
-        size, max_folders = 0, max_open_directories()
+        size, max_folders, sizer = 0, max_open_directories(), self._context.request_sizer
+        max_bytes = sizer.request_bytes
+        total = sum([step.remote.size for step in downloads if step.remote.size <= max_bytes])
+        shares = 1 if total > MAX_CONCURRENT_PIECES * max_bytes else MAX_CONCURRENT_PIECES
         for step in downloads:
-            max_bytes = self._context.request_sizer.request_bytes
+            max_bytes = sizer.request_bytes
             # A running transfer continues, even if the file would now fit into a batch.
             if step.remote.size > max_bytes or step.path in self._context.transfers.downloads:
                 self._large_downloads.append(step)
                 continue
             folders.add(local.parent(step.path))
-            is_full = size + step.remote.size > max_bytes or len(folders) > max_folders
-            if batch and (is_full or len(batch) >= MAX_BATCH_FILES):
+            is_full = size + step.remote.size > max_bytes * shares // MAX_CONCURRENT_PIECES
+            if batch and (is_full or len(folders) > max_folders or len(batch) >= MAX_BATCH_FILES):
                 yield batch
+                shares = min(shares + 1, MAX_CONCURRENT_PIECES)
                 batch, size, folders = [], 0, {local.parent(step.path)}
             batch.append(step)
             size += step.remote.size
