@@ -17,10 +17,10 @@ directory are open only while a piece is written.
 
 import asyncio
 import os
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
-from itertools import groupby
+from itertools import groupby, takewhile
 from typing import Final, TypeAlias
 
 from blake3 import blake3
@@ -54,6 +54,7 @@ from aeorsync.folder.model.remote import decode
 from aeorsync.folder.model.steps import Download
 from aeorsync.folder.observe import interrupted
 from aeorsync.runtime import blocking
+from aeorsync.runtime.concurrency.background_hashing import MIN_BACKGROUND_BYTES, BackgroundHasher
 from aeorsync.runtime.system import files
 from aeorsync.wire.deltas import DeltaBases
 from aeorsync.wire.framing import Chunk
@@ -74,7 +75,6 @@ PER_FILE_ERRORS: Final = (
 _AVERAGE_CHUNK_SIZE: Final = 128 * KIB
 """Average size of a chunk."""
 _READ_BLOCK_SIZE: Final = 4 * MIB
-_COPY_BLOCK_SIZE: Final = MIB
 _MAX_COPIED_CHUNKS: Final = 128
 """Chunks that one piece copies from the old version. They are in memory one block at a time."""
 _ChunkData: TypeAlias = dict[bytes, Buffer]
@@ -101,12 +101,14 @@ class _PartialFile:
     file_hasher: blake3 = field(default_factory=hasher)
     chunks: list[tuple[bytes, int]] = field(default_factory=list)
 
-    def append(self, data: Buffer, limit: int) -> None:
-        """Append some data. The file may have ``limit`` bytes in all."""
-        if self.file.size + len(data) > limit:
+    def append(self, parts: Sequence[Buffer], limit: int) -> None:
+        """Append data while another thread hashes it. The file may have ``limit`` bytes in all."""
+        if self.file.size + sum(map(len, parts)) > limit:
             raise CorruptError("the server lists more chunk data than the size of the file")
-        self.file_hasher.update(data)
-        self.file.write(data)
+        with BackgroundHasher(self.file_hasher) as hashing:
+            hashing.update(parts)
+            for part in parts:
+                self.file.write(part)
 
 
 class _ChunkedDownload:
@@ -271,26 +273,27 @@ class _ChunkedDownload:
         return partial_file
 
     def _append_piece(
-        self, partial_file: _PartialFile, ids: list[bytes], found: _ChunkData
+        self, partial_file: _PartialFile, ids: list[bytes], fetched: _ChunkData
     ) -> None:
         file, before = partial_file.file, partial_file.file.size
         with self._writing(file):
-            for is_copied, names in groupby(ids, self._to_copy.__contains__):
+            for is_copied, group in groupby(ids, self._to_copy.__contains__):
+                names = list(group)
                 if is_copied:
                     self._copy_chunks(partial_file, [self._to_copy[name] for name in names])
                     continue
-                for name in names:
-                    if name not in found:
-                        raise CorruptError("some of its content is missing on the server")
-                    partial_file.append(found[name], self.size)
-                    partial_file.chunks.append((name, len(found[name])))
+                parts = [fetched[name] for name in takewhile(fetched.__contains__, names)]
+                partial_file.append(parts, self.size)
+                if len(parts) < len(names):
+                    raise CorruptError("some of its content is missing on the server")
+                partial_file.chunks += zip(names, map(len, parts), strict=True)
             # Start writeback now, so that the final sync only waits for the last piece.
             files.start_writeback(file.handle, before, file.size - before)
 
     def _copy_chunks(self, partial_file: _PartialFile, ranges: list[ChunkRange]) -> None:
         with closing(self._read_old_version(ranges)) as blocks:
             for block in blocks:
-                partial_file.append(block, self.size)
+                partial_file.append([block], self.size)
         partial_file.chunks += [(one.id, one.size) for one in ranges]
 
     def _read_old_version(self, ranges: list[ChunkRange]) -> Generator[bytes, None, None]:
@@ -426,11 +429,11 @@ async def download_and_install(
 def _join_adjacent(ranges: list[ChunkRange]) -> Iterator[tuple[int, int]]:
     """Yield the start and size of blocks that cover the ranges in order."""
     start, size = ranges[0].start, 0
-    for one in ranges:
-        if size and (one.start != start + size or size + one.size > _COPY_BLOCK_SIZE):
+    for chunk in ranges:
+        if chunk.start != start + size or size >= MIN_BACKGROUND_BYTES:
             yield start, size
-            start, size = one.start, 0
-        size += one.size
+            start, size = chunk.start, 0
+        size += chunk.size
     yield start, size
 
 

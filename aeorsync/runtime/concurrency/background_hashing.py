@@ -6,6 +6,8 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Final, Self
 
+from blake3 import blake3
+
 from aeorsync.core.hashing import Buffer, Hash, hasher
 from aeorsync.runtime.concurrency import threads
 
@@ -23,9 +25,9 @@ class BackgroundHasher:
     Use it from one thread at a time, which may be a pool thread.
     """
 
-    def __init__(self) -> None:
-        """Prepare to hash a file."""
-        self._hasher = hasher()
+    def __init__(self, state: blake3 | None = None) -> None:
+        """Prepare to hash a file, or to add to ``state``, which is current after the block."""
+        self._hasher = hasher() if state is None else state
         self._has_slot = _background_slots.acquire(blocking=False)
         self._hashing: tuple[Sequence[Buffer], Future[None]] | None = None
 
