@@ -39,7 +39,7 @@ from aeorsync.remote.pool import RECEIVERS_EXTENSION, STREAM_EXTENSION, Connecti
 from aeorsync.remote.proxies import Proxy, proxy_for
 from aeorsync.remote.trust import MemberTrust, pinned_fingerprint, system_trust, tls_error
 from aeorsync.runtime.redact import redact
-from aeorsync.wire.compression import Decompressor
+from aeorsync.wire.compression import Decompressor, ZstdDecompressor
 from aeorsync.wire.headers import (
     CALLER_URL_HEADER,
     CERTIFICATE_HEADER,
@@ -435,7 +435,7 @@ async def _decompress_stream(
         raise BadRequestError(
             f"the response is encoded as {redact(encoding)}, which was not requested"
         )
-    decompressor = Decompressor()
+    decompressor = ZstdDecompressor() if encoding == "zstd" else Decompressor()
     async for piece in pieces:
         for plain in decompressor.feed(piece):
             yield plain

@@ -1,4 +1,4 @@
-"""Compresses framed responses with the encoding that the peer requests. Sans-I/O.
+"""Compresses responses with the encoding that the caller requests. Sans-I/O.
 
     wanted   Accept-Encoding   chunks in their frames   the whole response
     ------   ---------------   ----------------------   ------------------
@@ -6,7 +6,8 @@
     gzip     gzip              uncompressed             Content-Encoding: gzip
     none     identity, empty   uncompressed             unchanged
 
-Hashes are always computed over the uncompressed bytes.
+The table is for framed responses. Hashes are always computed over the uncompressed bytes. A long
+JSON page of changes is compressed as a whole, and only if the caller names zstd.
 """
 
 import zlib
@@ -16,12 +17,15 @@ from typing import Final
 
 from aeorsync.errors import BadRequestError
 from aeorsync.moved import add_released_names
-from aeorsync.wire.limits import KIB
+from aeorsync.wire.limits import KIB, MIB
 
 MAX_OUTPUT_SIZE: Final = 256 * KIB
 """Maximum number of bytes that are decompressed at a time."""
 _LEVEL: Final = 1
 _GZIP_WINDOW: Final = 31
+_MAX_ZSTD_WINDOW: Final = 8 * MIB
+_ZSTD_INPUT_SIZE: Final = 256
+"""Bytes that are passed to zstd at a time. It has no output limit, and they yield up to 8 MiB."""
 
 
 class Encoding(Enum):
@@ -50,6 +54,11 @@ def negotiate_encoding(header: str | None) -> Encoding:
 def accepts_gzip(header: str) -> bool:
     """Return whether an ``Accept-Encoding`` header lists gzip."""
     return "gzip" in _accepted_names(header)
+
+
+def accepts_zstd(header: str) -> bool:
+    """Return whether an ``Accept-Encoding`` header lists zstd."""
+    return "zstd" in _accepted_names(header)
 
 
 def _accepted_names(header: str) -> set[str]:
@@ -104,6 +113,31 @@ class Decompressor:
         """Raise `BadRequestError` if the stream is truncated."""
         if not self._stream.eof:
             raise BadRequestError("a compressed response was truncated")
+
+
+class ZstdDecompressor:
+    """Like `Decompressor`, for one zstd frame."""
+
+    def __init__(self) -> None:
+        import zstandard  # noqa: PLC0415  # a sync with nothing to do does not load it
+
+        self._frame = zstandard.ZstdDecompressor(max_window_size=_MAX_ZSTD_WINDOW).decompressobj()
+        self._error = zstandard.ZstdError
+
+    def feed(self, data: bytes) -> Iterator[bytes]:
+        """See `Decompressor`."""
+        for start in range(0, len(data), _ZSTD_INPUT_SIZE):
+            try:
+                plain = self._frame.decompress(data[start : start + _ZSTD_INPUT_SIZE])
+            except self._error as error:
+                raise BadRequestError(f"a response is not one zstd frame: {error}") from error
+            for at in range(0, len(plain), MAX_OUTPUT_SIZE):
+                yield plain[at : at + MAX_OUTPUT_SIZE]
+
+    def finish(self) -> None:
+        """Raise `BadRequestError` unless the stream ended with its frame."""
+        if not self._frame.eof or self._frame.unused_data:
+            raise BadRequestError("a compressed response was truncated, or has extra bytes")
 
 
 add_released_names(__name__)

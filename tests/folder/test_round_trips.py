@@ -15,6 +15,7 @@ from aeorsync.folder import session, transfers
 from aeorsync.folder.model.events import PassEnded
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES, RequestSizer, TransferManager
+from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.pool import ConnectionPool
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
@@ -116,6 +117,36 @@ async def test_next_pieces_are_checked_while_others_are_sent(
         await until(lambda: (len(started), len(checks)) == expected)
         may_send.set()
         assert (await running).uploaded == 1
+
+
+@pytest.mark.parametrize(
+    ("count", "expected"),
+    [(6, [6]), (18, [6, 6, 6]), (24, [2, 4, 6, 6, 6])],
+    ids=["one request", "one round", "long"],
+)
+def test_first_requests_of_a_long_download_differ_in_size_so_the_line_stays_busy(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, count: int, expected: list[int]
+) -> None:
+    source = Random(a.remote)
+    for number in range(count):
+        a.write(f"file {number:02}", source.randbytes(40 * KIB))
+    a.sync()
+    requests = record_calls(monkeypatch, SyncCalls, "chunks")
+    b.sync()
+    assert sorted(map(len, requests)) == expected
+    assert are_equal(a, b)
+
+
+async def test_a_long_list_of_changes_arrives_compressed(
+    a: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a.create_files(*(f"file {number}" for number in range(200)))
+    await a.sync_async()
+    reads = record_calls(monkeypatch, Http1Connection, "buffer_updated")
+    async with a.client() as client:
+        page = await client.diff(None, [f"{a.remote}/**"], packed=True)
+    assert len(page.changes.files_added) == 200
+    assert sum(reads) < 200 * 250  # a file takes about 500 bytes of JSON
 
 
 @pytest.mark.parametrize("size", [256 * KIB, 4 * MIB, 4 * MIB + 1, 8 * MIB])

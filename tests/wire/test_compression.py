@@ -1,9 +1,11 @@
 """Tests for frame compression and for the limits on decompression."""
 
 import gzip
+import tracemalloc
 import zlib
 
 import pytest
+import zstandard
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -13,6 +15,7 @@ from aeorsync.wire.compression import (
     Compressor,
     Decompressor,
     Encoding,
+    ZstdDecompressor,
     accept_encoding_header,
     negotiate_encoding,
 )
@@ -79,3 +82,41 @@ def test_truncated_gzip_stream_is_rejected() -> None:
     assert list(inflater.feed(gzip.compress(b"whole")[:-1])) == [b"whole"]
     with pytest.raises(BadRequestError, match="truncated"):
         inflater.finish()
+
+
+def inflate_zstd(*pieces: bytes) -> bytes:
+    inflater = ZstdDecompressor()
+    plain = b"".join(part for piece in pieces for part in inflater.feed(piece))
+    inflater.finish()
+    return plain
+
+
+@settings(max_examples=25)
+@given(st.binary(max_size=2000), st.integers(1, 1000))
+def test_a_zstd_frame_round_trips_however_it_is_split(plain: bytes, cut: int) -> None:
+    data = zstandard.compress(plain * 200)
+    assert inflate_zstd(*(data[at : at + cut] for at in range(0, len(data), cut))) == plain * 200
+
+
+FRAME = zstandard.compress(b"one")
+
+
+@pytest.mark.parametrize(
+    "pieces",
+    [[], [b"plain text"], [FRAME[:-1]], [FRAME + b"x"], [FRAME, FRAME], [FRAME + FRAME * 100]],
+    ids=["empty", "not zstd", "truncated", "one and more", "two", "many"],
+)
+def test_anything_but_a_single_zstd_frame_is_rejected(pieces: list[bytes]) -> None:
+    with pytest.raises(BadRequestError):
+        inflate_zstd(*pieces)
+
+
+def test_a_zstd_bomb_is_inflated_only_on_demand() -> None:
+    squeezer = zstandard.ZstdCompressor(1).compressobj()
+    bomb = b"".join([*(squeezer.compress(bytes(1 << 20)) for _ in range(100)), squeezer.flush()])
+    tracemalloc.start()
+    try:
+        assert max(map(len, ZstdDecompressor().feed(bomb))) == MAX_OUTPUT_SIZE
+        assert tracemalloc.get_traced_memory()[1] < 30 << 20
+    finally:
+        tracemalloc.stop()

@@ -30,8 +30,8 @@ _GZIP = {"Content-Encoding": "gzip"}
 ENCODING_PARAMETER = Parameter(
     "Accept-Encoding",
     {"type": "string"},
-    "For framed responses only: zstd for chunks as stored, gzip, or identity for "
-    "uncompressed chunks.",
+    "For framed responses: zstd for chunks as stored, gzip, or identity for uncompressed chunks. "
+    "With zstd, a long JSON page of changes is compressed.",
     "header",
 )
 MAX_CHUNK_FRAME: Final = MAX_CHUNK + KIB

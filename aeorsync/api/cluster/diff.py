@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 
 import msgspec
+import zstandard
 from starlette.responses import Response
 
 from aeorsync import __version__
@@ -65,12 +66,13 @@ from aeorsync.core.replication.cursors import (
 )
 from aeorsync.core.replication.knowledge import to_vector
 from aeorsync.errors import BadRequestError, DeniedError, TooLargeError
+from aeorsync.runtime import blocking
 from aeorsync.runtime.blocking import raise_if_cancelled
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head
 from aeorsync.wire import framing, limits
 from aeorsync.wire.brief import ROOT_PREFIX_DIGITS, UnchangedReply, state_digest
-from aeorsync.wire.compression import Encoding
+from aeorsync.wire.compression import Encoding, accepts_zstd
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
     INLINE_HEADER,
@@ -91,6 +93,7 @@ _MAX_NODE_ID = 1 << 64
 _MAX_FILTERED_PAGE_BYTES = 16 * limits.GIB
 """Maximum total file size of a page for a node that receives only some paths. The chunks of the
 files are recorded, so that the node may fetch them."""
+_MIN_COMPRESSED_PAGE_BYTES = 64 * limits.KIB
 _encode = msgspec.json.Encoder().encode
 
 routes = Routes()
@@ -188,7 +191,12 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         body, chunk_ids = await with_async_recovery(call.node, partial(call.run_queued, page))
     call.memory.reserve(len(body))
     await call.node.files.chunk_access.allow_temporarily(reader_filter.effective_access, chunk_ids)
-    return Response(body, media_type="application/json")
+    headers = {}
+    accepted = call.request.headers.get("accept-encoding", "")
+    if len(body) >= _MIN_COMPRESSED_PAGE_BYTES and accepts_zstd(accepted):
+        body = await blocking.run(zstandard.compress, body, 1)
+        headers["Content-Encoding"] = "zstd"
+    return Response(body, headers=headers, media_type="application/json")
 
 
 def require_full_tree_access(caller: Caller) -> None:

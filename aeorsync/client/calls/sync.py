@@ -129,14 +129,16 @@ class SyncCalls(BaseCalls):
         outgoing = DiffRequest(
             since_root_hash=cursor, paths=globs, include_needed=False, packed=packed
         )
-        headers = {OMIT_HEADER: OMIT_CHUNKS} if omit_chunks else {}
+        headers = {"Accept-Encoding": "zstd"}
+        if omit_chunks:
+            headers[OMIT_HEADER] = OMIT_CHUNKS
         if inline:
             headers[INLINE_HEADER] = ",".join(one.hex() for one in inline)
         call = Call(
             method="POST",
             path="/sync/diff",
             body=outgoing,
-            headers=headers or None,
+            headers=headers,
             may_repeat=True,
             deadline_s=LONG_TIMEOUT_S,
         )

@@ -53,6 +53,20 @@ def test_gzip_applies_to_frames_but_not_to_json(call: NodeClient) -> None:
         assert "content-encoding" not in call("POST", path, json=body, headers=gzip).headers
 
 
+def test_a_long_json_page_is_compressed_only_if_the_caller_names_zstd(call: NodeClient) -> None:
+    def request_page(encoding: str) -> tuple[str | None, object]:
+        reply = call("POST", "/sync/diff", json={}, headers={"Accept-Encoding": encoding})
+        return reply.headers.get("content-encoding"), reply.json()
+
+    assert request_page("zstd")[0] is None
+    for number in range(30):
+        put(call.repository, f"/{'long name ' * 20}" * 10 + f"/{number}", b"x")
+    encoding, page = request_page("gzip, zstd")
+    assert encoding == "zstd"
+    for other in ("", "*", "identity", "gzip", "zstd;q=0"):
+        assert request_page(other) == (None, page)
+
+
 @pytest.mark.parametrize("excludes", [["["], ["/a"] * 101, "/a", [5]])
 def test_invalid_excludes_are_rejected(common: NodeClient, excludes: object) -> None:
     asked = {"json": {"excludes": excludes}, "headers": {"Accept": FRAMES_TYPE}}

@@ -294,8 +294,8 @@ def sse_events(data: bytes) -> list[sse.ServerEvent]:
     return whole_or_cut(lambda: sse.EventDecoder(1 << 12).feed, data)
 
 
-def inflate(data: bytes) -> list[bytes]:
-    made = compression.Decompressor()
+def inflate(data: bytes, kind: type = compression.Decompressor) -> list[bytes]:
+    made = kind()
     size = 0
     pieces: list[bytes] = []
     for piece in made.feed(data):
@@ -909,6 +909,12 @@ PARSERS: Final[tuple[Parser, ...]] = (
         inflate,
         [squeezed(b"abc" * 100), squeezed(bytes(1 << 20))],
         ("wire.compression:Decompressor.feed",),
+    ),
+    Parser(
+        "zstd response",
+        lambda data: inflate(data, compression.ZstdDecompressor),
+        [squeeze_seed(b"abc" * 2000)[2:], squeeze_seed(bytes(60000))[2:]],
+        ("wire.compression:ZstdDecompressor.feed",),
     ),
     Parser(
         "zstd",
