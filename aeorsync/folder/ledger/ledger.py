@@ -25,7 +25,7 @@ must be moved away. Two processes never use the same ledger (`lock.PairLock`).
 Blocking and thread-safe.
 """
 
-from collections import OrderedDict
+from collections import OrderedDict, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -157,6 +157,26 @@ class Ledger(LedgerFile):
         rows = self.select(text, self._row_key(path))
         return _to_synced_state(rows[0][1:]) if rows else None
 
+    def synced_states(self, paths: Iterable[str]) -> dict[str, SyncedState]:
+        """Return the synced states of those paths that have one. The root is never included."""
+        names_in: defaultdict[str, list[str]] = defaultdict(list)
+        for path in paths:
+            folder, _, name = path.rpartition("/")
+            names_in[folder].append(name)
+        text = f"SELECT {_ENTRIES_WITH_PERMISSIONS} WHERE folder = ? AND name"
+        return {
+            local.join(folder, row[1]): _to_synced_state(row[1:])
+            for folder, names in names_in.items()
+            if (number := self._directory_id(folder)) >= 0
+            for row in self.select_among(text, names, number)
+        }
+
+    def synced_paths(self) -> Iterator[str]:
+        """Yield all paths that have a synced state, each directory before its contents."""
+        text = "SELECT ? || name FROM entries WHERE folder = ? ORDER BY name"
+        for number, path in self._subtree_directories(""):
+            yield from [row[0] for row in self.select(text, (local.join(path, ""), number))]
+
     def entry_names(self, folder: str) -> list[str]:
         """Return the names of the entries of a folder, conflict copies included."""
         text = "SELECT name FROM entries WHERE folder = ?1 UNION SELECT name FROM copies"
@@ -223,10 +243,7 @@ class Ledger(LedgerFile):
 
     def fingerprints_by_name(self, folder: str, names: Collection[str]) -> list[FingerprintRow]:
         """Return the fingerprints of some entries of a folder."""
-        marks = ",".join("?" * len(names))
-        return self.select(
-            f"{_SELECT_FINGERPRINTS} IN ({marks})", (self._directory_id(folder), *names)
-        )
+        return self.select_among(_SELECT_FINGERPRINTS, names, self._directory_id(folder))
 
     # Conflict copies.
 
@@ -290,6 +307,12 @@ class Ledger(LedgerFile):
         rows = self.select("SELECT change FROM pending WHERE path = ?", (path,))
         return rows[0][0] if rows else None
 
+    def pending_among(self, paths: Collection[str]) -> set[str]:
+        """Return those of some paths that have a pending change."""
+        return {
+            path for (path,) in self.select_among("SELECT path FROM pending WHERE path", paths)
+        }
+
     def pending_inside(self, folder: str) -> set[str]:
         """Return the paths inside a directory that have a pending change."""
         # "0" is the character after "/", so it ends the range of paths inside the folder.
@@ -352,9 +375,9 @@ class Ledger(LedgerFile):
                 rows = self.select("SELECT id FROM folders WHERE path = ?", (path,))
                 if not (rows or create):
                     return -1
-                if not rows:  # without RETURNING, which needs SQLite 3.35
-                    self._db.execute("INSERT INTO folders (path) VALUES (?)", (path,))
-                    rows = self.select("SELECT last_insert_rowid()")
+                if not rows:
+                    added = self._db.execute("INSERT INTO folders (path) VALUES (?)", (path,))
+                    rows, create = [(added.lastrowid,)], False  # it has no digest to clear
                 number = self._directory_ids[path] = int(rows[0][0])
                 if len(self._directory_ids) > _CACHE_SIZE:
                     self._directory_ids.popitem(last=False)
