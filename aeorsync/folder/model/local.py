@@ -21,7 +21,7 @@ import msgspec
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.reconcile import FOLDER as FOLDER_STATE
 from aeorsync.core.reconcile import State
-from aeorsync.core.versions import Kind, clamp_mtime
+from aeorsync.core.versions import MAX_TIME, Kind, clamp_mtime
 from aeorsync.folder.model.permissions import Permissions
 
 CHUNK_REFERENCE: Final = struct.Struct(f">{HASH_SIZE}sI")
@@ -36,11 +36,7 @@ _SECOND_NS: Final = 1_000_000_000
 _DAY_NS: Final = 86_400 * _SECOND_NS
 _MAX_INT64: Final = (1 << 63) - 1
 _FILE_TYPE_MASK: Final = 0o170000
-_KINDS: Final = {
-    stat.S_IFREG: Kind.FILE,
-    stat.S_IFDIR: Kind.DIRECTORY,
-    stat.S_IFLNK: Kind.SYMLINK,
-}
+_KINDS: Final = {stat.S_IFREG: Kind.FILE, stat.S_IFLNK: Kind.SYMLINK}
 
 
 class Fingerprint(NamedTuple):
@@ -77,16 +73,14 @@ class Fingerprint(NamedTuple):
         cls, mode: int, size: int, mtime_ns: int, ctime_ns: int, inode: int
     ) -> "Fingerprint | None":
         """Return the fingerprint for the fields of a `stat`; None for a pipe, socket or device."""
-        kind = _KINDS.get(mode & _FILE_TYPE_MASK)
-        if kind is None:
-            return None
-        if kind is Kind.DIRECTORY:
-            return FOLDER_FINGERPRINT
+        file_type = mode & _FILE_TYPE_MASK
+        if file_type not in _KINDS:
+            return FOLDER_FINGERPRINT if file_type == stat.S_IFDIR else None
         # Clamp times to the range that the server and the ledger can store.
-        mtime_ns = clamp_mtime(mtime_ns)
-        ctime_ns = min(_MAX_INT64, ctime_ns)
-        executable = kind is Kind.FILE and mode & stat.S_IXUSR != 0
-        return cls(kind, size, mtime_ns, ctime_ns, inode & _MAX_INT64, executable)
+        if not -MAX_TIME <= mtime_ns <= MAX_TIME or ctime_ns > _MAX_INT64:
+            mtime_ns, ctime_ns = clamp_mtime(mtime_ns), min(_MAX_INT64, ctime_ns)
+        executable = file_type == stat.S_IFREG and mode & stat.S_IXUSR != 0
+        return cls(_KINDS[file_type], size, mtime_ns, ctime_ns, inode & _MAX_INT64, executable)
 
     @property
     def is_online(self) -> bool:
@@ -125,7 +119,7 @@ UNKNOWN_FINGERPRINT: Final = Fingerprint(Kind.FILE)
 """Placeholder fingerprint for a file that was never scanned. No file has this inode."""
 
 
-class Content(NamedTuple):
+class Content(msgspec.Struct, frozen=True, gc=False):
     """The content of a file, by its hashes.
 
     Attributes:
@@ -153,6 +147,8 @@ def pack_chunk_list(references: Iterable[tuple[bytes, int]]) -> bytes:
 
 def chunk_ids(chunks: bytes) -> list[bytes]:
     """Return the ids of the chunks of a packed list, in file order."""
+    if len(chunks) == CHUNK_REFERENCE.size:  # most files
+        return [chunks[:HASH_SIZE]]
     return [name for name, _ in CHUNK_REFERENCE.iter_unpack(chunks)]
 
 
@@ -318,7 +314,7 @@ def path_and_ancestors(path: str) -> Iterator[str]:
     """Yield a path and its parent directories, nearest first, excluding the root."""
     while path:
         yield path
-        path = parent(path)
+        path = path.rpartition("/")[0]
 
 
 def ancestor_folders(paths: Iterable[str]) -> set[str]:

@@ -43,7 +43,7 @@ class ScanState(Protocol):
     has_copies: bool
     refreshed: list[tuple[str, Fingerprint, bool]]
 
-    def has_new_mode(self, synced: SyncedState | None, mode: int) -> bool:
+    def has_new_mode(self, synced: SyncedState, mode: int) -> bool:
         """Whether the read permissions of a file were changed."""
 
     def report_skipped(self, path: str, reason: ProblemReason, message: str) -> None:
@@ -158,8 +158,10 @@ class DirectoryComparison:
             if synced is not None and synced.kind is Kind.DIRECTORY:
                 yield from self._deletions_below(path)
             try:
-                if found := self._read_if_changed(path, fields[0], fingerprint, synced, copy):
-                    yield self._mark_dirty(found)
+                if change := self._read_if_changed(
+                    path, name, fields[0], fingerprint, synced, copy
+                ):
+                    yield self._mark_dirty(change)
             except OSError as error:
                 self._report_os_error(name, error)
             except StaleError:
@@ -196,14 +198,15 @@ class DirectoryComparison:
     def _read_if_changed(
         self,
         path: str,
+        name: str,
         mode: int,
         fingerprint: Fingerprint,
         synced: SyncedState | None,
         copy: ConflictCopy | None,
     ) -> LocalChange | None:
         """Read what may have changed, and return it if it did."""
-        name, is_link = local.name(path), fingerprint.kind is Kind.SYMLINK
-        has_new_mode = not is_link and self._scan.has_new_mode(synced, mode)
+        is_link = stat.S_ISLNK(mode)
+        has_new_mode = synced is not None and not is_link and self._scan.has_new_mode(synced, mode)
         if copy is None and not is_link and self._can_defer_read(name, synced, fingerprint):
             racy = fingerprint.is_racy(self._since)
             return LocalChange(

@@ -42,9 +42,10 @@ from typing import Final
 from aeorsync.core.regexes import lazy_regex
 
 GIT: Final = ".git"
-_VIM_SWAP_SUFFIXES: Final = (".swp", ".swo", ".swn")
 _SYSTEM_FILES: Final = frozenset((".ds_store", "thumbs.db", "desktop.ini", "icon\r"))
-_LIBREOFFICE_TEMPORARY: Final = lazy_regex(r"lu[0-9]{2,}[0-9a-z]+\.tmp")
+_LOCK_FILE: Final = lazy_regex(
+    r"(?s)\.~lock\..*#|lu[0-9]{2,}[0-9a-z]+\.tmp|~\$.*|(?=\.).*\.sw[pon]|\.#.*"
+)
 _GIT_BOOKKEEPING: Final = lazy_regex(
     r"((?:.*/)?\.git/(?:(?:modules|worktrees)/(?:(?!(?:refs|objects)/)[^/]+/)+)?)"
     r"(?:index|[A-Z]+_(?:HEAD|EDITMSG)|logs/(?:HEAD|refs/(?!stash\Z).+)|refs/remotes/.+"
@@ -94,15 +95,9 @@ def is_windows_entry(name: str, *, is_folder: bool) -> bool:
 
 def is_lock_file(name: str, *, is_in_git: bool) -> bool:
     """Whether a file only marks that a program has another one open."""
-    if name.startswith(".#") or name.endswith(".crdownload"):
+    if _LOCK_FILE.fullmatch(name) or name.endswith(".crdownload"):
         return True
-    if name.startswith("lu") and _LIBREOFFICE_TEMPORARY.fullmatch(name):
-        return True
-    if name.startswith("."):
-        return name.endswith(_VIM_SWAP_SUFFIXES) or (
-            name.startswith(".~lock.") and name.endswith("#")
-        )
-    return name.startswith("~$") or (is_in_git and name.endswith(".lock"))
+    return is_in_git and name.endswith(".lock") and not name.startswith(".")
 
 
 def libreoffice_lock_name(name: str) -> str:

@@ -132,10 +132,10 @@ class Scan:
         """
         self._root.require_present()
         done: set[str] = set()
-        spellings = Spellings(self._root, self.ledger)
-        by_folder = self._group_by_folder(spellings.paths_to_scan(paths))
-        self._aliases = spellings.aliases
-        for path, named in sorted(by_folder.items()):
+        if self._root.may_conflate_names:
+            spellings = Spellings(self._root, self.ledger)
+            paths, self._aliases = spellings.paths_to_scan(paths), spellings.aliases
+        for path, named in sorted(self._group_by_folder(paths).items()):
             if not done.isdisjoint(local.path_and_ancestors(path)):
                 continue
             frame = self._open_path(path)
@@ -146,9 +146,9 @@ class Scan:
         self._root.require_present()
         self._flush_to_ledger()
 
-    def has_new_mode(self, synced: SyncedState | None, mode: int) -> bool:
+    def has_new_mode(self, synced: SyncedState, mode: int) -> bool:
         """Whether the read permissions of a file, which has ``mode`` now, were changed."""
-        permissions = synced.permissions if synced else None
+        permissions = synced.permissions
         return permissions is not None and permissions.is_changed(mode) and self._root.has_modes
 
     def report_skipped(self, path: str, reason: ProblemReason, message: str) -> None:

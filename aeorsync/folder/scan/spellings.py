@@ -59,8 +59,6 @@ class Spellings:
 
     def paths_to_scan(self, paths: Iterable[str]) -> Iterable[str]:
         """Return the paths that a scan must compare instead of the given ones."""
-        if not self._root.may_conflate_names:
-            return paths
         return {found for path in paths for found in self._respell(path)}
 
     def _respell(self, path: str) -> list[str]:
