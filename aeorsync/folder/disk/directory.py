@@ -292,7 +292,7 @@ class Directory:
         With access lists, that applies only to a file that will be ``closed`` to some users,
         or that replaces a private one. Other files get the access list of their directory.
         """
-        name = temp_names.staged_name(self.settings.tag)
+        name = next(self._staged_names)
         private = self._needs_access_list(closed, replaced)
         handle = files.create(name, self.handle, mode=0o600, private=private)
         return StagedFile(
@@ -603,6 +603,10 @@ class Directory:
                 return False
             after = Fingerprint.from_stat(files.fstat(handle))
             return after is not None and after.equals_ignoring_ctime(expected)
+
+    @cached_property
+    def _staged_names(self) -> Iterator[str]:
+        return temp_names.staged_names(self.settings.tag)
 
     @cached_property
     def _stat_self(self) -> os.stat_result:

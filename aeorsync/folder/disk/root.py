@@ -45,6 +45,7 @@ from aeorsync.folder.disk.directory import (
 )
 from aeorsync.folder.disk.identity import RootId
 from aeorsync.folder.model import local
+from aeorsync.folder.model.permissions import UNRESTRICTED
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.system import files, volumes
@@ -290,12 +291,14 @@ class SafeRoot:
         # This runs for each installed file, so let the kernel resolve the path if it can.
         quick = files.open_beneath(path, self._handle)
         try:
-            handle = self.open_descriptor(path) if quick is None else FileDescriptor(quick)
+            handle = self.open_descriptor(path) if quick is None else quick
         except OSError:
             return False
-        with handle:
+        try:
             is_it = os.path.samestat(files.fstat(handle), folder)
             return is_it and (quick is not None or volumes.mount_id(handle) == self._mount)
+        finally:
+            os.close(handle)
 
     def mount_points(self) -> frozenset[str]:
         """Return the paths inside the folder at which something is mounted now."""
@@ -323,14 +326,17 @@ class SafeRoot:
 
     def confirm_permissions(self, path: str, synced: local.SyncedState) -> local.SyncedState:
         """Return a synced state with the permissions to record for the local entry."""
-        if synced.permissions is None or synced.fingerprint.is_online:
+        permissions, allowed = synced.permissions, self.settings.mode
+        if permissions is None or synced.fingerprint.is_online:
             return synced
+        if self.has_modes and permissions.local is None and not permissions.expected_bits(allowed):
+            return replace(synced, permissions=UNRESTRICTED)  # there is no restriction to confirm
         found = self._stat(path) if self.has_modes else None
         if found is None:
             return replace(synced, permissions=None)
-        confirmed = synced.permissions.confirmed_on_disk(found.st_mode, self.settings.mode)
+        confirmed = permissions.confirmed_on_disk(found.st_mode, allowed)
         # A chmod that is yet to be uploaded has to be found again by the next scan.
-        is_pending = synced.permissions.local is not None and confirmed.is_changed(found.st_mode)
+        is_pending = permissions.local is not None and confirmed.is_changed(found.st_mode)
         is_racy = synced.is_racy or (is_pending and synced.kind is Kind.FILE)
         return replace(synced, permissions=confirmed, is_racy=is_racy)
 

@@ -14,6 +14,8 @@ hash is that of the name that it had.
 """
 
 import re
+from collections.abc import Iterator
+from itertools import count
 from typing import Final, NamedTuple
 
 from aeorsync.core.hashing import content_hash
@@ -70,7 +72,12 @@ def parse(name: str) -> TempName | None:
 
 def staged_name(tag: str) -> str:
     """Return a new name for content that is being written."""
-    return f"{PREFIX}{tag}-s-{randomness.token_hex(8)}"
+    return next(staged_names(tag))
+
+
+def staged_names(tag: str) -> Iterator[str]:
+    """Return an endless series of new staged names, which count up from a random number."""
+    return map(f"{PREFIX}{tag}-s-{{:016x}}".format, count(randomness.bits(63)))
 
 
 def exchange_name(tag: str, inode: int) -> str:

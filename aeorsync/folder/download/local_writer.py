@@ -18,7 +18,7 @@ import os
 import stat
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from msgspec.structs import replace
@@ -64,6 +64,7 @@ _OPEN_FILE_SHARES: Final = 16
 _MAX_UNSYNCED_FILES: Final = 32
 """Files that stay open until they are fsynced together."""
 _FSYNC_THREADS: Final = 8
+_NO_CHECK: Final = nullcontext()
 
 
 def max_open_directories() -> int:
@@ -363,15 +364,16 @@ class LocalWriter:
             fingerprint = folder.install_staged(file, local.name(download.path), expected)
         return self._installed_state(fingerprint, download, chunks)
 
-    @contextmanager
-    def unless_removed(self, path: str) -> Iterator[None]:
+    def unless_removed(self, path: str) -> AbstractContextManager[None]:
         """Run a block, or raise `StaleError` if an online-only file was removed since the plan.
 
         The disk does not show such a removal. The transaction excludes one during the block.
         """
-        if path not in self._context.online_downloads:
-            yield
-            return
+        is_online = path in self._context.online_downloads
+        return self._unless_unlinked(path) if is_online else _NO_CHECK
+
+    @contextmanager
+    def _unless_unlinked(self, path: str) -> Iterator[None]:
         with self._context.ledger.transaction(durable=False):
             if self._context.ledger.online.is_unlinked(path):
                 raise StaleError("it was removed during its download")
@@ -616,7 +618,7 @@ def _assemble_file(download: Download, sources: ChunkReader) -> tuple[bytes, byt
         DamagedError: A chunk is missing or damaged.
         CorruptError: The size or hash of the file differs from what the server reported.
     """
-    parts, sizes = [], []
+    parts, references = [], []
     size = 0
     for wanted in split_chunk_ids(download.remote.chunks):
         plain = sources.get(wanted)
@@ -626,13 +628,13 @@ def _assemble_file(download: Download, sources: ChunkReader) -> tuple[bytes, byt
         if size > download.remote.size:
             raise CorruptError("the server lists more chunk data than the size of the file")
         parts.append(plain)
-        sizes.append((wanted, len(plain)))
+        references.append(local.CHUNK_REFERENCE.pack(wanted, len(plain)))
     data = b"".join(parts)
     if content_hash(data) != download.remote.content:
         raise CorruptError(
             "the content that the server sent does not match its hash; it was discarded"
         )
-    return data, local.pack_chunk_list(sizes)
+    return data, b"".join(references)
 
 
 def stage_download(folder: Directory, download: Download) -> StagedFile:
@@ -652,5 +654,5 @@ def set_metadata(folder: Directory, download: Download, file: StagedFile) -> Non
         executable=remote_state.executable,
         inherited=inherited,
         closed=remote_state.closed,
-        opened=download.granted_bits,
+        opened=0 if inherited is None else download.granted_bits,
     )

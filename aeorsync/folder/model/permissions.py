@@ -22,6 +22,7 @@ so that a renamed file keeps them.
 """
 
 import stat
+from typing import Final
 
 import msgspec
 
@@ -57,8 +58,14 @@ class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
         restriction that only the user applied is not recorded either, so that it is still
         uploaded.
         """
-        expected = self.shared | (missing_read_bits(allowed) if self.local is None else self.local)
-        return Permissions(self.shared, expected & missing_read_bits(mode))
+        return Permissions(self.shared, self.expected_bits(allowed) & missing_read_bits(mode))
+
+    def expected_bits(self, allowed: int) -> int:
+        """Return the restricted bits that the local copy should have, under a umask."""
+        return self.shared | (missing_read_bits(allowed) if self.local is None else self.local)
+
+
+UNRESTRICTED: Final = Permissions(0, 0)
 
 
 def remembered(closed: int, *, executable: bool) -> Permissions:

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.chunk_frames import ChunkProducer
 from aeorsync.core import modes
-from aeorsync.core.hashing import HASH_SIZE, parse_ids
+from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.reconcile import State
@@ -37,6 +37,7 @@ from aeorsync.wire.trash import TrashReply, TrashRequest
 JoinedChunkIds = bytes
 """Chunk ids, 32 bytes each, joined, in file order."""
 _KINDS: Final = {"file": Kind.FILE, "symlink": Kind.SYMLINK, "directory": Kind.DIRECTORY}
+_WRONG_LENGTH_MESSAGE: Final = "the server reported chunk hashes of the wrong length"
 
 
 class Server(Protocol):
@@ -299,6 +300,9 @@ def entry_to_state(entry: sync.FileAdded | sync.LinkAdded) -> RemoteState:
 def _file_to_state(file: sync.FileAdded) -> RemoteState:
     if file.content_hash is None or file.version is None:
         raise BadRequestError("the server is too old: it lists files without their hashes")
+    # Old nodes do not send modes, but the content type of the version contains them.
+    media_type = file.content_type or ""
+    has_mode = modes.has_mode_mark(media_type)
     return RemoteState(
         Kind.FILE,
         _hash_from_hex(file.content_hash),
@@ -309,10 +313,9 @@ def _file_to_state(file: sync.FileAdded) -> RemoteState:
         file.base or file.etag or "",
         file.version,
         tuple(map(_to_losing_version, file.losers)),
-        # Old nodes do not send modes, but the content type of the version contains them.
-        parse_closed(file.mode) | modes.restricted_read_bits(file.content_type or ""),
+        parse_closed(file.mode) | (modes.restricted_read_bits(media_type) if has_mode else 0),
         (file.etag or "") if file.losers else "",
-        file.reopened or modes.has_mode_mark(file.content_type or ""),
+        file.reopened or has_mode,
         file.merged,
     )
 
@@ -365,18 +368,21 @@ def _to_losing_version(loser: sync.Loser) -> LosingVersion:
 
 def _joined_chunk_ids(entry: sync.FileAdded | sync.Loser) -> bytes:
     """Return the chunk ids of a file, joined."""
-    return b"".join(parse_ids(entry.chunk_ids)) or _join_hex_hashes(entry.chunk_hashes)
+    if len(entry.chunk_ids) % HASH_SIZE:
+        raise BadRequestError(_WRONG_LENGTH_MESSAGE)
+    return entry.chunk_ids or _parse_hashes("".join(entry.chunk_hashes), len(entry.chunk_hashes))
 
 
-def _join_hex_hashes(hashes: list[str]) -> bytes:
+def _parse_hashes(text: str, count: int = 1) -> bytes:
+    """Return ``count`` joined hashes, given as hex digits."""
     try:
-        joined = bytes.fromhex("".join(hashes))
+        joined = bytes.fromhex(text)
     except ValueError as error:
         raise BadRequestError("the server reported invalid chunk hashes") from error
-    if len(joined) != HASH_SIZE * len(hashes):
-        raise BadRequestError("the server reported chunk hashes of the wrong length")
+    if len(joined) != HASH_SIZE * count:
+        raise BadRequestError(_WRONG_LENGTH_MESSAGE)
     return joined
 
 
 def _hash_from_hex(text: str) -> bytes:
-    return _join_hex_hashes([text]) if text else b""
+    return _parse_hashes(text) if text else b""
