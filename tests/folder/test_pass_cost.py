@@ -18,17 +18,27 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download import pull
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Deleted, Moved, Side
+from aeorsync.folder.model.events import Deleted, Moved, PassEnded, Side
 from aeorsync.folder.model.local import TIMESTAMP_RESOLUTION_NS
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.upload import large_files, push
+from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system.linux import mounts
 from aeorsync.wire.limits import KIB, MIB
-from tests.folder.scenarios import Person, are_equal, create_and_sync, record_calls, sync
+from tests.folder.scenarios import (
+    Person,
+    are_equal,
+    create_and_sync,
+    idle,
+    record_calls,
+    sync,
+    watching,
+)
+from tests.support.loops import until
 from tests.support.nodes import NodeProcess
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
@@ -324,6 +334,27 @@ def test_a_commit_is_recorded_during_the_next_one_even_if_that_one_fails(
     assert recorded_at_end == [2]
     monkeypatch.undo()
     assert a.sync().uploaded == 4
+
+
+async def test_creating_the_remote_folder_does_not_interrupt_the_first_upload(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 2)
+    announced, commit = record_calls(monkeypatch, PassTriggers, "add_remote"), SyncCalls.commit
+
+    async def announced_commit(*given: Any) -> object:
+        reply = await commit(*given)
+        await until(lambda: any("" in paths for paths in announced if paths))
+        return reply
+
+    monkeypatch.setattr(SyncCalls, "commit", announced_commit)
+    b.create_files(*numbered_names("new/", 5))
+    async with watching(a):
+        await idle(a)
+        (b.path / "new").rename(a.path / "new")
+        await idle(a)
+    uploads = [event.outcome.uploaded for event in a.events if isinstance(event, PassEnded)]
+    assert [count for count in uploads if count] == [6]
 
 
 def test_no_diff_is_requested_after_uploads_unless_others_changed_something(

@@ -57,6 +57,8 @@ class CommitBatch(msgspec.Struct):
 
     def without(self, *paths: str) -> "CommitBatch":
         """Return the batch without some paths; a file that moves to one stays where it was."""
+        if not paths:
+            return self
         gone = {*paths, *(self.moves[path] for path in paths if path in self.moves)}
         return CommitBatch(
             [delete for delete in self.deletes if delete.path not in gone],

@@ -189,7 +189,7 @@ def _find_directory_origins(
         for path, before in rows
         if before is not None and before.kind is Kind.DIRECTORY
     }
-    now = directory_ids.read_ids(root, synced)
+    now = directory_ids.read_ids(root, synced) if synced else {}
     refilled = _find_refilled_directories(ledger, plan, {*dropped, *renamed})
     replaced = {
         path: now.get(path, UNKNOWN)

@@ -186,12 +186,18 @@ class _Push:
     def _split_into_batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
         batch, max_bytes = CommitBatch(), self._context.request_sizer.request_bytes
-        for change in _group_changes(self._plan, self._moves, self._large):
-            is_too_large = change.size > 0 and batch.size + change.size > max_bytes
+        for delete, upload, size in _group_changes(self._plan, self._moves, self._large):
+            is_too_large = size > 0 and batch.size + size > max_bytes
             if (is_too_large and batch.count) or batch.count >= MAX_CHANGES_PER_COMMIT:
                 yield batch
                 batch, max_bytes = CommitBatch(), self._context.request_sizer.request_bytes
-            batch.add(change)
+            if delete is not None:
+                batch.deletes.append(delete)
+            if upload is not None:
+                batch.uploads.append(upload)
+                batch.size += size
+                if upload.path in self._moves:
+                    batch.moves[upload.path] = self._moves[upload.path].path
         if batch.count:
             yield batch
 
@@ -248,8 +254,12 @@ class _Push:
         self._large.requeue_uncommitted(left)
 
     def _load_cursor_and_origins(self) -> None:
+        context = self._context
         self._cursor = self._known_cursor()
-        self._origins = find_origins(self._context.root, self._context.ledger, self._plan)
+        self._origins = find_origins(context.root, context.ledger, self._plan)
+        if context.ledger.is_empty():
+            # The first commit may create the top folder, which must not interrupt this pass.
+            context.urgent_changes.own_paths.add("")
 
     def _known_cursor(self) -> str | None:
         """Return the cursor, if the server has only our next commits to report on these paths."""
@@ -334,7 +344,7 @@ class _Push:
                 self._retry_later(batch, path)
             else:
                 self._context.report_problem(path, ProblemReason.UNREADABLE, error.message)
-        return batch.without(*failed) if failed else batch
+        return batch.without(*failed)
 
     # Committing
 
@@ -343,12 +353,11 @@ class _Push:
         batch, modes = await self._with_modes(self._without_non_empty_folders(prepared.batch))
         while batch.count:
             rows = sent_changes(batch)
-            self._context.urgent_changes.own_paths.update(row.path for row in rows)
+            paths = [row.path for row in rows]
+            self._context.urgent_changes.own_paths.update(paths)
             op = await blocking.run(interrupted.log_commit, self._context, rows)
             whole = [upload for upload in batch.uploads if upload.path in self._resend_whole]
-            stated = self._origins.paths_for_commit(
-                [row.path for row in rows], (g.path for g in batch.uploads)
-            )
+            stated = self._origins.paths_for_commit(paths, (step.path for step in batch.uploads))
             origins = self._origins.for_request(stated, self._context.scope)
             try:
                 began = self._context.request_sizer.start_time()
@@ -417,7 +426,7 @@ class _Push:
         locally.
         """
         needed = self._non_empty_folders.intersection(delete.path for delete in batch.deletes)
-        return batch.without(*needed) if needed else batch
+        return batch.without(*needed)
 
     def _without_new_content(self, batch: CommitBatch, error: DiskFullError) -> CommitBatch:
         """Report the files that the server has no space for, and return the other changes."""
@@ -583,27 +592,28 @@ class _Push:
 
 def _group_changes(
     plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploadTracker
-) -> Iterator[CommitBatch]:
-    """Yield what belongs into the same commit: a deletion, an upload, or both for a moved file."""
+) -> Iterator[tuple[DeleteRemote | None, Upload | None, int]]:
+    """Yield what belongs into the same commit, with the bytes to send.
+
+    That is a deletion, an upload, or both for a moved file.
+    """
     blocking, deletes = _ordered_deletes(plan)
-    yield from (CommitBatch([delete]) for delete in blocking)
+    yield from ((delete, None, 0) for delete in blocking)
     gone = {delete.path for delete in blocking}
     for upload in plan.uploads:
         was = moves.get(upload.path)
         if was is not None:
-            yield CommitBatch(
-                [] if was.path in gone else [was], [upload], moves={upload.path: was.path}
-            )
+            yield None if was.path in gone else was, upload, 0
             continue
         # If only times or the executable bit changed, there are no bytes to send.
         is_sent = upload.is_unread or upload.content is not None
         size = upload.fingerprint.size if upload.fingerprint.kind is Kind.FILE and is_sent else 0
         if not (size and large.is_large(upload.path, size)):
-            yield CommitBatch(uploads=[upload], size=size)
+            yield None, upload, size
         elif (there := large.collect_or_start(upload)) is not None:
-            yield CommitBatch(uploads=[there])
+            yield None, there, 0
     gone.update(was.path for was in moves.values())
-    yield from (CommitBatch([delete]) for delete in deletes if delete.path not in gone)
+    yield from ((delete, None, 0) for delete in deletes if delete.path not in gone)
 
 
 def _ordered_deletes(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
