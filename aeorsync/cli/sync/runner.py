@@ -46,7 +46,7 @@ from aeorsync.cli.sync.overlaps import (
 from aeorsync.cli.sync.private_marking import mark_private
 from aeorsync.cli.sync.record_lookup import find_record_and_cluster, find_root
 from aeorsync.cli.sync.reporter import Reporter
-from aeorsync.cli.sync.screen import JsonScreen, LineScreen, Screen
+from aeorsync.cli.sync.screen import FILE_EVENTS, JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
@@ -566,13 +566,15 @@ class FolderRunner:
             raise StartupError(text, Exit.DATA_UNUSABLE) from error
 
     def _report_event(self, event: Event) -> None:
+        if isinstance(event, FILE_EVENTS):  # these do not affect the status
+            self._change_count += 1
+            self._screen.show_event(self._name, event)
+            return
         # Update the status first, because a program that receives the event may read it.
         self._status.handle_event(event)
         self._reporter.handle_event(event)
         self._screen.show_event(self._name, event)
         match event:
-            case events.Uploaded() | events.Downloaded() | events.Deleted() | events.Moved():
-                self._change_count += 1
             case events.Mended(path):
                 self._reported_problems.pop(path, None)
             case events.PassEnded(outcome):

@@ -29,7 +29,7 @@ _DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
 """Error numbers that mean the disk cannot accept more output."""
 
 
-_BUFFERED_EVENTS: Final = (events.Uploaded, events.Downloaded, events.Deleted, events.Moved)
+FILE_EVENTS: Final = (events.Uploaded, events.Downloaded, events.Deleted, events.Moved)
 """Events that occur in large numbers. They are flushed with the next event of another kind, at the
 latest with the next progress."""
 
@@ -123,7 +123,7 @@ class JsonScreen(Screen):
                 return
             self._last_progress_at = now
         fields = {**messages.event_json(event), "folder": folder}
-        self._print(fields, flush=not isinstance(event, _BUFFERED_EVENTS))
+        self._print(fields, flush=not isinstance(event, FILE_EVENTS))
 
     def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
         """Print nothing, because the `PassEnded` event has the same information."""
@@ -176,7 +176,7 @@ class LineScreen(Screen):
                 more = f"... and {rest:,} more; all of them: {self._status_command}"
                 self._print(folder, [(more, "")])
         words = messages.format_important_event if self._quiet else messages.format_event
-        flush = not isinstance(event, _BUFFERED_EVENTS)
+        flush = not isinstance(event, FILE_EVENTS)
         if (text := words(event)) is not None:
             self._print(folder, text, flush=flush)
         elif flush:
