@@ -21,7 +21,7 @@ from tests.benchmarks.web_servers import Site
 FILES = 20_000
 CPU_TARGETS = {
     "get": ("GET of 1 KiB", 4.0),
-    "put": ("PUT of 1 KiB", 6.5),
+    "put": ("PUT of 1 KiB", 5.5),
     "keyed-put": ("PUT of 1 KiB with an idempotency key", None),
 }
 RATE_TARGET = 0.85

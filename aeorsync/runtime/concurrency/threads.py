@@ -77,10 +77,10 @@ class WorkerPool(Protocol):
 class _QueueThread:
     """A thread that serves one queue; ``serve`` itself waits for items.
 
-    If items are already waiting when a batch ends, the event loop that it woke runs first, and
-    delivers the results. It also queues the requests that arrived since. Otherwise concurrent
-    clients would split into two alternating batches, which doubles the fixed costs and makes both
-    threads compete for the interpreter lock. An idle loop causes no noticeable delay.
+    If a batch had several results, or items are already waiting, the event loop that it woke runs
+    first, and delivers the results. It also queues the requests that arrived since. Otherwise
+    concurrent clients would split into two alternating batches, which doubles the fixed costs and
+    makes both threads compete for the interpreter lock. An idle loop causes no noticeable delay.
     """
 
     def __init__(
@@ -102,8 +102,8 @@ class _QueueThread:
 
     def _run(self) -> None:
         while self._serve():
-            loop, _thread_state.woken_loop = _thread_state.woken_loop, None
-            if loop is not None and self._is_waited_for():
+            (loop, results), _thread_state.woken = _thread_state.woken, (None, 0)
+            if loop is not None and (results > 1 or self._is_waited_for()):
                 _wait_for_iterations(loop)
 
 
@@ -257,7 +257,7 @@ def use_worker_pool(other: WorkerPool) -> Iterator[None]:
 
 class _ThreadState(threading.local):
     pool: ElasticThreadPool | None = None
-    woken_loop: EventLoop | None = None  # see `wake_loop`
+    woken: tuple[EventLoop | None, int] = None, 0  # the loop of `wake_loop`, and how often
 
 
 _thread_state: Final = _ThreadState()
@@ -266,7 +266,7 @@ _thread_state: Final = _ThreadState()
 def wake_loop(loop: EventLoop, deliver: Callable[[], object]) -> None:
     """Make a loop deliver a result of this thread. A queue's thread then lets that loop run."""
     loop.call_soon_threadsafe(deliver)
-    _thread_state.woken_loop = loop
+    _thread_state.woken = loop, _thread_state.woken[1] + 1
 
 
 @contextmanager

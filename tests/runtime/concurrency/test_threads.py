@@ -5,6 +5,7 @@ import queue
 import subprocess
 import sys
 import threading
+from collections.abc import Callable
 from concurrent.futures import wait
 from functools import partial
 from unittest.mock import Mock, patch
@@ -94,7 +95,7 @@ def test_a_process_ends_when_its_calls_are_done() -> None:
 
 
 def serve_items(
-    waiting: list[str], loop: threads.EventLoop, arriving: list[str]
+    waiting: list[str], loop: threads.EventLoop, arriving: list[str], results: int = 1
 ) -> list[list[str]]:
     """Return a queue's batches. ``waiting`` arrive during the first, ``arriving`` in response."""
     items, batches = queue.SimpleQueue[str](), list[list[str]]()
@@ -109,7 +110,8 @@ def serve_items(
             return False
         for item in waiting:
             items.put(item)
-        threads.wake_loop(loop, respond)
+        for _ in range(results):
+            threads.wake_loop(loop, respond)
         return True
 
     items.put("first")
@@ -123,6 +125,19 @@ def test_items_that_the_woken_loop_queues_join_the_waiting_batch() -> None:
 
     with patch.object(threads, "_MAX_YIELD_S", 60):
         assert asyncio.run(run()) == [["first"], ["a", "b", "c"]]
+
+
+def test_items_in_response_to_several_results_form_one_batch() -> None:
+    turns = queue.SimpleQueue[Callable[[], object]]()
+
+    def run_after_results(callback: Callable[[], object]) -> None:
+        """Act as a loop that runs only once the queue's thread has delivered both results."""
+        turns.put(callback)
+        while loop.call_soon_threadsafe.call_count > 2 and not turns.empty():
+            turns.get()()
+
+    loop = Mock(call_soon_threadsafe=Mock(side_effect=run_after_results))
+    assert serve_items([], loop, ["a"], results=2) == [["first"], ["a", "a"]]
 
 
 @pytest.mark.parametrize("error", [None, RuntimeError], ids=["blocked", "closed"])
