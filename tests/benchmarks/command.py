@@ -101,7 +101,7 @@ def parse() -> argparse.Namespace:
         "--rows",
         **words,
         help="workloads for `peers` (big,small,write,tiny) or `slow-line` "
-        "(saved,large,photos,small); default: all",
+        "(saved,large,edited,photos,small,random); default: all",
     )
     parser.add_argument(
         "--tools", **words, help="tools for `peers`: nodes,rsync,... (default: all)"

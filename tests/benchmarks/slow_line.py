@@ -2,7 +2,7 @@
 
 aeorsync and `rsync --fsync` use the same kind of relay (`slow_relay`) and take turns to go first.
 Each transfer is timed from the start of the process to its end, and its output is compared with
-its input. `--rows` selects from saved, large, photos and small.
+its input. `--rows` selects from saved, large, edited, photos, small and random.
 """
 
 import random
@@ -35,8 +35,8 @@ Transfers = tuple[Callable[[], object], Callable[[], object]]
 """A tool's upload from the folder `source`, and its download to the folder `copy`."""
 
 
-def _make_large(root: Path) -> None:
-    (root / "large.bin").write_bytes(random.Random(7).randbytes(scaled(32 * MIB)))
+def _make_large(root: Path, size: int = 32 * MIB) -> None:
+    (root / "large.bin").write_bytes(random.Random(7).randbytes(scaled(size)))
 
 
 def _make_photos(root: Path) -> None:
@@ -46,11 +46,22 @@ def _make_photos(root: Path) -> None:
         (root / f"photo{number:03d}.jpg").write_bytes(source.randbytes(size))
 
 
+def _make_random(root: Path) -> None:
+    source = random.Random(9)
+    for number in range(scaled(2000)):
+        folder = root / f"d{number // 100:02d}"
+        folder.mkdir(exist_ok=True)
+        (folder / f"f{number:04d}.dat").write_bytes(source.randbytes(source.randint(1, 8000)))
+
+
 WORKLOADS: dict[str, tuple[str, Callable[[Path], None]]] = {
     "large": ("one file of 32 MiB", _make_large),
+    "edited": ("one file of 60 MB", lambda root: _make_large(root, 60_000_000)),
     "photos": ("20 photos of 1.5 MiB", _make_photos),
     "small": ("2,000 small files", lambda root: make_small(root, scaled(2000))),
+    "random": ("2,000 incompressible files of up to 8 kB", _make_random),
 }
+EDITS = {"large": "one byte inserted into it", "edited": "one byte inserted into 60 MB"}
 
 
 @contextmanager
@@ -99,9 +110,9 @@ def _time_workload(work: Path, tool: str, workload: str) -> Iterator[tuple[str, 
     make(work / "source")
     with TOOLS[tool](work) as transfers:
         yield from _time_transfers(work, title, transfers)
-        if workload == "large":
+        if workload in EDITS:
             insert_at_head(work / "source/large.bin")
-            yield from _time_transfers(work, "one byte inserted into it", transfers)
+            yield from _time_transfers(work, EDITS[workload], transfers)
     shutil.rmtree(work)
 
 
