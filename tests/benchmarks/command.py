@@ -16,6 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.benchmarks import chart, machine_info, recording
+from tests.benchmarks.client_time import CLIENT_WORKS
 from tests.benchmarks.cluster import CLUSTER_WORKS
 from tests.benchmarks.comparison import CONTEST_WORKS
 from tests.benchmarks.deltas import DELTA_WORKS
@@ -47,6 +48,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **LARGE_WORKS,
     **FOLDER_WORKS,
     **IDLE_WORKS,
+    **CLIENT_WORKS,
     **CONTEST_WORKS,
     **GROWTH_WORKS,
     **HISTORY_WORKS,
@@ -111,7 +113,7 @@ def parse() -> argparse.Namespace:
         type=Path,
         action="append",
         default=[],
-        help="for `idle`: a checkout of another version to compare with; may be repeated",
+        help="for `idle` and `client`: another version's checkout to compare with; repeatable",
     )
     parser.add_argument(
         "--scale", type=float, default=1.0, help="data size factor; use 0.01 for a smoke test"
