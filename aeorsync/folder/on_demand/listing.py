@@ -6,7 +6,7 @@ needs a decision becomes a pending change as usual, and `steps` makes it online-
 
 from collections.abc import Mapping
 from contextlib import suppress
-from functools import cache
+from typing import TypeAlias
 
 from aeorsync.core.private.seals import MarkedId
 from aeorsync.core.versions import Kind
@@ -19,7 +19,10 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.on_demand.state import LocalRules, MountBridge, is_online, to_online_state
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
-from aeorsync.runtime.system import files
+from aeorsync.runtime.system import files, volumes
+
+_Listings: TypeAlias = dict[str, frozenset[str] | None]
+"""The local names in directories; None for a directory about which the plan must decide."""
 
 
 class OnlineListing:
@@ -38,11 +41,11 @@ class OnlineListing:
         """Drop the online-only files that are ignored now, unless an ignore file is unreadable."""
         ignored = [
             path
-            for path, state in found.items()
-            if state is not None
+            for path, synced in self._ledger.synced_states(found).items()
+            if is_online(synced)
+            and (state := found.get(path)) is not None
             and state.kind == Kind.FILE
-            and not self._is_included(path)
-            and is_online(self._ledger.synced_state(path))
+            and not self._filter.includes(path, is_folder=False)
         ]
         if not self._rule_problems:
             self._ledger.forget(ignored)
@@ -52,44 +55,62 @@ class OnlineListing:
         """Record the files that need no decision as online-only, and return their paths."""
         ledger, rules = self._ledger, LocalRules(self._ledger)
         tombstones = ledger.journal.tombstones or None
-        unlinked, has_pending = set(ledger.online.unlinked_below()), ledger.has_pending()
-        names_in = cache(self._list_directory)
-        stored = {
-            path: to_online_state(state)
-            for path, state in new.items()
-            if state.kind == Kind.FILE
-            and not state.losers
-            and (taken := names_in(local.parent(path))) is not None
-            and local.name(path) not in taken
-            and path not in unlinked
-            and not rules.must_be_local(path)
-            and self._is_included(path)
-            and names.path_error(path) is None
-            and not (has_pending and ledger.pending_at(path) is not None)
-            and not (tombstones and tombstones.get(path))
-            and self._is_authentic(path, state, is_listing=is_listing)
-        }
+        undecided = ledger.pending_among(new).union(ledger.online.unlinked_below())
+        listings: _Listings = {}
+        stored: dict[str, local.SyncedState] = {}
+        filled: set[str] = set()
+        for path, state in new.items():
+            if state.kind != Kind.FILE or state.losers:
+                continue
+            folder, _, name = path.rpartition("/")
+            if folder not in listings:
+                self._list_directory(folder, listings)
+            if (
+                (taken := listings[folder]) is not None
+                and name not in taken
+                and path not in undecided
+                and not rules.must_be_local(path)
+                and self._filter.includes(path, is_folder=False)
+                and names.server_path_error(path) is None
+                and volumes.name_error(name) is None
+                and (folder in filled or names.find_impossible_name(folder) is None)
+                and not (tombstones and tombstones.get(path))
+                and self._is_authentic(path, state, is_listing=is_listing)
+            ):
+                stored[path] = to_online_state(state)
+                filled.add(folder)
         ledger.record_synced(stored.items())
-        self._on_demand.filled_directories.update(map(local.parent, stored))
+        self._on_demand.filled_directories.update(filled)
         if ledger.journal.is_listed:
-            self._on_demand.changed_directories.update(map(local.parent, stored))
+            self._on_demand.changed_directories.update(filled)
             # The deletion guard recognizes a rename by these records.
             ledger.recent.record_additions(Side.LOCAL, stored, self._context.began_ns // 1_000_000)
         return set(stored)
 
-    def _is_included(self, path: str) -> bool:
-        return self._filter.includes(path, is_folder=False)
-
-    def _list_directory(self, path: str) -> frozenset[str] | None:
-        """Return the local names in a directory; None if the plan must decide about it."""
-        root = self._context.root
-        with suppress(AeorError, OSError), root.open_directory(path) as folder:
-            return frozenset(entry.name for entry in files.list_entries(folder.handle))
-        if not path or root.exists(path) or self._ledger.synced_state(path) is not None:
-            return None
-        if self._ledger.journal.tombstones.has_folder(path):
-            return None  # only its new files show that a lagging node has not brought it back
-        return None if self._list_directory(local.parent(path)) is None else frozenset()
+    def _list_directory(self, path: str, listings: _Listings) -> None:
+        """Add a directory to ``listings``, and if it is missing, also its missing ancestors."""
+        root, ledger = self._context.root, self._ledger
+        missing: list[str] = []
+        while path not in listings:
+            parent = local.parent(path)
+            may_exist = listings.get(parent) != frozenset()
+            if may_exist:
+                with suppress(AeorError, OSError), root.open_directory(path) as folder:
+                    entries = files.list_entries(folder.handle)
+                    listings[path] = frozenset(entry.name for entry in entries)
+                    break
+            if (
+                not path
+                or (may_exist and root.exists(path))
+                or ledger.synced_state(path) is not None
+                # Only its new files show that a lagging node has not brought it back.
+                or ledger.journal.tombstones.has_folder(path)
+            ):
+                listings[path] = None
+                break
+            missing.append(path)
+            path = parent
+        listings.update(dict.fromkeys(missing, None if listings[path] is None else frozenset()))
 
     def _is_authentic(self, path: str, state: RemoteState, *, is_listing: bool) -> bool:
         """Whether `observe.forgeries` would accept a new file in any case."""

@@ -47,6 +47,18 @@ def test_recorded_states_survive_a_restart(ledger: Ledger) -> None:
         assert again.count_files() == 2
 
 
+def test_many_paths_are_looked_up_in_a_few_statements(ledger: Ledger) -> None:
+    states = {f"a/{n}": file(b"%d" % n) for n in range(1200)} | {"a": file(), "b/c/d": file()}
+    ledger.record_synced(states.items())
+    ledger.add_pending(dict.fromkeys(states, b""))
+    wanted, statements = [*states, "a/missing", "b/c", "nothing/here"][1:], []
+    ledger._db.set_trace_callback(statements.append)
+    assert ledger.synced_states(wanted) == {path: states[path] for path in [*states][1:]}
+    assert ledger.pending_among(wanted) == states.keys() - {"a/0"}
+    assert [*ledger.synced_paths()] == ["a", *sorted(states.keys() - {"a"})]
+    assert len(statements) < 20
+
+
 def test_paths_below_a_directory_exclude_siblings_with_the_same_prefix(ledger: Ledger) -> None:
     paths = ["a", "a/b", "a/b/c", "a b", "a b/c", "a0", "a0/c", "a-", "a-/c"]
     ledger.record_synced((path, file()) for path in paths)
