@@ -212,4 +212,6 @@ class DiskSpace:
         opened = files.open_to_update(self._ballast, create=True, private=True)
         with FileDescriptor(opened) as ballast:
             # Zeros would take no space on a disk that compresses.
-            write_all_at(ballast, [randomness.token_bytes(self._ballast_size)], 0)
+            for start in range(0, self._ballast_size, _LEDGER_STEP):
+                size = min(_LEDGER_STEP, self._ballast_size - start)
+                write_all_at(ballast, [randomness.token_bytes(size)], start)
