@@ -1,16 +1,20 @@
 """`./scripts/bench mount mount-million`: `aeorsync mount`, and `rclone mount` over our WebDAV.
 
+`mount-first` compares the first mount with that of each `--baseline`, another version's directory.
+
 The two programs take turns on the same node. Every measurement starts a new mount with an empty
 cache. Processor time is that of the mount's process.
 """
 
 import asyncio
+import compileall
 import os
 import random
 import shutil
 import statistics
 import subprocess
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import dataclass
@@ -31,12 +35,13 @@ from tests.benchmarks.measuring import (
     CLIENTS,
     Figures,
     WrongError,
+    cpu_seconds,
     process_peak_mib,
     process_seconds,
     put_many,
     scaled,
 )
-from tests.benchmarks.recording import markdown
+from tests.benchmarks.recording import ROOT, markdown
 from tests.support.mounted import MountProcess
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay
@@ -55,6 +60,7 @@ _TICK_S: Final = 0.01
 """The resolution of processor times."""
 _OURS: Final = "aeorsync"
 _RCLONE: Final = "rclone"
+_CURRENT: Final = "this version"
 
 
 @dataclass(frozen=True)
@@ -313,6 +319,48 @@ def bench_mount_million(folder: Path, figures: Figures) -> None:
     figures.tables.append(markdown(["a million files", _OURS, "target", ""], lines))
 
 
+def bench_first_mount(folder: Path, figures: Figures) -> None:
+    """Measure the first mount of a million files. Each version runs its own client and node."""
+    data, work, key = folder / "mount-first-node", folder / "mount-first", None
+    growth.seed(data, "deep", scaled(MANY_FILES))
+    versions = {_CURRENT: ROOT} | {path.resolve().name: path for path in figures.wanted.baselines}
+    samples: defaultdict[tuple[str, str, str], dict[int, float]] = defaultdict(dict)
+    for source in versions.values():
+        compileall.compile_dir(source / "aeorsync", quiet=2)
+    for turn in range(figures.wanted.rounds):
+        for version in sorted(versions, reverse=turn % 2 == 1):
+            # Without a safe path, Python would prefer the package in the working directory.
+            package = {"PYTHONPATH": str(versions[version].resolve()), "PYTHONSAFEPATH": "1"}
+            with NodeProcess(data, "--gc-interval", "0", "--search", "off", **package) as node:
+                key = node.key or key
+                with closing(MountProcess(work, node.url, key, **package)) as mount:
+                    for (title, unit), value in _measure_first_mount(mount, node).items():
+                        samples[title, unit, version][turn] = value
+            shutil.rmtree(work)
+    for (title, unit, version), values in sorted(samples.items()):
+        _add(figures, f"{title}: {version}", list(values.values()), unit)
+        if version != _CURRENT:
+            times = ratio(samples[title, unit, _CURRENT], values)
+            name = f"{title}: {_CURRENT} / {version}"
+            _add(figures, name, (times.low, times.median, times.high), "")
+
+
+def _measure_first_mount(mount: MountProcess, node: NodeProcess) -> dict[tuple[str, str], float]:
+    """Return the figures of a first mount, by title and unit."""
+    mount.module = "aeorsync"  # other versions do not have the probe
+    node_before = cpu_seconds(node)
+    elapsed = _time_start(mount)
+    assert mount.process is not None
+    client, server = process_seconds(mount.process.pid), cpu_seconds(node) - node_before
+    return {
+        ("first mount", "s"): elapsed,
+        ("processor time of the mount", "CPU s"): client,
+        ("processor time of the node", "CPU s"): max(server, _TICK_S),
+        ("processor time of both", "CPU s"): client + server,
+        ("peak memory of the mount", "MiB"): _peak_mib(mount),
+    }
+
+
 def _time_start(mount: MountProcess) -> float:
     """Return the seconds from the start of the process until it has served a file's attributes."""
     began = time.perf_counter()
@@ -343,4 +391,8 @@ def _peak_mib(mount: MountProcess) -> float:
     return process_peak_mib(mount.process.pid)
 
 
-MOUNT_WORKS = {"mount": bench_mount, "mount-million": bench_mount_million}
+MOUNT_WORKS = {
+    "mount": bench_mount,
+    "mount-million": bench_mount_million,
+    "mount-first": bench_first_mount,
+}

@@ -5,7 +5,9 @@ measured request is the first request to a newly started node.
 """
 
 import json
+import statistics
 import time
+from collections import defaultdict
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -19,6 +21,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.random_ids import first_head
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.embedded import EmbeddedStore
+from tests.benchmarks.arithmetic import ratio
 from tests.benchmarks.history import Past, path_of
 from tests.benchmarks.measuring import (
     Figures,
@@ -33,6 +36,8 @@ from tests.benchmarks.our_tools import Line
 FILES, VERSIONS = 100_000, 10
 _QUIET_FILES = 20
 _COMMIT_FILES = 5000
+_TICK_S = 0.01
+"""The resolution of processor times."""
 
 
 def _write(draft: Draft, paths: list[str], content: Content) -> None:
@@ -60,36 +65,55 @@ def seed(data: Path, files: int) -> None:
     repository.close()
 
 
-def _request(node: NodeProcess, figures: Figures, name: str, url: str, *, is_first: bool) -> Any:
+def _request(node: NodeProcess, url: str) -> tuple[Any, float, float]:
+    """Return the entries of a page, the seconds that it took, and the node's processor time."""
     node.restart()
     began, used = time.perf_counter(), cpu_seconds(node)
     status, body = Line(node).ask("GET", f"/versions/timeline{url}")
     took, used = time.perf_counter() - began, cpu_seconds(node) - used
     if status != 200:
         raise WrongError(f"the timeline was answered {status}: {body[:200]!r}")
-    figures.add(name, took, "s", "< 1" if is_first else "", met=took < 1 or not is_first)
-    figures.add(f"{name}, processor of the node", used, "s", "", met=True)
-    return json.loads(body)["entries"]
+    return json.loads(body)["entries"], took, max(used, _TICK_S)
 
 
 def measure(data: Path, figures: Figures, files: int) -> None:
     """Request pages from a data folder that `seed` has made."""
+    first, quiet = f"{files:,} files: first page", "a quiet directory beside them"
+    recent, old = "a page one day back", "a page nine days back"
+    elapsed: defaultdict[str, dict[int, float]] = defaultdict(dict)
+    used: defaultdict[str, dict[int, float]] = defaultdict(dict)
     # A node that has received these files one by one is not busy indexing all of them.
     with NodeProcess(data, "--gc-interval", "0", "--search", "off") as node:
-        request = partial(_request, node, figures)
-        newest = request(f"{files:,} files: first page", "/x", is_first=True)[0]
-        if (newest["changed"], newest["damage"]) != (files, "overwritten"):
-            raise WrongError(f"the newest entry is wrong: {newest}")
-        request("a quiet directory beside them", "/quiet", is_first=True)
-        before = newest["began_at"] - 17 * DAY_MS // 2
-        oldest = request("a page nine days back", f"/x?before={before}", is_first=False)
-        if [entry["added"] for entry in oldest] != [files]:
-            raise WrongError(f"the oldest entry is wrong: {oldest}")
-        figures.add("peak memory of the node for that", peak_mib(node), "MiB", "", met=True)
+
+        def request(turn: int, name: str, url: str) -> Any:
+            entries, elapsed[name][turn], used[name][turn] = _request(node, url)
+            return entries
+
+        for turn in range(figures.wanted.rounds):
+            newest = request(turn, first, "/x")[0]
+            if (newest["changed"], newest["damage"]) != (files, "overwritten"):
+                raise WrongError(f"the newest entry is wrong: {newest}")
+            request(turn, quiet, "/quiet")
+            previous = request(turn, recent, f"/x?before={newest['began_at']}")[0]
+            if previous["changed"] != files:
+                raise WrongError(f"the second entry is wrong: {previous}")
+            oldest = request(turn, old, f"/x?before={newest['began_at'] - 17 * DAY_MS // 2}")
+            if [entry["added"] for entry in oldest] != [files]:
+                raise WrongError(f"the oldest entry is wrong: {oldest}")
+        peak = peak_mib(node)
+    for name, samples in used.items():
+        took, is_first = statistics.median(elapsed[name].values()), name in {first, quiet}
+        figures.add(name, took, "s", "< 1" if is_first else "", met=took < 1 or not is_first)
+        seconds = statistics.median(samples.values())
+        figures.add(f"{name}, processor of the node", seconds, "s", "", met=True)
+    figures.add("peak memory of the node for that", peak, "MiB", "", met=True)
+    times = ratio(used[old], used[first])
+    name, spread = f"{old} / first page, processor", (times.low, times.high)
+    figures.add(name, times.median, "", "<= 2", met=times.median <= 2, spread=spread)
 
 
 def bench_timeline(folder: Path, figures: Figures) -> None:
-    """The first page after a change to all files, a small directory, and an old page."""
+    """The first page after a change to all files, a small directory, and older pages."""
     data, files = folder / "timeline", scaled(FILES)
     seed(data, files)
     measure(data, figures, files)

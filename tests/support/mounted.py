@@ -58,6 +58,8 @@ class MountProcess:
         environment: The variables of the mount and of the commands that `run` starts.
     """
 
+    module = probed_client.MODULE
+
     def __init__(
         self, base: Path, url: str, key: str | None, *flags: str, **environment: str
     ) -> None:
@@ -98,7 +100,7 @@ class MountProcess:
         words = ["mount", self.url, str(self.path), "--json", *self.flags]
         with self._output_file.open("wb") as output:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", probed_client.MODULE, *words],
+                [sys.executable, "-m", self.module, *words],
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,
