@@ -56,11 +56,9 @@ class RemainingWork(msgspec.Struct):
     Attributes:
         retry_paths: Paths that changed while the pass was processing them.
         deferred: Paths that were postponed for more urgent changes, in plan order.
-        growing_directories: New directories that are still growing, with the seconds to wait for
-            each.
-        closed_files: Files that were just closed, with the seconds that their downloads wait.
+        timed_waits: Paths that need another pass after some seconds, even if nothing changes.
         has_remote_changes: Whether the server has more to report about the pass's commits.
-        needs_full_pass: Whether the next pass must cover the whole folder.
+        needs_full_pass: Whether the next pass must cover the whole folder. Set after all stages.
         root_hash: The server state up to which all changes were read. Empty if there is none.
     """
 
@@ -69,13 +67,7 @@ class RemainingWork(msgspec.Struct):
     has_remote_changes: bool = False
     needs_full_pass: bool = False
     root_hash: str = ""
-    growing_directories: dict[str, float] = msgspec.field(default_factory=dict)
-    closed_files: dict[str, float] = msgspec.field(default_factory=dict)
-
-    @property
-    def timed_waits(self) -> dict[str, float]:
-        """The paths that need another pass after some seconds, even if nothing changes."""
-        return self.growing_directories | self.closed_files
+    timed_waits: dict[str, float] = msgspec.field(default_factory=dict)
 
 
 class PassStats(msgspec.Struct):
@@ -112,7 +104,7 @@ class PassStats(msgspec.Struct):
         self.bytes_received += transfer.bytes_received
         self.transfers_began = min(self.transfers_began, transfer.transfers_began)
 
-    def to_outcome(self, seconds: float, conflicts: int, *, is_dry: bool) -> Outcome:
+    def to_outcome(self, seconds: float, conflicts: int) -> Outcome:
         """Return the counts as the result of the pass."""
         return Outcome(
             self.uploaded,
@@ -125,7 +117,6 @@ class PassStats(msgspec.Struct):
             self.bytes_sent,
             self.bytes_received,
             seconds,
-            is_dry,
         )
 
 
@@ -163,7 +154,6 @@ class PassContext(msgspec.Struct):
             then their remote changes stay pending in the ledger.
         inline_chunks: The verified chunks that arrived with the remote changes, by ID.
         online_downloads: The online-only files that the pass downloads, for example for a pin.
-        ended_fresh_start: The former `Journal.fresh_start`, if the pass has ended one.
         save_bases: Tracks the versions that downloads replace. None outside of a pass.
     """
 
@@ -181,7 +171,6 @@ class PassContext(msgspec.Struct):
     conflict_updates: set[str] = msgspec.field(default_factory=set)
     inline_chunks: Mapping[bytes, bytes] = {}
     online_downloads: set[str] = msgspec.field(default_factory=set)
-    ended_fresh_start: int | None = None
     save_bases: SaveBases | None = None
 
     @property

@@ -29,6 +29,7 @@ from aeorsync.errors import AeorError, FolderMismatchError, StartupError
 from aeorsync.folder.context import MAX_TRIES, PassContext, PassStats, RemainingWork, UrgentChanges
 from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.root import DiskClock, SafeRoot
+from aeorsync.folder.ledger.journal import Release
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.local_checks import state_reset
@@ -52,7 +53,7 @@ from aeorsync.folder.model.events import (
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.pair import ScanScope, SyncPair
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.saves.bases import SaveBases
 from aeorsync.folder.sync_pass import SyncPass
 from aeorsync.folder.transfers import TransferManager
@@ -132,6 +133,9 @@ class FolderSync:
         private folders on disk. By default only their markers count. ``max_rate`` returns the
         client's bandwidth limit in bytes per second, or 0; requests are sized to match. With
         ``on_demand``, the folder backs a mount.
+
+        A dry run works on a copy of the ledger, so another process may be syncing the folder. It
+        treats a missing folder that was never synced as empty.
         """
         self.root = root
         self.client: Server = client if private is None else private
@@ -228,6 +232,11 @@ class FolderSync:
                 self._sync_continuously(triggers, meter, retry or Retry(report)),
             )
 
+    @property
+    def open_ledger(self) -> Ledger:
+        """The ledger that the passes use. In a dry run, it is a copy."""
+        return self._open_pair.ledger
+
     def status(self) -> Status:
         """Return the state of the folder, read from its ledger."""
         with nullcontext(self._pair.ledger) if self._pair else Ledger(self.ledger) as ledger:
@@ -260,21 +269,21 @@ class FolderSync:
         transfers, run = self._open_pair.transfers, _SyncRun(self._clock.monotonic())
         report(PassStarted(scan_scope.reason, scan_scope.paths is None))
         next_scope: ScanScope | None = scan_scope
-        passes, growing, read_remote_at = 0, dict[str, float](), run.began
+        passes, timed_waits, read_remote_at = 0, dict[str, float](), run.began
         while next_scope is not None:
             if next_scope.remote:
                 read_remote_at = self._clock.monotonic()
             remaining = await self._run_pass(next_scope, report, run)
             passes += 1
             next_scope = await self._follow_up_scope(scan_scope, remaining, passes)
-            if next_scope is None and remaining.needs_full_pass and not self.options.dry_run:
+            if next_scope is None and remaining.needs_full_pass:
                 run.stats.problems.setdefault("", _UNFINISHED_PROBLEM)
                 report(_UNFINISHED_PROBLEM)
-            growing |= remaining.timed_waits
-            if next_scope is None and growing:
-                await asyncio.sleep(max(growing.values()))
-                next_scope, passes = replace(scan_scope, paths=frozenset(growing), remote=True), 0
-                growing.clear()
+            timed_waits |= remaining.timed_waits
+            if next_scope is None and timed_waits:
+                await asyncio.sleep(max(timed_waits.values()))
+                next_scope = replace(scan_scope, paths=frozenset(timed_waits), remote=True)
+                passes, timed_waits = 0, {}
             if next_scope is None and not (remaining.needs_full_pass or transfers.is_idle):
                 await transfers.wait_for_finished()
                 is_outdated = self._clock.monotonic() - read_remote_at >= REMOTE_RECHECK_S
@@ -329,7 +338,8 @@ class FolderSync:
                             Outcome(problems=(Problem("", ProblemReason.HELD, error.message),))
                         )
                     )
-                    await blocking.run(self._open_pair.ledger.journal.held.update, {"": False})
+                    journal = self._open_pair.ledger.journal
+                    await blocking.run(setattr, journal, "folder_hold", Release.WAITING)
                     # A folder that only downloads may be waiting for a lagging node to catch up.
                     with suppress(TimeoutError):
                         async with asyncio.timeout(
@@ -428,16 +438,17 @@ class FolderSync:
         return outcome
 
     def _record_outcome(self, run: "_SyncRun") -> Outcome:
-        pair, stats, is_dry = self._open_pair, run.stats, self.options.dry_run
+        pair, stats = self._open_pair, run.stats
         pair.is_generation_current = pair.is_generation_current and not stats.synced_paths
         if self._clock.monotonic() >= self._generation_incremented_at + _GENERATION_INTERVAL_S:
             self._increment_generation()
         seconds = self._clock.monotonic() - min(run.began, stats.transfers_began)
-        outcome = stats.to_outcome(seconds, len(pair.ledger.journal.conflicts), is_dry=is_dry)
-        if not is_dry:
-            pair.save_bases.update(run.paths)
-            self._store_pending_count(outcome)
-            self._store_problems(outcome, run)
+        outcome = stats.to_outcome(seconds, len(pair.ledger.journal.conflicts))
+        if self.options.dry_run:
+            return replace(outcome, is_dry=True)
+        pair.save_bases.update(run.paths)
+        self._store_pending_count(outcome)
+        self._store_problems(outcome, run)
         return outcome
 
     def _store_pending_count(self, outcome: Outcome) -> None:
@@ -502,12 +513,20 @@ class FolderSync:
     def _open(self) -> None:
         names.require_utf8()
         with ExitStack() as held:
-            held.callback(PairLock(lock_path(self.ledger)).release)
-            self._pair = self._make_pair(held.enter_context(Ledger(self.ledger)))
+            folder, ledger = self.root, self.ledger
+            if self.options.dry_run:
+                from aeorsync.folder.ledger.scratch import scratch_copy  # noqa: PLC0415  # rare
+
+                ledger = held.enter_context(scratch_copy(ledger))
+                if not (ledger.exists() or folder.exists()):
+                    folder = ledger.with_name("empty")
+                    folder.mkdir()
+            held.callback(PairLock(lock_path(ledger)).release)
+            self._pair = self._make_pair(folder, held.enter_context(Ledger(ledger)))
             held.enter_context(self._pair.root)
             self._resources = held.pop_all()
 
-    def _make_pair(self, ledger: Ledger) -> SyncPair:
+    def _make_pair(self, folder: Path, ledger: Ledger) -> SyncPair:
         if self._private is None and ledger.is_private:
             raise FolderMismatchError(
                 "this folder is private, but its key is missing. Nothing was sent"
@@ -523,14 +542,14 @@ class FolderSync:
                 ledger.make_mount()
         elif ledger.is_mount:
             raise FolderMismatchError("this folder belongs to a mount. Nothing was changed")
-        name = f"{self.root.resolve()}\0{self.remote_path}\0{self.ledger.name}"
+        name = f"{folder.resolve()}\0{self.remote_path}\0{self.ledger.name}"
         tag = ledger.journal.tag
         if tag is None:
             # The tag is stored, so temporary files are still recognized after the folder is
             # renamed.
             tag = ledger.journal.tag = content_hash(name.encode()).hex()[:8]
         chunking = PLAIN if self._private is None else self._private.key
-        root = SafeRoot(self.root, tag, identity.stored_id(ledger), chunking)
+        root = SafeRoot(folder, tag, identity.stored_id(ledger), chunking)
         scope = RemoteScope.from_path(self.remote_path)
         transfers = TransferManager(self._clock, self._max_rate)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.

@@ -5,13 +5,15 @@ run in this order, and each takes the result of those before it:
 
     collect    scans the folder and reads the remote changes (`stages.collect`)
     verify     corrects changes that are stale, lost or hidden from this user (`stages.verify`)
-    plan       chooses the uploads, downloads and deletions (`stages.planning`)
+    plan       chooses the steps, and postpones those that wait (`stages.planning`)
     guard      holds mass deletions until the user decides (`plan.deletion_guard`)
     execute    downloads, uploads and updates conflict copies (`stages.execute`)
     clean up   removes obsolete temporary files
 
-All stages add their statistics, problems and remaining work to the `PassContext`. A *full pass*
-scans the whole folder (``ScanScope.paths`` is None). Other passes scan only the given paths.
+A stage returns the paths that must wait (`model.waits`), and whether a full pass has to follow.
+Only this module acts on that. Statistics, errors and paths that changed during a step go into the
+`PassContext`. A *full pass* scans the whole folder (``ScanScope.paths`` is None). Other passes
+scan only the given paths. A *dry run* reports the plan instead of executing it.
 
 The next pass handles paths that changed during this one, the server's report of this pass's
 commits, and large files that are transferred in the background (`transfers`). An interrupted pass
@@ -21,7 +23,7 @@ The scan does not read files that have certainly changed. The pass reads those w
 plan needs and keeps only their hashes. The upload reads the files again.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from contextlib import nullcontext
 
 from msgspec.structs import replace
@@ -30,21 +32,18 @@ from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgen
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
 from aeorsync.folder.download.respelling import apply_case_renames, find_unblocked_twins
-from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason, Report
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Until, Wait
 from aeorsync.folder.pair import ScanScope, SyncPair
-from aeorsync.folder.plan import (
-    deleted_directories,
-    stale_copies,
-)
+from aeorsync.folder.plan import deleted_directories, stale_copies
 from aeorsync.folder.plan.deletion_guard import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.folder.stages import planning
 from aeorsync.folder.stages.collect import ChangeCollector, Changes
-from aeorsync.folder.stages.planning import PlanResult, build_plan, hash_possibly_moved_files
-from aeorsync.folder.stages.verify import verify_changes
+from aeorsync.folder.stages.verify import VerifiedChanges, verify_changes
 from aeorsync.runtime import blocking
 
 
@@ -87,7 +86,7 @@ class SyncPass:
         if self._scan_scope.paths is not None:
             self._scan_scope = replace(self._scan_scope, paths=self._scan_scope.paths | finished)
         try:
-            await self._run_stages()
+            remaining.needs_full_pass = await self._run_stages()
         except BaseException:
             transfers.requeue_finished(finished)
             raise
@@ -107,7 +106,9 @@ class SyncPass:
         retry_paths, tries = self._context.remaining.retry_paths, self._pair.tries
         stats = self._context.stats
         refused = {
-            path for path, one in stats.problems.items() if one.why is ProblemReason.REFUSED
+            path
+            for path, problem in stats.problems.items()
+            if problem.why is ProblemReason.REFUSED
         }
         for path in (stats.synced_paths - retry_paths) | refused:
             tries.pop(path, None)
@@ -117,27 +118,19 @@ class SyncPass:
                 text = "it is being changed or used by a program; it will be checked again"
                 self._context.report_problem(path, ProblemReason.CHANGING, text)
 
-    async def _run_stages(self) -> None:
+    async def _run_stages(self) -> bool:
+        """Run the stages, and return whether a full pass has to follow."""
         pair, scan_scope, context = self._pair, self._scan_scope, self._context
         collector = ChangeCollector(pair, scan_scope, context)
         changes = await collector.run()
         if changes is None:  # the ignore rules or exclusions changed, so the scan is incomplete
-            context.remaining.needs_full_pass = True
-            return
+            return True
         verified = await verify_changes(pair, scan_scope, context, changes, collector.scan)
-        planned = await blocking.run(build_plan, pair, scan_scope, context, changes, verified)
-        await self._report_problems(changes, planned)
+        planned = await blocking.run(self._plan, changes, verified)
+        if planned is None:
+            return True
         plan = planned.plan
-        if plan.remote_deletes:  # hash new files, so the guard does not count moves as deletions
-            plan = await blocking.run(hash_possibly_moved_files, pair.root, plan)
-        is_dry = self._options.dry_run
-        if (
-            not is_dry
-            and plan.local_deletes
-            and await blocking.run(apply_case_renames, context, plan)
-        ):  # names changed in letter case only were renamed, so the plan is out of date
-            context.remaining.needs_full_pass = True
-            return
+        is_partial = plan.needs_full_pass
         guard = DeletionGuard(
             context,
             self._options,
@@ -146,36 +139,46 @@ class SyncPass:
             scanned=scan_scope.paths,
             is_watching=pair.is_watching,
         )
-        may_continue = await guard.check()
-        if may_continue:
-            await blocking.run(self._plan_deleted_directories, plan, changes.rules)
-        if is_dry:
-            report_plan(context, plan)
-        if is_dry or not may_continue:
-            return
+        await guard.check()
+        self._schedule_waits(plan.waits)
+        if not is_partial:  # else the full pass reports them
+            context.report_problems(changes.problems)
+            context.report_problems(filter(None, (wait.problem for wait in plan.waits)))
+        if self._options.dry_run:
+            if not is_partial:
+                await self._plan_deleted_directories(plan, changes.rules)
+                report_plan(context, plan, guard.error)
+            return is_partial
+        if not await guard.enforce():
+            return is_partial
+        await self._plan_deleted_directories(plan, changes.rules)
+        await self._execute_plan(plan)
+        may_end_hold = await guard.finish()
+        await blocking.run(self._clean_up, verified, planned)
         if pair.mount is not None:
-            await pair.mount.apply_online_steps(context, plan)
-        await self._cancel_obsolete_transfers(plan)
-        with (
-            pair.transfers.prioritize_small_files() if self._has_new_work(plan) else nullcontext()
-        ):
-            await self._execute_plan(plan)
-        await guard.finish()
-        await blocking.run(stale_copies.report_removed, context)
-        if context.ended_fresh_start is not None:
-            await blocking.run(stale_copies.repeat_if_refused, context)
-        await blocking.run(
-            self._remove_stale_temps, verified.local.scan.temp_files, planned.skipped
-        )
-        self._rescan_kept_folders(plan)
-        if failed := pair.problem_paths | context.stats.problems.keys():
-            context.remaining.retry_paths |= await blocking.run(
-                find_unblocked_twins, context, failed, scan_scope.paths or ()
-            )
-        if scan_scope.paths is None:
-            await blocking.run(directory_ids.store_missing_ids, pair.root, self._ledger)
-        if pair.mount is not None:
-            await pair.mount.finish_pass(context, is_full=scan_scope.paths is None)
+            await pair.mount.finish_pass(context, plan, is_full=scan_scope.paths is None)
+        return plan.needs_full_pass or may_end_hold
+
+    def _plan(self, changes: Changes, verified: VerifiedChanges) -> planning.PlanResult | None:
+        """Return the plan, or None if applying renames has made it out of date. Blocking."""
+        pair, scan_scope, context = self._pair, self._scan_scope, self._context
+        planned = planning.build_plan(pair, scan_scope, context, changes, verified)
+        if not self._options.dry_run:  # it shows all steps, also those that would wait briefly
+            planning.postpone_unsettled(pair, scan_scope, context, verified.local.changes, planned)
+            if planned.plan.local_deletes and apply_case_renames(context, planned.plan):
+                return None
+        if planned.plan.remote_deletes:  # so that the guard does not count moves as deletions
+            plan = planning.hash_possibly_moved_files(pair.root, planned.plan)
+            return replace(planned, plan=plan)
+        return planned
+
+    def _schedule_waits(self, waits: Iterable[Wait]) -> None:
+        remaining = self._context.remaining
+        for wait in waits:
+            if wait.reason.until is Until.RETRY:
+                remaining.retry_paths.add(wait.path)
+            elif wait.reason.until is Until.TIME:
+                remaining.timed_waits[wait.path] = wait.seconds
 
     def _has_new_work(self, plan: Plan) -> bool:
         """Whether a plan transfers more than the files that are already in the background."""
@@ -186,32 +189,31 @@ class SyncPass:
             or any(step.path not in transfers.downloads for step in plan.downloads)
         )
 
-    async def _report_problems(self, changes: Changes, planned: PlanResult) -> None:
-        """Report the skipped paths, unless a full pass follows that will report them."""
-        if not self._context.remaining.needs_full_pass:
-            self._context.report_problems(changes.problems)
-        # A problem at a scanned path counts as fixed unless it is reported again.
-        scanned = self._scan_scope.paths
-        excluded = {
-            path: kind
-            for path, kind in changes.exclusions.items()
-            if scanned is None or not scanned.isdisjoint(local.path_and_ancestors(path))
-        }
-        if excluded:
-            user_rules = changes.rules.with_exclusions(())
-            self._context.report_problems(
-                await blocking.run(
-                    exclusions.local_problems, self._pair.root, excluded, user_rules
-                )
-            )
-        if scanned is None:
-            self._context.report_problems(exclusions.remote_problems(planned.remote_exclusions))
-
-    def _plan_deleted_directories(self, plan: Plan, rules: Ignore) -> None:
+    async def _plan_deleted_directories(self, plan: Plan, rules: Ignore) -> None:
         """Add steps for the ignored files in deleted directories."""
-        selection = PathFilter(self._pair.root, rules)
-        deleted_directories.adjust_remote_deletions(self._ledger, selection, plan)
-        deleted_directories.adjust_local_deletions(self._pair.root, self._ledger, selection, plan)
+        root, ledger = self._pair.root, self._ledger
+
+        def adjust() -> None:
+            selection = PathFilter(root, rules)
+            deleted_directories.adjust_remote_deletions(ledger, selection, plan)
+            deleted_directories.adjust_local_deletions(root, ledger, selection, plan)
+
+        if plan.local_deletes or plan.remote_deletes:
+            await blocking.run(adjust)
+
+    def _clean_up(self, verified: VerifiedChanges, planned: planning.PlanResult) -> None:
+        """Remove what the plan made obsolete, and schedule what it unblocked. Blocking."""
+        pair, context, scanned = self._pair, self._context, self._scan_scope.paths
+        if self._ledger.journal.stale_copies:
+            stale_copies.report_removed(context)
+        if verified.fresh_start is not None:
+            stale_copies.repeat_if_refused(context, verified.fresh_start)
+        self._remove_stale_temps(verified.local.scan.temp_files, planned.skipped)
+        self._rescan_kept_folders(planned.plan)
+        if failed := pair.problem_paths | context.stats.problems.keys():
+            context.remaining.retry_paths |= find_unblocked_twins(context, failed, scanned or ())
+        if scanned is None:
+            directory_ids.store_missing_ids(pair.root, self._ledger)
 
     def _rescan_kept_folders(self, plan: Plan) -> None:
         """Schedule a scan of directories whose status depends on unscanned contents."""
@@ -225,25 +227,34 @@ class SyncPass:
         ]
 
     async def _execute_plan(self, plan: Plan) -> None:
-        context = self._context
-        context.report_problems(plan.problems)
-        context.conflict_updates.update(plan.conflict_updates)
-        await blocking.run(self._record_equal_paths, plan)
-        if plan.has_steps:
-            from aeorsync.folder.stages.execute import execute_steps  # noqa: PLC0415  # slow to load
+        pair, context = self._pair, self._context
+        if pair.mount is not None:
+            await pair.mount.apply_online_steps(context, plan)
+        await self._cancel_obsolete_transfers(plan)
+        with (
+            pair.transfers.prioritize_small_files() if self._has_new_work(plan) else nullcontext()
+        ):
+            context.report_problems(plan.problems)
+            context.conflict_updates.update(plan.conflict_updates)
+            await blocking.run(self._record_equal_paths, plan)
+            if plan.has_steps:
+                from aeorsync.folder.stages.execute import execute_steps  # noqa: PLC0415  # slow to load
 
-            await execute_steps(self._pair, context, plan)
+                await execute_steps(pair, context, plan)
 
     async def _cancel_obsolete_transfers(self, plan: Plan) -> None:
         """Stop transfers of large files that were deleted, moved or ignored meanwhile."""
-        if self._context.remaining.needs_full_pass:
+        if plan.needs_full_pass:
             return
         scanned, transfers = self._scan_scope.paths, self._pair.transfers
         transfers.uploads.cancel_except({upload.path for upload in plan.uploads}, scanned)
         if scanned is None:
             transfers.downloads.cancel_except({download.path for download in plan.downloads})
         elif self._scan_scope.remote and transfers.downloads:
-            paths, pending_at = [one.path for one in transfers.downloads], self._ledger.pending_at
+            paths, pending_at = (
+                [step.path for step in transfers.downloads],
+                self._ledger.pending_at,
+            )
             pending = await blocking.run(
                 lambda: {at for at in paths if pending_at(at) is not None}
             )
@@ -255,9 +266,9 @@ class SyncPass:
         identity.store_id(self._ledger, self._pair.root.ensure_id())
         self._context.record_scanned_as_synced(plan.state_updates)
 
-    def _remove_stale_temps(self, found: list[str], skipped: Container[str]) -> None:
+    def _remove_stale_temps(self, scanned_temps: list[str], skipped: Container[str]) -> None:
         """Delete partial downloads of ignored files, and those that moved with a directory."""
-        pair, ledger, temps = self._pair, self._ledger, list(found)
+        pair, ledger, temps = self._pair, self._ledger, list(scanned_temps)
         delete_obsolete_partials(pair.root, ledger, pair.transfers.downloads.__contains__)
         if pair.transfers.downloads:
             return

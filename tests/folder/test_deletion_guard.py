@@ -17,8 +17,8 @@ from aeorsync.folder.model.events import PassEnded, Problem, Side
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import holds
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
 from aeorsync.folder.plan.git_checkouts import parse_index
+from aeorsync.folder.plan.holds import MassDeletionError
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,

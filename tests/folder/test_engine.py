@@ -19,7 +19,7 @@ from aeorsync.folder.model.events import Deleted, Mended, Planned, ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.runtime.clock import WallClock
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,

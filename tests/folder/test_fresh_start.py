@@ -14,7 +14,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.observe import forgeries
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.wire.trash import TrashReply, TrashRequest
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,

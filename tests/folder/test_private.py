@@ -14,6 +14,7 @@ from aeorsync.core.private import layout
 from aeorsync.core.private.seals import pieces_hash
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import FolderMismatchError
+from aeorsync.folder.ledger.journal import Release
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.options import Options
@@ -407,6 +408,6 @@ def test_releasing_a_forged_path_does_not_release_held_deletions(diary):
     diary.drop("plan")
     a.sync()
     with Ledger(a.ledger) as ledger:
-        ledger.journal.held.update({"many": False})
+        ledger.journal.held.update({"many": Release.WAITING})
         assert (release_forged(ledger), release_forged(ledger)) == (1, 0)
-        assert ledger.journal.held.all() == {"many": False}
+        assert ledger.journal.held.all() == {"many": Release.WAITING}

@@ -20,7 +20,7 @@ from aeorsync.folder.model.local import path_and_ancestors
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan import holds
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     PULL,

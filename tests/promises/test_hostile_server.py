@@ -22,7 +22,7 @@ from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.wire.framing import Chunk, Codec
 from tests.support.hostile import HostileServer, Victim, diff_page, file_entry, link_entry
 from tests.tools.fuzz.bad_names import NAMES, Verdict

@@ -3,8 +3,6 @@
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
-from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Final
 
 from rich.text import Text
@@ -14,13 +12,13 @@ from aeorsync.cli.mount.mount_point import find_mount
 from aeorsync.cli.mount.status import read_mount_status
 from aeorsync.cli.mount.unsent import list_some
 from aeorsync.cli.output.text import print_lines
-from aeorsync.cli.sync.runner import prepare_dry_run
 from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.config.folder_status import ClientState
 from aeorsync.config.mounts import MountState, refuse_mount
 from aeorsync.config.values import Exit
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger.pause import request_pause
+from aeorsync.folder.ledger.scratch import scratch_copy
 from aeorsync.folder.model import local
 from aeorsync.folder.on_demand.status import find_unsent
 from aeorsync.runtime import clock
@@ -78,9 +76,10 @@ def _wait_for_uploads(state: MountState, inner: str) -> None:
 
 def _find_unsent_below(state: MountState, inner: str) -> list[str]:
     # A scan writes to its ledger, so it gets a copy.
-    with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
-        backing, ledger = prepare_dry_run(state.backing, state.record.ledger, Path(scratch))
-        return [path for path in find_unsent(backing, ledger) if local.is_inside(path, inner)]
+    with scratch_copy(state.record.ledger) as ledger:
+        return [
+            path for path in find_unsent(state.backing, ledger) if local.is_inside(path, inner)
+        ]
 
 
 def _sync_again(state: MountState) -> bool:

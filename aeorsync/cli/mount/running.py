@@ -40,7 +40,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.on_demand.status import is_listed
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.mount.cached_files import read_cached_file
 from aeorsync.mount.mount import Mount

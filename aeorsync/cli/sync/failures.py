@@ -28,7 +28,7 @@ from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError
 from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.observe.changes import OtherClusterError
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch.retry import describe_error
 from aeorsync.runtime import command_lines

@@ -11,7 +11,6 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Final
 from urllib.parse import quote
 
@@ -21,7 +20,6 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps
-from aeorsync.cli.sync.runner import prepare_dry_run
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.client.base import BaseClient
@@ -185,7 +183,7 @@ class LocalFolder:
         with Ledger(self._record.ledger, read_only=True) as ledger:
             files = holds.files_to_restore(ledger, side)
             files = {one for one in files if local.is_inside(one, self._restored_path)}
-            others = ledger.journal.held.all().keys() - files - {""}
+            others = ledger.journal.held.all().keys() - files
         return {*map(self._scope.absolute, files)}, {*map(self._scope.absolute, others)}
 
     def compare(self) -> DiskComparison:
@@ -208,36 +206,28 @@ class LocalFolder:
                 else:
                     found.planned_elsewhere += 1
 
-        def complete(copy: Path, outcome: Outcome) -> None:
+        def complete(ledger: Ledger, outcome: Outcome) -> None:
             absolute = self._scope.absolute
-            with Ledger(copy) as ledger:
-                found.new = {
-                    at
-                    for at in found.planned
-                    if _is_absent_on_server(ledger, self._relative_path(at))
-                }
-                found.copies = {
-                    absolute(at): absolute(one.path)
-                    for at, one in ledger.conflict_copies().items()
-                }
-                found.problems = self._relevant_problems(ledger, outcome.problems)
-                is_skipped = self._is_skipped(ledger)
-                self.left_out = {self.server_path} if is_skipped else self._find_deselected(ledger)
+            found.new = {
+                at for at in found.planned if _is_absent_on_server(ledger, self._relative_path(at))
+            }
+            found.copies = {
+                absolute(at): absolute(copy.path) for at, copy in ledger.conflict_copies().items()
+            }
+            found.problems = self._relevant_problems(ledger, outcome.problems)
+            is_skipped = self._is_skipped(ledger)
+            self.left_out = {self.server_path} if is_skipped else self._find_deselected(ledger)
 
         async def dry_run(client: BaseClient) -> None:
-            with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
-                real = self.folder.local, self._record.ledger
-                _, ledger = await blocking.run(prepare_dry_run, *real, Path(scratch))
-                try:
-                    async with self._make_folder_sync(client, RestoreStep.COMPARE, ledger) as sync:
-                        outcome = await sync.run_once(collect)
-                except RootGoneError as error:
-                    forget = forget_command(self._stored.local)
-                    advice = f"If it is lost, run {forget} and sync again to download it"
-                    raise FolderUnusableError(f"{error.message}. {advice}") from error
-                except FolderMismatchError as error:
-                    raise FolderUnusableError(error.message) from error
-                await blocking.run(complete, ledger, outcome)
+            try:
+                async with self._make_folder_sync(client, RestoreStep.COMPARE) as sync:
+                    await blocking.run(complete, sync.open_ledger, await sync.run_once(collect))
+            except RootGoneError as error:
+                forget = forget_command(self._stored.local)
+                advice = f"If it is lost, run {forget} and sync again to download it"
+                raise FolderUnusableError(f"{error.message}. {advice}") from error
+            except FolderMismatchError as error:
+                raise FolderUnusableError(error.message) from error
 
         with make_console(err=True).status(_STEP_LABELS[RestoreStep.COMPARE]):
             run_with_client(self._node, dry_run)
@@ -330,7 +320,7 @@ class LocalFolder:
             one.why == ProblemReason.HELD.value for one in stored.problems
         )
         with Ledger(self._record.ledger, read_only=True) as ledger:
-            return is_shown and not ledger.journal.held
+            return is_shown and not holds.held_sides(ledger)
 
     async def _wait_until_closed(self) -> None:
         for _ in range(round(CLOSE_TIMEOUT_S / _POLL_S)):
@@ -345,9 +335,7 @@ class LocalFolder:
 
     def _run_step(self, step: RestoreStep, excluded_paths: Iterable[str] = ()) -> Outcome:
         async def passes(client: BaseClient) -> Outcome:
-            async with self._make_folder_sync(
-                client, step, self._record.ledger, excluded_paths
-            ) as sync:
+            async with self._make_folder_sync(client, step, excluded_paths) as sync:
                 return await sync.run_once()
 
         with make_console(err=True).status(_STEP_LABELS[step]):
@@ -358,7 +346,7 @@ class LocalFolder:
     async def _update_status(self, client: BaseClient, waiting: int) -> None:
         """Record the last pass for ``sync status``, and the number of paths left to sync."""
         writer = StatusWriter(self._record, self.folder, is_real=True)
-        sync = self._make_folder_sync(client, RestoreStep.APPLY, self._record.ledger)
+        sync = self._make_folder_sync(client, RestoreStep.APPLY)
         async with writer.write_in_background(sync.status):
             if waiting:
                 writer.handle_event(Waiting(waiting))
@@ -368,7 +356,6 @@ class LocalFolder:
         self,
         client: BaseClient,
         step: RestoreStep,
-        ledger: Path,
         excluded_paths: Iterable[str] = (),
     ) -> FolderSync:
         folder, private = self.folder, None
@@ -389,7 +376,7 @@ class LocalFolder:
             client,
             folder.remote.path,
             options,
-            ledger,
+            self._record.ledger,
             private=private,
             private_folders=PrivateFolders(app_directory("XDG_STATE_HOME")),
         )

@@ -145,7 +145,7 @@ def describe_release_time(record: FolderRecord, stored: StatusRecord) -> str:
 
 def _only_held_side(ledger: Ledger, root: Path) -> list[Side]:
     """Return the side on which deletions are held, if any; raise if the user has to name it."""
-    held = [side for side, paths in holds.held_paths(ledger).items() if paths]
+    held = holds.held_sides(ledger)
     for hold in ledger.journal.holds or []:
         if hold.is_restored and hold.side in held:
             raise StartupError(

@@ -17,15 +17,16 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import BadNameError, DiskError, ParentGoneError
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Moved, ProblemReason, Side
+from aeorsync.folder.model import local, waits
+from aeorsync.folder.model.events import Moved, Side
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Step, Wait, waiting_paths
 
 
 def apply_case_renames(context: PassContext, plan: Plan) -> bool:
     """Rename the entries whose spelling changed. Return whether there were any. Blocking.
 
-    If a rename fails, the steps for both names are removed from the plan.
+    If a rename fails, the steps for both names wait.
     """
     with_files = context.root.may_conflate_names
     gone = {
@@ -33,7 +34,7 @@ def apply_case_renames(context: PassContext, plan: Plan) -> bool:
         for step in plan.local_deletes
         if with_files or step.fingerprint.kind is Kind.DIRECTORY
     }
-    done, postponed = False, set[str]()
+    done, failures = False, list[Wait]()
     for download in plan.downloads if gone else ():
         new, kind = download.path, download.remote.kind
         if download.fingerprint is not None or not (with_files or kind == Kind.DIRECTORY):
@@ -46,16 +47,14 @@ def apply_case_renames(context: PassContext, plan: Plan) -> bool:
         except (ParentGoneError, BadNameError):
             continue
         except StaleError:
-            postponed |= {old, new}
-            context.remaining.retry_paths |= {old, new}
+            failures += [Wait(waits.RENAME_BUSY, old), Wait(waits.RENAME_BUSY, new)]
         except DiskError as error:
-            postponed |= {old, new}
-            context.report_problem(new, ProblemReason.DISK, error.message)
-    if postponed:
-        plan.downloads = [one for one in plan.downloads if _is_outside(one.path, postponed)]
-        plan.local_deletes = [
-            one for one in plan.local_deletes if _is_outside(one.path, postponed)
+            failures.append(Wait(waits.RENAME_FAILED, new, error.message, (old, new)))
+    if failed := waiting_paths(failures, Step.DOWNLOAD):
+        inside = [
+            path for path in plan.paths() if not failed.isdisjoint(local.path_and_ancestors(path))
         ]
+        plan.postpone([*failures, Wait(waits.RENAME_FAILED, covers=inside)])
     return done
 
 
@@ -76,10 +75,6 @@ def find_unblocked_twins(
         if others and path not in context.stats.problems and not context.root.exists(path):
             unblocked.update(one for one in others if context.ledger.pending_at(one))
     return unblocked
-
-
-def _is_outside(path: str, folders: set[str]) -> bool:
-    return folders.isdisjoint(local.path_and_ancestors(path))
 
 
 def _rename(context: PassContext, old: str, new: str, kind: Kind) -> bool:

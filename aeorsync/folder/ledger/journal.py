@@ -11,8 +11,8 @@ change, and unknown records are left alone.
 
 A write takes effect immediately, or with the enclosing transaction. All records are read together
 and cached, because the folder's lock excludes other clients. Only ``aeorsync sync release``
-(`held`, `forged`, `has_new_releases`, `withheld`, `needs_rescan`) and a client that is identifying
-its cluster (`cluster`) write while another client runs. That client detects it with
+(`held`, `folder_hold`, `forged`, `has_new_releases`, `withheld`, `needs_rescan`) and a client that
+is identifying its cluster (`cluster`) write while another client runs. That client detects it with
 `LedgerFile.detect_external_writes`.
 
 Blocking and thread-safe.
@@ -37,6 +37,8 @@ T = TypeVar("T")
 _TOMBSTONE_PREFIX: Final = "gone "
 _TOMBSTONE_NAME_RANGE: Final = _TOMBSTONE_PREFIX, "gone!"
 """All tombstone names lie between these two, because "!" is the character after the space."""
+_FOLDER_HOLD_NAME: Final = "held "
+"""It is stored like the hold of the empty path, but is not one of `Journal.held`."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _TOMBSTONE_RETENTION_DAYS: Final = 60
 """A node that was away for longer does not simply rejoin its cluster."""
@@ -48,6 +50,13 @@ class ChangeKind(Enum):
     NEW = ""
     EDITED = "edited"
     DELETED = "deleted"
+
+
+class Release(Enum):
+    """Whether the user has released something that waits for a decision."""
+
+    WAITING = ""
+    RELEASED = "released"
 
 
 class TextCodec(msgspec.Struct, Generic[T], frozen=True):
@@ -129,7 +138,7 @@ class _RecordCache:
 def _split_kind_and_key(name: str) -> tuple[str, str]:
     """Split a record's name into its kind, including the space, and its key."""
     kind, blank, key = name.partition(" ")
-    return kind + blank, key
+    return (kind, blank) if name == _FOLDER_HOLD_NAME else (kind + blank, key)
 
 
 class NamedRecord(Generic[T]):
@@ -310,8 +319,8 @@ class OpenVersion(msgspec.Struct, frozen=True):
     is_overwritten: bool = False
 
 
-_RELEASED_CODEC: Final[TextCodec[bool]] = TextCodec(
-    lambda is_released: "released" if is_released else "", lambda text: text == "released"
+_RELEASE_CODEC: Final[TextCodec[Release]] = TextCodec(
+    attrgetter("value"), lambda text: Release.RELEASED if text == "released" else Release.WAITING
 )
 
 
@@ -321,7 +330,7 @@ class Journal:
     # The server
 
     cursor = NamedRecord("cursor", TEXT_CODEC)
-    """The position up to which remote changes were read. None forces a full listing."""
+    """The position up to which remote changes were read. See also `request_listing`."""
     cluster = NamedRecord("cluster", TEXT_CODEC)
     """Name of the cluster that the folder is synced with (`observe.changes`)."""
     policies = NamedRecord("policies", TEXT_CODEC)
@@ -374,6 +383,8 @@ class Journal:
     """How many changes of the server still had to be applied after the last pass."""
     holds = NamedRecord("holds", json_codec(list[Hold]))
     """A summary of `held` for each side."""
+    folder_hold = NamedRecord(_FOLDER_HOLD_NAME, _RELEASE_CODEC)
+    """A question about the whole folder, such as whether the server is the right one."""
     has_new_releases = NamedRecord("released", FLAG_CODEC)
     """Whether the user has released deletions in `held` that no pass has processed."""
     needs_rescan = NamedRecord("rescan", FLAG_CODEC)
@@ -392,8 +403,8 @@ class Journal:
         """What this folder changed on the server since the cursor (`observe.changes`)."""
         self.replacing = PathRecords(texts, "placing", FLAG_CODEC)
         """Paths whose synced versions are being replaced locally (`observe.interrupted`)."""
-        self.held = PathRecords(texts, "held", _RELEASED_CODEC)
-        """Deletions that wait for the user; whether they are released (`plan.holds`)."""
+        self.held = PathRecords(texts, "held", _RELEASE_CODEC)
+        """Deletions that need the user's release (`plan.holds`)."""
 
         # Paths that need special handling
 
@@ -407,10 +418,8 @@ class Journal:
         """Paths that have a placeholder, or whose parent has one (`local_checks.placeholders`)."""
         self.hidden = PathRecords(texts, "hidden", json_codec(SyncedState))
         """The former synced state of paths that this user may no longer see (`observe.unseen`)."""
-        self.forged = PathRecords(texts, "forged", _RELEASED_CODEC)
-        """Paths of a private folder that were changed without its key; whether they are released
-        (`observe.forgeries`).
-        """
+        self.forged = PathRecords(texts, "forged", _RELEASE_CODEC)
+        """Paths of a private folder that were changed without its key (`observe.forgeries`)."""
         self.accepted_rules = PathRecords(texts, "accepted-rules", json_codec(list[str]))
         """The texts of the ignore files at the last full pass, by folder (`plan.withheld`)."""
         self.withheld = PathRecords(texts, "withheld", NUMBER_CODEC)
@@ -420,3 +429,11 @@ class Journal:
         self.open_versions = PathRecords(texts, "open", json_codec(OpenVersion))
         """Replaced versions that a program may still have open (`saves.bases`)."""
         self.tombstones = Tombstones(file, texts)
+
+    def request_listing(self) -> None:
+        """Have the server list all paths again, in a full pass.
+
+        Call it in the transaction that drops the state which the listing replaces. Otherwise a
+        crash would leave paths that are neither synced nor pending.
+        """
+        self.cursor = None

@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from aeorsync.folder.ledger.database import LedgerFile
-from aeorsync.folder.ledger.journal import Journal
+from aeorsync.folder.ledger.journal import Journal, Release
 from aeorsync.folder.model import local
 
 _PATH: Final = "ltrim(folders.path || '/' || name, '/')"
@@ -155,7 +155,9 @@ class OnlineFiles:
         with self._file.transaction():
             self._file.detect_external_writes()
             held = self._journal.held.all()
-            paths = [path for path in held if not held[path] and self.is_unlinked(path)]
+            paths = [
+                path for path in held if held[path] is Release.WAITING and self.is_unlinked(path)
+            ]
             self.remove_unlinked(local.ancestor_folders(paths).union(paths))
             self._request_full_pass()
         return len(paths)

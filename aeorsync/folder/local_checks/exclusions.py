@@ -15,11 +15,9 @@ dropped. From then on the path is ignored (`ignore.Ignore.with_exclusions`), and
 read, written, uploaded or deleted.
 """
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from typing import Final
-
-from msgspec.structs import replace
 
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core import internal_files
@@ -33,11 +31,12 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import ParentGoneError, SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local, remote
+from aeorsync.folder.model import local, remote, waits
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Wait, WaitReason
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import DISK_EXCLUSION, PRIVATE_EXCLUSION
 from aeorsync.runtime import blocking, command_lines, private_marker
@@ -99,7 +98,7 @@ def refresh(
     ended = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
     if ended:
         with ledger.transaction():
-            journal.cursor = None
+            journal.request_listing()
             journal.exclusions.remove(ended)
             for path in ended:
                 ledger.clear_digest(local.parent(path))
@@ -186,7 +185,8 @@ def exclude_key_files(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem
     found = {path: _detect_key_kind(data) for path, data in read.items()}
     excluded = {path: own.value for path, own in found.items() if own is not None}
     record(ledger, excluded)
-    return [_own_data_problem(path, kind) for path, kind in excluded.items()]
+    problems = (_own_data_wait(path, kind).problem for path, kind in excluded.items())
+    return list(filter(None, problems))
 
 
 def find_remote_own_data(
@@ -229,47 +229,34 @@ def _presumed_header(rows: Mapping[str, bytes], name: str) -> bytes:
     )
 
 
-def remote_problems(found: Mapping[str, str]) -> list[Problem]:
-    """Return a problem for each directory from `find_remote_own_data`."""
+def remote_waits(own_data: Mapping[str, str]) -> list[Wait]:
+    """Return a wait for each directory from `find_remote_own_data`."""
     return [
-        _problem(path, ProblemReason.REMOTE_CHANGE, _REMOTE_KEYS_MESSAGE.format(kind))
-        for path, kind in found.items()
+        _wait(waits.KEPT_REMOTE, path, _REMOTE_KEYS_MESSAGE.format(kind))
+        for path, kind in own_data.items()
     ]
 
 
-def local_problems(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> list[Problem]:
-    """Return a problem for each exclusion that the user's rules do not ignore. Blocking."""
-    mounted = root.mount_points() if excluded else frozenset()
-    selection = PathFilter(root, rules)
-    problems = []
+def local_waits(root: SafeRoot, excluded: Mapping[str, str], rules: Ignore) -> Iterator[Wait]:
+    """Yield a wait for each exclusion that the user's rules do not ignore. Blocking."""
+    mounted, selection = root.mount_points(), PathFilter(root, rules)
     for path, kind in excluded.items():
         if not selection.includes(path, is_folder=True):
             continue
         if kind == LINK:
-            problems.append(_problem(path, ProblemReason.CLASH, _OUTSIDE_LINK_MESSAGE))
+            yield _wait(waits.OUTSIDE_LINK, path, _OUTSIDE_LINK_MESSAGE)
         elif kind == PRIVATE_EXCLUSION:
             unmark = command_lines.command_line(
                 "private", "unmark", command_lines.visible_path(root.path) / path
             )
-            problems.append(
-                _problem(
-                    path,
-                    ProblemReason.LOCAL_CHANGE,
-                    _PRIVATE_MESSAGE.format(local.printable(unmark)),
-                )
-            )
+            yield _wait(waits.KEPT_LOCAL, path, _PRIVATE_MESSAGE.format(local.printable(unmark)))
         elif kind == DISK_EXCLUSION:
             is_there = path in mounted or root.is_on_other_device(path)
-            forget = forget_command(root.path)
-            text = (
-                _MOUNTED_MESSAGE
-                if is_there
-                else _UNMOUNTED_MESSAGE.format(local.printable(forget))
-            )
-            problems.append(_problem(path, ProblemReason.SPECIAL, text))
+            forget = local.printable(forget_command(root.path))
+            text = _MOUNTED_MESSAGE if is_there else _UNMOUNTED_MESSAGE.format(forget)
+            yield _wait(waits.OTHER_DISK, path, text)
         elif root.fingerprint(path) is not None:
-            problems.append(_own_data_problem(path, kind))
-    return problems
+            yield _own_data_wait(path, kind)
 
 
 def _is_directory_remotely(ledger: Ledger, link: LocalChange) -> bool:
@@ -277,17 +264,17 @@ def _is_directory_remotely(ledger: Ledger, link: LocalChange) -> bool:
     return is_folder(link.synced or remote.decode(ledger.pending_at(link.path) or b""))
 
 
-def _own_data_problem(path: str, kind: str) -> Problem:
+def _own_data_wait(path: str, kind: str) -> Wait:
     text = (
         f"belongs to aeorsync itself ({kind}), so it stays here and is never uploaded. If you "
         "need it, keep a copy elsewhere"
     )
-    return _problem(path, ProblemReason.LOCAL_CHANGE, text)
+    return _wait(waits.KEPT_LOCAL, path, text)
 
 
-def _problem(path: str, reason: ProblemReason, text: str) -> Problem:
+def _wait(reason: WaitReason, path: str, text: str) -> Wait:
     shown = local.printable(path)
-    return Problem(shown, reason, f"{shown} {text}")
+    return Wait(reason, shown, f"{shown} {text}")
 
 
 async def require_not_made_private(context: PassContext) -> None:
@@ -319,26 +306,19 @@ def remote_private_folders(ledger: Ledger, candidates: Iterable[str]) -> set[str
     return markers
 
 
-def block_uploads_to_private_folders(context: PassContext, plan: Plan) -> Plan:
-    """Return the plan without unencrypted uploads into remote private folders. Blocking.
+def block_uploads_to_private_folders(ledger: Ledger, plan: Plan) -> list[Wait]:
+    """Return the waits of unencrypted uploads into remote private folders. Blocking.
 
     The server would reject most of them, but only after receiving the names and contents.
     """
     clashes = {problem.path for problem in plan.problems if problem.why is ProblemReason.CLASH}
     folders = clashes | local.ancestor_folders(upload.path for upload in plan.uploads)
-    markers = remote_private_folders(context.ledger, folders)
-    if not markers:
-        return plan
-    blocked = markers.intersection(
-        ancestor for upload in plan.uploads for ancestor in local.path_and_ancestors(upload.path)
-    )
-    blocked |= markers & clashes
-    uploads = [
-        upload
-        for upload in plan.uploads
-        if blocked.isdisjoint(local.path_and_ancestors(upload.path))
+    markers = remote_private_folders(ledger, folders)
+    blocked: dict[str, list[str]] = {marker: [] for marker in markers & clashes}
+    for upload in plan.uploads if markers else ():
+        for marker in markers.intersection(local.path_and_ancestors(upload.path)):
+            blocked.setdefault(marker, []).append(upload.path)
+    return [
+        Wait(waits.PRIVATE_ON_SERVER, marker, _REMOTE_PRIVATE_MESSAGE, blocked[marker])
+        for marker in sorted(blocked)
     ]
-    problems = [problem for problem in plan.problems if problem.path not in blocked]
-    for path in sorted(blocked):
-        context.report_problem(path, ProblemReason.CLASH, _REMOTE_PRIVATE_MESSAGE)
-    return replace(plan, uploads=uploads, problems=problems)

@@ -42,7 +42,7 @@ def make_left_out_test(rules: Ignore) -> Callable[[str, bool], bool]:
     return lambda path, is_folder: by_patterns(path, is_folder) and not by_default(path, is_folder)
 
 
-def remember_deselected(ledger: Ledger, rules: Ignore) -> None:
+def _remember_deselected(ledger: Ledger, rules: Ignore) -> None:
     """Store the synced versions of the files that are left out, before their state is dropped."""
     if not rules.salt:
         return
@@ -85,14 +85,27 @@ def forget_left_out(ledger: Ledger, include: Sequence[str], exclude: Sequence[st
         ]
         if not (paths or commits or copies):
             return
-        remember_deselected(ledger, rules)
+        _remember_deselected(ledger, rules)
         ledger.forget(paths)
         for at in copies:
             ledger.drop_copy(at)
         journal.unconfirmed_commits.remove(commits)
         journal.conflicts.remove(journal.conflicts.all().keys() & paths)
-        journal.cursor, journal.patterns_digest = None, rules.salt.hex()
-        state_reset.begin_fresh_start(ledger)
+        _begin_with_patterns(ledger, rules)
+
+
+def adopt_patterns(ledger: Ledger, rules: Ignore) -> None:
+    """Record that other patterns apply than in the last pass. Its scan drops the synced state."""
+    with ledger.transaction():
+        _remember_deselected(ledger, rules)
+        _begin_with_patterns(ledger, rules)
+
+
+def _begin_with_patterns(ledger: Ledger, rules: Ignore) -> None:
+    """With different patterns other paths are synced, so the server must list everything."""
+    ledger.journal.request_listing()
+    ledger.journal.patterns_digest = rules.salt.hex()
+    state_reset.begin_fresh_start(ledger)
 
 
 def record_patterns(file: Path, include: Sequence[str], exclude: Sequence[str]) -> None:

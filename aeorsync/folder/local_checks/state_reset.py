@@ -148,7 +148,7 @@ def discard_unreliable(
             begin_fresh_start(ledger, trusts_dates=not is_old)
         journal.unreported_changes.clear()
         ledger.clear_pending(path for path, _ in ledger.pending())
-        journal.cursor = None
+        journal.request_listing()
 
 
 def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:

@@ -3,7 +3,8 @@
 `folder.plan` chooses the steps. `download`, `upload` and `conflicts` execute them.
 """
 
-from collections.abc import Container, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Container, Iterable, Mapping
 from typing import NamedTuple
 
 import msgspec
@@ -21,6 +22,7 @@ from aeorsync.folder.model.local import (
 )
 from aeorsync.folder.model.permissions import Permissions, after_upload, gained_read_bits
 from aeorsync.folder.model.remote import LosingVersion, RemoteState
+from aeorsync.folder.model.waits import Step, Until, Wait
 
 
 class Download(NamedTuple):
@@ -42,6 +44,11 @@ class Download(NamedTuple):
     def has_same_content(self) -> bool:
         """Whether the local file already has the content of the remote version."""
         return self.local_content is not None and self.local_content.hash == self.remote.content
+
+    @property
+    def replaces_content(self) -> bool:
+        """Whether a local entry with other content is replaced."""
+        return self.fingerprint is not None and not self.has_same_content
 
     @property
     def granted_bits(self) -> int:
@@ -165,6 +172,11 @@ class ConflictCopyEdit(msgspec.Struct, frozen=True):
     change: LocalChange
     copy: ConflictCopy
 
+    @property
+    def kind(self) -> Step:
+        """Whether the copy was edited or deleted."""
+        return Step.COPY_DELETE if self.change.fingerprint is None else Step.COPY_EDIT
+
 
 class SentChange(msgspec.Struct, frozen=True, array_like=True):
     """The state to record for a path if its commit succeeds. See `local.SyncedState`."""
@@ -220,6 +232,8 @@ class Plan(msgspec.Struct):
         conflict_updates: Paths whose conflict copies must be brought up to date.
         copy_edits: Conflict copies that were edited, which creates a new version, or deleted,
             which discards their version.
+        problems: Paths whose two sides stay different, because of the options or a clash.
+        waits: The paths whose steps were postponed.
     """
 
     downloads: list[Download] = msgspec.field(default_factory=list)
@@ -230,6 +244,48 @@ class Plan(msgspec.Struct):
     conflict_updates: dict[str, RemoteState | None] = msgspec.field(default_factory=dict)
     copy_edits: list[ConflictCopyEdit] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)
+    waits: list[Wait] = msgspec.field(default_factory=list)
+
+    def postpone(self, waits: Iterable[Wait]) -> None:
+        """Remove the steps that wait. The message of a wait replaces its path's problem."""
+        paths: defaultdict[Step, set[str]] = defaultdict(set)
+        reported = set[str]()
+        for wait in waits:
+            self.waits.append(wait)
+            paths[wait.reason.steps].update(wait.paths)
+            if wait.message:
+                reported.add(wait.path)
+        for kinds, waiting in paths.items():
+            self.remove_steps(kinds, waiting.__contains__)
+        if reported:
+            self.problems = [problem for problem in self.problems if problem.path not in reported]
+
+    def remove_steps(self, kinds: Step, at: Callable[[str], bool] = lambda _: True) -> None:
+        """Remove the steps of some kinds at the paths that a test selects, or at all paths."""
+        if Step.UPLOAD in kinds:
+            self.uploads = [step for step in self.uploads if not at(step.path)]
+        if Step.DOWNLOAD in kinds:
+            self.downloads = [step for step in self.downloads if not at(step.path)]
+        if Step.LOCAL_DELETE in kinds:
+            self.local_deletes = [step for step in self.local_deletes if not at(step.path)]
+        if Step.REMOTE_DELETE in kinds:
+            self.remote_deletes = [step for step in self.remote_deletes if not at(step.path)]
+        self.copy_edits = [
+            edit for edit in self.copy_edits if not (edit.kind in kinds and at(edit.path))
+        ]
+        for path in (
+            list(filter(at, self.conflict_updates)) if Step.CONFLICT_UPDATE in kinds else ()
+        ):
+            del self.conflict_updates[path]
+            # Recording the path as equal would drop its remote change before the copies exist.
+            self.state_updates.pop(path, None)
+        for path in list(filter(at, self.state_updates)) if Step.STATE_UPDATE in kinds else ():
+            del self.state_updates[path]
+
+    @property
+    def needs_full_pass(self) -> bool:
+        """Whether some steps wait for a full pass, so that this plan is only a part."""
+        return any(wait.reason.until is Until.FULL_PASS for wait in self.waits)
 
     @property
     def has_steps(self) -> bool:
@@ -242,6 +298,11 @@ class Plan(msgspec.Struct):
             or self.conflict_updates
             or self.copy_edits
         )
+
+    def paths(self) -> set[str]:
+        """Return the paths that are uploaded, downloaded or deleted."""
+        lists = self.downloads, self.uploads, self.local_deletes, self.remote_deletes
+        return {step.path for steps in lists for step in steps}
 
     def find_moves(self) -> dict[str, DeleteRemote]:
         """Return the deletions whose content is uploaded at another path, by that path."""

@@ -155,7 +155,8 @@ class RemoteChangeReader:
         """Return the cursor. An older client's is dropped once, to backfill permissions."""
         if not self._journal.knows_permissions:
             with self._ledger.transaction():
-                self._journal.cursor, self._journal.knows_permissions = None, True
+                self._journal.request_listing()
+                self._journal.knows_permissions = True
         return self._journal.cursor
 
     async def _read_changes(
@@ -212,8 +213,7 @@ class RemoteChangeReader:
         if (self._journal.policies or "") == policies:
             return False
         with self._ledger.transaction():
-            # If we are killed before everything is listed, the next pass begins with the listing.
-            self._journal.cursor = None
+            self._journal.request_listing()
             self._journal.policies = policies or None
         return True
 
@@ -252,7 +252,8 @@ class RemoteChangeReader:
         with self._ledger.transaction():
             self._ledger.clear_etags()
             self._journal.tombstones.clear()
-            self._journal.cursor, self._journal.cluster = None, name
+            self._journal.request_listing()
+            self._journal.cluster = name
 
     def _store_page(
         self, page: DiffReply, *, is_new: bool, is_doubtful: bool, resumes: bool

@@ -24,11 +24,13 @@ from msgspec.structs import replace
 from aeorsync.client.private.server import HEADER_UNAVAILABLE, REPLAYED, PrivateServer
 from aeorsync.core.private.seals import History, MarkedId, covers, merge_histories, strip_mark
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.journal import Release
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Noted, ProblemReason
+from aeorsync.folder.model import local, remote, waits
+from aeorsync.folder.model.events import Noted
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT, UNKNOWN_FINGERPRINT, SyncedState
 from aeorsync.folder.model.remote import RemoteState, is_folder
+from aeorsync.folder.model.waits import Step, Wait, waiting_paths
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.runtime import blocking, command_lines
 from aeorsync.wire.sync import FileAdded, LinkAdded
@@ -83,15 +85,15 @@ async def defer_forged_paths(
     )
     release = local.printable(command_lines.folder_command("release", context.root.path))
     uncached = await blocking.run(_uncached_paths, context, forged)
-    for path in sorted(forged.keys() - newly_forged - released):
+
+    def make_wait(path: str) -> Wait:
+        if path in newly_forged or path in released:
+            return Wait(waits.POSSIBLY_FORGED, path)
         if forged[path] == HEADER_UNAVAILABLE:
-            context.report_problem(
-                path, ProblemReason.MISSING_CONTENT, f"{HEADER_UNAVAILABLE}; it will be retried"
-            )
-        else:
-            advice = (_MOUNT_ADVICE if path in uncached else _ADVICE).format(release)
-            context.report_problem(path, ProblemReason.FORGED, f"{forged[path]}. {advice}")
-    context.remaining.retry_paths |= newly_forged | released
+            return Wait(waits.NO_HEADER, path, f"{HEADER_UNAVAILABLE}; it will be retried")
+        advice = (_MOUNT_ADVICE if path in uncached else _ADVICE).format(release)
+        return Wait(waits.FORGED, path, f"{forged[path]}. {advice}")
+
     if newly_forged:
         context.remaining.has_remote_changes = True
         await asyncio.sleep(RECHECK_DELAY_S)
@@ -99,7 +101,8 @@ async def defer_forged_paths(
     above = {
         path for path in local.ancestor_folders(forged) if not is_folder(remote_states.get(path))
     }
-    return replace(response, not_yet_received=response.not_yet_received | forged.keys() | above)
+    added = *map(make_wait, sorted(forged)), Wait(waits.FORGED, covers=above)
+    return replace(response, waits=response.waits + added)
 
 
 def _uncached_paths(context: PassContext, paths: Iterable[str]) -> set[str]:
@@ -131,7 +134,9 @@ def _exempt_paths(
         if context.ledger.journal.server_in_doubt
         else filter(is_sent_again, response.never_seen)
     )
-    return response.not_yet_received.union(response.hidden, response.current, unseen)
+    return response.hidden.union(
+        waiting_paths(response.waits, Step.REMOTE_CHANGE), response.current, unseen
+    )
 
 
 def _find_forged(
@@ -216,7 +221,7 @@ def _record_forged(
         before, now = records.all().keys(), set(forged) - released
         ended = {path for path in before if ledger.pending_at(path) is None}
         records.remove(ended | (before & set(remote_states)) - now)
-        records.update(dict.fromkeys(now - before, False))
+        records.update(dict.fromkeys(now - before, Release.WAITING))
     return now - before
 
 
@@ -235,7 +240,7 @@ def _apply_releases(
     unless no remote version is authentic.
     """
     ledger = context.ledger
-    released = {path for path in forged if ledger.journal.forged.get(path)}
+    released = {path for path in forged if ledger.journal.forged.get(path) is Release.RELEASED}
     released -= {path for path, reason in forged.items() if reason == HEADER_UNAVAILABLE}
     with ledger.transaction():
         for path in _uncached_paths(context, released):

@@ -46,11 +46,12 @@ from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import file_content
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local, remote
+from aeorsync.folder.model import local, remote, waits
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT, Fingerprint, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState, unquote
 from aeorsync.folder.model.steps import Plan, Upload
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.observe.changes import RemoteReport
 from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime import blocking
@@ -71,8 +72,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
     Attributes:
         current: Paths whose remote change is outdated: the server has our version, or nothing.
         never_seen: Paths whose synced version or deletion the server has never seen.
-        not_yet_received: Paths whose version the server has yet to receive. Their remote changes
-            must wait.
+        waits: The remote changes that must wait, as when the server has yet to receive a version.
         resurrected: The last synced state of paths that it lists although both sides deleted them.
         hidden: Paths that this user may no longer see.
         confirmed: Paths that were deleted with someone's confirmation.
@@ -80,7 +80,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
 
     current: frozenset[str] = frozenset()
     never_seen: frozenset[str] = frozenset()
-    not_yet_received: frozenset[str] = frozenset()
+    waits: tuple[Wait, ...] = ()
     resurrected: Mapping[str, SyncedState] = {}
     hidden: frozenset[str] = frozenset()
     confirmed: frozenset[str] = frozenset()
@@ -155,15 +155,14 @@ async def query_version_status(
         left_out = not_seen | superseded | hidden | emptied | tombstoned_directories
         needed &= local.ancestor_folders(at for at in rows.keys() - left_out if rows[at])
         late, not_seen, emptied = late - needed, not_seen - needed, emptied - needed
-    for path in sorted(late):
-        context.report_problem(path, ProblemReason.UNHEARD, _LAGGING_MESSAGE)
+    lagging = [Wait(waits.SERVER_LAGS, path, _LAGGING_MESSAGE) for path in sorted(late)]
     resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER_FINGERPRINT))
-    late |= {path for path in emptied if any(local.is_inside(one, path) for one in late)}
-    unseen = (not_seen | emptied) - late
+    above_late = emptied & local.ancestor_folders(late)
+    unseen = (not_seen | emptied) - late - above_late
     return VersionStatus(
         frozenset(current | superseded),
         frozenset(unseen),
-        frozenset(late),
+        (*lagging, Wait(waits.SERVER_LAGS, covers=above_late)),
         resurrected,
         frozenset(hidden),
         frozenset(versions.keys() & set(map(relative, reply.confirmed))),
@@ -325,18 +324,16 @@ def _restore_hidden(context: PassContext, visible: Mapping[str, SyncedState]) ->
     with context.ledger.transaction():
         context.ledger.record_synced(existing)
         context.ledger.journal.hidden.remove(visible)
-        context.ledger.journal.cursor = None
+        context.ledger.journal.request_listing()
 
 
-def withhold_hidden(context: PassContext, plan: Plan) -> Plan:
-    """Report hidden files, and return the plan without their uploads under any name. Blocking."""
+def withhold_hidden(context: PassContext, plan: Plan) -> list[Wait]:
+    """Return the waits of the hidden files that would be uploaded under any name. Blocking."""
     hidden_states = {
         path: synced.fingerprint
         for path, synced in context.ledger.journal.hidden.all().items()
         if synced.kind is not Kind.DIRECTORY
     }
-    if not hidden_states:
-        return plan
     inodes: dict[int, list[tuple[str, Fingerprint]]] = {}
     for path, fingerprint in hidden_states.items():
         inodes.setdefault(fingerprint.inode, []).append((path, fingerprint))
@@ -355,13 +352,8 @@ def withhold_hidden(context: PassContext, plan: Plan) -> Plan:
     # A folder that only downloads takes them for local changes, and would pass for being in sync.
     skipped = {one.path for one in plan.problems if one.why is ProblemReason.LOCAL_CHANGE}
     kept |= skipped & hidden_states.keys()
-    problems = [one for one in plan.problems if one.path not in kept]
-    for path in sorted(kept):
-        context.report_problem(path, ProblemReason.REFUSED, _HIDDEN_MESSAGE)
-    # Also skip directories that contain nothing else.
-    sent = [
-        upload.path for upload in plan.uploads if upload.fingerprint.kind is not Kind.DIRECTORY
-    ]
-    kept |= local.ancestor_folders(kept) - local.ancestor_folders(set(sent) - kept)
-    uploads = [upload for upload in plan.uploads if upload.path not in kept]
-    return msgspec.structs.replace(plan, uploads=uploads, problems=problems)
+    # Directories that contain nothing else wait too.
+    files = {step.path for step in plan.uploads if step.fingerprint.kind is not Kind.DIRECTORY}
+    directories = local.ancestor_folders(kept) - local.ancestor_folders(files - kept)
+    hidden = [Wait(waits.HIDDEN, path, _HIDDEN_MESSAGE) for path in sorted(kept)]
+    return [*hidden, Wait(waits.HIDDEN, covers=directories)]

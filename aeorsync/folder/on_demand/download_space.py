@@ -4,6 +4,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.steps import Download, Plan
+from aeorsync.folder.model.waits import Step
 
 _NO_SPACE_MESSAGE = "it does not fit on this disk; it is downloaded when there is free space"
 
@@ -36,6 +37,5 @@ def drop_downloads_beyond(
         available -= step.remote.size
         if available < 0:
             dropped.add(step.path)
-            plan.conflict_updates.pop(step.path, None)
             context.report_problem(step.path, ProblemReason.DISK, _NO_SPACE_MESSAGE)
-    plan.downloads = [step for step in plan.downloads if step.path not in dropped]
+    plan.remove_steps(Step.DOWNLOAD | Step.CONFLICT_UPDATE, dropped.__contains__)

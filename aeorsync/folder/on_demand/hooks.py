@@ -3,10 +3,11 @@
 from collections.abc import Collection, Container, Mapping
 
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.model import local
+from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.folder.on_demand import chunk_ids, download_space, lost, missing, steps
 from aeorsync.folder.on_demand.directory_times import touch_directories
@@ -60,11 +61,13 @@ class PassHooks:
         """Whether new directories must be uploaded now, although they are still growing."""
         return self._on_demand.is_out_of_space
 
-    def postpone_saves(self, context: PassContext, changed: Container[str]) -> set[str]:
-        """Return the changed files that are still being saved, and schedule them again."""
-        paths = {path for path in self._on_demand.paths_being_saved() if path in changed}
-        context.remaining.growing_directories.update(dict.fromkeys(paths, _SAVE_RECHECK_S))
-        return paths
+    def find_unfinished_saves(self, changed: Container[str]) -> list[Wait]:
+        """Return a wait for each changed file that is still being saved."""
+        return [
+            Wait(waits.STILL_WRITTEN, path, seconds=_SAVE_RECHECK_S)
+            for path in self._on_demand.paths_being_saved()
+            if path in changed
+        ]
 
     async def apply_online_steps(self, context: PassContext, plan: Plan) -> None:
         """See `steps.apply_online_steps`, `directory_times` and `download_space`."""
@@ -83,9 +86,9 @@ class PassHooks:
             available = make_room(sum(step.remote.size for step in new))
             download_space.drop_downloads_beyond(context, plan, new, available)
 
-    async def finish_pass(self, context: PassContext, *, is_full: bool) -> None:
+    async def finish_pass(self, context: PassContext, plan: Plan, *, is_full: bool) -> None:
         """Create the directories of new files, and record that a pass has executed its plan."""
-        if not context.remaining.needs_full_pass:  # otherwise the ignore rules may be incomplete
+        if not plan.needs_full_pass:  # otherwise the ignore rules may be incomplete
             if is_full or self._on_demand.filled_directories:
                 await blocking.run(self._create_directories, context, is_full=is_full)
             if is_full:

@@ -24,8 +24,9 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Noted, ProblemReason
+from aeorsync.folder.model import local, waits
+from aeorsync.folder.model.events import Noted
+from aeorsync.folder.model.waits import Step, Wait, waiting_paths
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.folder.on_demand.state import CacheReader, is_online, to_remote_state
 from aeorsync.runtime.system import files
@@ -52,11 +53,11 @@ def correct_status(
         for path in status.never_seen.intersection(unreported_edits)
         if is_online(ledger.synced_state(path)) and not ledger.pending_at(path)
     }
+    postponed: list[Wait] = []
     if unknown:
-        ledger.journal.cursor = None
-        context.remaining.needs_full_pass = True
+        ledger.journal.request_listing()
+        postponed.append(Wait(waits.OUTDATED_PLAN, covers=()))
     never_seen = status.never_seen - unknown - status.resurrected.keys()
-    postponed = set[str]()
     for path in sorted(never_seen):
         if not _is_shown_online(context.root, ledger, path):
             continue
@@ -64,12 +65,11 @@ def correct_status(
             if not recover_from_cache(context.root, ledger, path, read_cached):
                 context.report(Noted(path, _LOST_MESSAGE))
         except AeorError as error:
-            context.report_problem(path, ProblemReason.DISK, error.message)
-            postponed.add(path)
+            postponed.append(Wait(waits.NOT_RECOVERED, path, error.message))
     return replace(
         status,
-        never_seen=never_seen - postponed,
-        not_yet_received=status.not_yet_received | postponed,
+        never_seen=never_seen - waiting_paths(postponed, Step.REMOTE_CHANGE),
+        waits=(*status.waits, *postponed),
         resurrected={},
     )
 

@@ -83,8 +83,7 @@ def _recover(context: PassContext, change: LocalChange, synced: SyncedState | No
     if synced.kind is Kind.FILE and not synced.version:  # it stood for a state that must go
         ledger.forget([path])
         ledger.journal.tombstones.remove([path])  # the user has accepted the server's state
-        ledger.journal.patterns_digest = None  # the next pass lists everything
-        context.remaining.needs_full_pass = True
+        ledger.journal.patterns_digest = None  # the pass starts again, with a listing
         return
     with suppress(AeorError, OSError):
         make_directories(context, path if synced.kind is Kind.DIRECTORY else local.parent(path))

@@ -18,6 +18,7 @@ from aeorsync.folder.model.events import Conflicted, Deleted, Event, Settled, Si
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteState, is_folder
 from aeorsync.folder.model.steps import Download, Plan
+from aeorsync.folder.model.waits import Step
 from aeorsync.folder.on_demand.chunk_ids import lacks_chunk_ids
 from aeorsync.folder.on_demand.state import LocalRules, MountBridge, is_online, to_online_state
 
@@ -140,9 +141,6 @@ class _OnlineSteps:
         occupied = {path for path in removed if self._ledger.online.paths_below(path)}
         needed = local.ancestor_folders(postponed).intersection(removed)
         skipped = postponed | occupied | needed
-        plan.downloads = [step for step in plan.downloads if step.path not in skipped]
-        plan.local_deletes = [step for step in plan.local_deletes if step.path not in skipped]
-        for path in skipped:
-            plan.state_updates.pop(path, None)
-            plan.conflict_updates.pop(path, None)
+        kinds = Step.DOWNLOAD | Step.LOCAL_DELETE | Step.STATE_UPDATE | Step.CONFLICT_UPDATE
+        plan.remove_steps(kinds, skipped.__contains__)
         self._context.remaining.retry_paths |= postponed

@@ -1,13 +1,16 @@
 """Reports a plan instead of executing it."""
 
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.model.events import Planned, PlannedAction
+from aeorsync.folder.model.events import Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.plan.holds import MassDeletionError
 
 
-def report_plan(context: PassContext, plan: Plan) -> None:
-    """Report and count the steps of a plan, for a dry run."""
+def report_plan(context: PassContext, plan: Plan, stop: MassDeletionError | None) -> None:
+    """Report and count the steps of a plan, and the reason why a real run would ``stop``."""
     stats = context.stats
+    if stop is not None:
+        context.report_problem("", ProblemReason.HELD, stop.message)
     context.report_problems(plan.problems)
     for download in plan.downloads:
         context.report(Planned(download.path, PlannedAction.DOWNLOAD, download.remote.size))

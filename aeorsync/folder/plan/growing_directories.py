@@ -24,9 +24,10 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local
+from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import files
@@ -45,7 +46,7 @@ class GrowingDirectories:
     def __init__(self) -> None:
         self._waiting_since: dict[str, float] = {}
 
-    def postpone(
+    def find_waits(
         self,
         context: PassContext,
         clock: WallClock,
@@ -53,8 +54,8 @@ class GrowingDirectories:
         scanned: Collection[str] | None,
         *,
         is_watching: bool,
-    ) -> set[str]:
-        """Return the postponed paths, and record their directories in the remaining work.
+    ) -> list[Wait]:
+        """Return a wait for each new directory that is still growing.
 
         ``scanned`` are the paths that were scanned, or None for all. Blocking.
         """
@@ -66,22 +67,21 @@ class GrowingDirectories:
 
         directories = _group_by_new_directory(context.ledger, local_changes)
         moves = _MoveDetector(context.root, local_changes if directories else {})
-        postponed, now = set[str](), clock.monotonic()
+        growing, now = dict[str, Wait](), clock.monotonic()
         for top, entries in directories.items():
-            wait = 0.0
+            seconds = 0.0
             if now - self._waiting_since.get(top, now) < MAX_WAIT_S:
                 is_strict = is_watching or top in self._waiting_since
-                wait = _seconds_to_wait(context, clock, top, entries, is_strict=is_strict)
+                seconds = _seconds_to_wait(context, clock, top, entries, is_strict=is_strict)
                 if top in self._waiting_since and not is_whole(top):
-                    wait = QUIET_PERIOD_S  # it may be growing elsewhere
-            if wait > 0 and not moves.any_moved_into(entries):
+                    seconds = QUIET_PERIOD_S  # it may be growing elsewhere
+            if seconds > 0 and not moves.any_moved_into(entries):
                 self._waiting_since.setdefault(top, now)
-                context.remaining.growing_directories[top] = wait
-                postponed.update(entries)
-        for top in self._waiting_since.keys() - context.remaining.growing_directories.keys():
+                growing[top] = Wait(waits.STILL_WRITTEN, top, covers=entries, seconds=seconds)
+        for top in self._waiting_since.keys() - growing.keys():
             if is_whole(top):
                 del self._waiting_since[top]
-        return postponed
+        return list(growing.values())
 
 
 class _MoveDetector:

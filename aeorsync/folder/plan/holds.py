@@ -4,17 +4,19 @@
 summary for each side. The *side* of a deletion is where it would take place: a file that was
 deleted here is held on the remote side.
 
-The empty path stands for a question about the whole folder, such as whether the server is the
-right one. It belongs to the local side. Blocking.
+`Journal.folder_hold` is a question about the whole folder. It is released with the local side.
+Blocking.
 """
 
 from collections.abc import Container, Iterable
 from pathlib import Path
 from typing import Final
 
+import msgspec
 from msgspec.structs import replace
 
-from aeorsync.folder.ledger.journal import Hold
+from aeorsync.errors import ConflictError
+from aeorsync.folder.ledger.journal import Hold, Release
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
@@ -27,20 +29,61 @@ SIDE_PHRASES: Final = {Side.LOCAL: "locally", Side.REMOTE: "on the server"}
 _OPPOSITE_SIDE: Final = {Side.LOCAL: Side.REMOTE, Side.REMOTE: Side.LOCAL}
 
 
-def held_paths(ledger: Ledger) -> dict[Side, dict[str, bool]]:
-    """Return for each side its held paths, and whether each is released."""
-    found: dict[Side, dict[str, bool]] = {side: {} for side in Side}
+class MassDeletionError(ConflictError):
+    """A pass would delete more than the limit allows. Only released deletions were applied.
+
+    Attributes:
+        paths: The files that need confirmation. See `Options.confirmed_paths`.
+        question: The prompt to show at a terminal. It covers one side only.
+    """
+
+    code = "MASS_DELETION"
+
+    def __init__(self, message: str, paths: Iterable[str] = (), question: str = "") -> None:
+        super().__init__(message)
+        self.paths = frozenset(paths)
+        self.question = question or f"{message}\nDelete them anyway?"
+
+
+class HeldPaths(msgspec.Struct, frozen=True):
+    """The held deletions of one side: those that wait for the user, and the released ones."""
+
+    waiting: frozenset[str] = frozenset()
+    released: frozenset[str] = frozenset()
+
+    @property
+    def paths(self) -> frozenset[str]:
+        """The paths of both kinds."""
+        return self.waiting | self.released
+
+    def with_released(self, paths: Iterable[str]) -> "HeldPaths":
+        """Return the held paths after the release of some paths."""
+        released = self.released.union(paths)
+        return HeldPaths(self.waiting - released, released)
+
+
+def held_paths(ledger: Ledger) -> dict[Side, HeldPaths]:
+    """Return the held paths of each side."""
     held = ledger.journal.held.all()
-    deleted_remotely = ledger.pending_deletions() | {""} if held else set()
-    for path, is_released in held.items():
-        found[Side.LOCAL if path in deleted_remotely else Side.REMOTE][path] = is_released
-    return found
+    released = frozenset(path for path, release in held.items() if release is Release.RELEASED)
+    here = frozenset(ledger.pending_deletions() & held.keys() if held else ())
+    sides = {Side.LOCAL: here, Side.REMOTE: frozenset(held) - here}
+    return {side: HeldPaths(paths - released, paths & released) for side, paths in sides.items()}
+
+
+def held_sides(ledger: Ledger) -> list[Side]:
+    """Return the sides that have a hold, released or not."""
+    has_folder_hold = ledger.journal.folder_hold is not None
+    return [
+        side
+        for side, held in held_paths(ledger).items()
+        if held.paths or (has_folder_hold and side is Side.LOCAL)
+    ]
 
 
 def unreleased_counts(ledger: Ledger) -> dict[Side, int]:
     """Return how many deletions wait for the user, for each side that has any."""
-    counts = {side: [*held.values()].count(False) for side, held in held_paths(ledger).items()}
-    return {side: count for side, count in counts.items() if count}
+    return {side: len(held.waiting) for side, held in held_paths(ledger).items() if held.waiting}
 
 
 def unreleased_holds(ledger: Ledger) -> list[Hold]:
@@ -51,12 +94,12 @@ def unreleased_holds(ledger: Ledger) -> list[Hold]:
 
 def files_to_restore(ledger: Ledger, side: Side) -> set[str]:
     """Return a side's unreleased files, and those deleted before the limit was reached."""
-    hold = next((one for one in unreleased_holds(ledger) if one.side is side), None)
+    hold = next((hold for hold in unreleased_holds(ledger) if hold.side is side), None)
     if hold is None:
         return set()
-    held = {path for path, is_released in held_paths(ledger)[side].items() if not is_released}
     earlier = () if hold.is_restored else ledger.recent.deletions(side)
-    return (held - {""}) | {one.path for one in earlier if one.deleted_ms > hold.before_ms}
+    deleted = {deletion.path for deletion in earlier if deletion.deleted_ms > hold.before_ms}
+    return deleted | held_paths(ledger)[side].waiting
 
 
 def synced_versions(
@@ -75,22 +118,25 @@ def release_deletions(ledger: Ledger, side: Side) -> int:
     """Release the deletions that are held on one side now; return how many there are."""
     with ledger.transaction():
         ledger.detect_external_writes()  # a client may be running
-        held = held_paths(ledger)[side]
-        if held:
-            ledger.journal.held.update(dict.fromkeys(held, True))
-            ledger.journal.has_new_releases = True
-    return len(held)
+        journal, paths = ledger.journal, held_paths(ledger)[side].paths
+        journal.held.update(dict.fromkeys(paths, Release.RELEASED))
+        count = len(paths)
+        if side is Side.LOCAL and journal.folder_hold is not None:
+            journal.folder_hold = Release.RELEASED
+            count += 1
+        if count:
+            journal.has_new_releases = True
+    return count
 
 
 def release_forged(ledger: Ledger) -> int:
     """Release the forged paths that are not released yet; return their number."""
     with ledger.transaction():
         ledger.detect_external_writes()
-        paths = [
-            path for path, is_released in ledger.journal.forged.all().items() if not is_released
-        ]
+        forged = ledger.journal.forged.all()
+        paths = [path for path, release in forged.items() if release is Release.WAITING]
         if paths:
-            ledger.journal.forged.update(dict.fromkeys(paths, True))
+            ledger.journal.forged.update(dict.fromkeys(paths, Release.RELEASED))
             ledger.journal.has_new_releases = True
     return len(paths)
 
@@ -103,10 +149,12 @@ def forget_held(ledger: Ledger, path: str, unrestorable: Container[str] = ()) ->
     with ledger.transaction():
         held = ledger.journal.held
         held.remove(
-            one for one in held.all() if local.is_inside(one, path) and one not in unrestorable
+            file for file in held.all() if local.is_inside(file, path) and file not in unrestorable
         )
-        recent = [one.path for side in Side for one in ledger.recent.deletions(side)]
-        ledger.recent.forget_deletions(one for one in recent if local.is_inside(one, path))
+        if not path:
+            ledger.journal.folder_hold = None
+        recent = [deletion.path for side in Side for deletion in ledger.recent.deletions(side)]
+        ledger.recent.forget_deletions(file for file in recent if local.is_inside(file, path))
 
 
 def release_command(root: Path, side: Side) -> str:

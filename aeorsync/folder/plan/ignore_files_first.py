@@ -3,7 +3,7 @@
 changed locally     Everything is compared again (`has_new_rules`). Neither the remote changes
                     since the cursor nor a partial scan shows which paths are now included.
 changed remotely    Ignore files are downloaded before any other step in their directory
-                    (`prioritize_ignore_files`), so a new machine does not upload the ignored
+                    (`wait_for_ignore_files`), so a new machine does not upload the ignored
                     files.
 in conflict         A path is ignored if any version ignores it (`Ignore.copies`).
 """
@@ -13,9 +13,10 @@ from collections.abc import Set as AbstractSet
 
 from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local
+from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.remote import RemoteState
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 
 
@@ -28,7 +29,7 @@ def has_new_rules(
 ) -> bool:
     """Whether ignore files changed, so that everything must first be compared again.
 
-    If so, the cursor is cleared. ``files`` are the ignore files (`Ignore.files`) found by a scan
+    If so, it requests a listing. ``files`` are the ignore files (`Ignore.files`) found by a scan
     of ``paths``, where None means all paths. With ``needs_listing`` the server lists everything in
     this pass, so this pass already is that comparison.
     """
@@ -40,7 +41,7 @@ def has_new_rules(
         with ledger.transaction():
             journal.ignore_files = dict(files)
             if not needs_listing:
-                journal.cursor = None
+                journal.request_listing()
         return not needs_listing
     named = {local.parent(path) for path in paths if local.name(path) == IGNORE_FILE_NAME}
     # An ignore file is also gone if its folder, or one above it, was moved or deleted.
@@ -50,12 +51,12 @@ def has_new_rules(
     )
     if not is_gone and files.items() <= known.items():
         return False
-    journal.cursor = None
+    journal.request_listing()
     return True
 
 
-def prioritize_ignore_files(plan: Plan, ledger: Ledger) -> bool:
-    """Remove the steps that must wait for ignore files. Return whether any of those change."""
+def wait_for_ignore_files(plan: Plan, ledger: Ledger) -> list[Wait]:
+    """If the plan changes ignore files, request a listing and return the wait of other steps."""
     incoming = [download.path for download in plan.downloads]
     incoming += [upload.path for upload in plan.uploads if upload.is_conflict]
     incoming += [
@@ -64,30 +65,17 @@ def prioritize_ignore_files(plan: Plan, ledger: Ledger) -> bool:
         if _lacks_copies(ledger, path, remote_state)
     ]
     folders = {local.parent(path) for path in incoming if _is_ignore_file(path)}
-    if not folders:
-        return any(_is_ignore_file(step.path) for step in plan.local_deletes)
+    if not (folders or any(_is_ignore_file(step.path) for step in plan.local_deletes)):
+        return []
     ancestors = {ancestor for folder in folders for ancestor in local.path_and_ancestors(folder)}
 
-    def waits(path: str) -> bool:
+    def is_affected(path: str) -> bool:
         above = (*local.path_and_ancestors(local.parent(path)), "")
         return not (_is_ignore_file(path) or path in ancestors or folders.isdisjoint(above))
 
-    plan.downloads = [step for step in plan.downloads if not waits(step.path)]
-    plan.uploads = [step for step in plan.uploads if not waits(step.path)]
-    plan.local_deletes = [step for step in plan.local_deletes if not waits(step.path)]
-    plan.remote_deletes = [step for step in plan.remote_deletes if not waits(step.path)]
-    plan.copy_edits = [step for step in plan.copy_edits if not waits(step.path)]
-    # Recording such a path as equal would drop the server's change before its copies are updated.
-    postponed = set(filter(waits, plan.conflict_updates))
-    plan.state_updates = {
-        path: one for path, one in plan.state_updates.items() if path not in postponed
-    }
-    plan.conflict_updates = {
-        path: remote_state
-        for path, remote_state in plan.conflict_updates.items()
-        if path not in postponed
-    }
-    return True
+    ledger.journal.request_listing()
+    paths = plan.paths().union(plan.conflict_updates, (edit.path for edit in plan.copy_edits))
+    return [Wait(waits.OUTDATED_PLAN, covers=list(filter(is_affected, paths)))]
 
 
 def _lacks_copies(ledger: Ledger, path: str, state: RemoteState | None) -> bool:

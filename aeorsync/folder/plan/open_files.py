@@ -13,7 +13,7 @@ A save during the wait meets the pending download, so the server keeps both vers
 gets into a save all the same, `saves.bases` keeps both.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from typing import Final
 
 from aeorsync.core.versions import Kind
@@ -21,8 +21,9 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import ParentDirectoryCache
 from aeorsync.folder.disk.root import InUseError, translate_disk_errors
-from aeorsync.folder.model import local
+from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.scan.program_files import libreoffice_lock_name
 from aeorsync.runtime.system import files
 
@@ -37,35 +38,24 @@ class OpenFiles:
     def __init__(self) -> None:
         self._closed_at: dict[str, float | None] = {}  # monotonic times; None while open
 
-    def postpone(
+    def find_waits(
         self, context: PassContext, plan: Plan, now: float, open_in_mount: Container[str]
-    ) -> None:
-        """Remove the downloads that must wait from a plan, and schedule their next check."""
+    ) -> Iterator[Wait]:
+        """Yield a wait for each download that would disturb a program."""
         for path in [path for path in self._closed_at if context.ledger.pending_at(path) is None]:
             del self._closed_at[path]
-        waiting = set[str]()
         with ParentDirectoryCache(context.root) as parents:
             for step in plan.downloads:
                 path, fingerprint = step.path, step.fingerprint
-                if (
-                    fingerprint is None
-                    or fingerprint.kind is not Kind.FILE
-                    or step.has_same_content
-                ):
+                if not fingerprint or fingerprint.kind is not Kind.FILE or step.has_same_content:
                     continue
                 if path in open_in_mount or _is_open_for_writing(parents, path):
                     self._closed_at[path] = None
-                    context.remaining.retry_paths.add(path)
+                    yield Wait(waits.OPEN_FILE, path)
                 elif seconds := self._seconds_to_wait(path, now):
-                    context.remaining.closed_files[path] = seconds
+                    yield Wait(waits.JUST_CLOSED, path, seconds=seconds)
                 elif _has_recent_lock_file(parents, path, context.began_ns):
-                    context.remaining.retry_paths.add(path)
-                else:
-                    continue
-                waiting.add(path)
-                plan.conflict_updates.pop(path, None)
-        if waiting:
-            plan.downloads = [step for step in plan.downloads if step.path not in waiting]
+                    yield Wait(waits.OPEN_FILE, path)
 
     def _seconds_to_wait(self, path: str, now: float) -> float:
         """Return how much longer a closed file has to stay closed."""

@@ -4,7 +4,7 @@ This module does not access the disk, the server or the ledger. Steps are sorted
 directory comes before its contents.
 """
 
-from collections.abc import Container
+from collections.abc import Callable, Container, Iterable
 from typing import Final
 
 import msgspec
@@ -43,6 +43,7 @@ from aeorsync.folder.model.steps import (
     Plan,
     Upload,
 )
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.plan.deleted_repositories import delete_git_bookkeeping
 from aeorsync.folder.plan.mode_changes import decide_mode, keep_mode
 from aeorsync.folder.scan import program_files
@@ -80,23 +81,16 @@ _PROBLEM_MESSAGES: Final = {
 
 
 class Planner:
-    """Makes a plan: `add_changed_copy` for each changed copy, `add` for each path, then `finish`.
-
-    Attributes:
-        skipped: Those of the paths that are ``not_to_upload`` that would have been uploaded.
-    """
+    """Makes a plan: `add_changed_copy` for each copy, `add_path` for each path, then `finish`."""
 
     def __init__(
         self,
         policy: SyncPolicy,
         conflicted: Container[str] = (),
-        not_to_upload: Container[str] = (),
         *,
         has_execute_bits: bool = True,
     ) -> None:
         self._has_execute_bits = has_execute_bits
-        self.skipped: set[str] = set()
-        self._not_to_upload = not_to_upload
         self._policy = policy
         self._conflicted = conflicted
         self._deleted_copy_versions: set[tuple[str, str]] = set()
@@ -222,13 +216,22 @@ class Planner:
         if change.fingerprint is None and may_delete:
             self._deleted_copy_versions.add((copy.path, copy.version))
 
-    def finish(self) -> Plan:
-        """Return the plan, keeping the directories whose contents still need them."""
+    def finish(self, find_waits: Callable[[Plan], Iterable[Wait]] = lambda _: ()) -> Plan:
+        """Return the plan, keeping the directories whose contents still need them.
+
+        The steps that ``find_waits`` postpones keep no directory.
+        """
+        plan = self._plan
         self._choose_git_bookkeeping()
-        delete_git_bookkeeping(self._plan, self._kept_remote_deletions)
-        _report_replaced_folders(self._plan)
-        _keep_needed_folders(self._plan)
-        return self._plan
+        plan.postpone(find_waits(plan))
+        if plan.local_deletes or plan.remote_deletes or self._kept_remote_deletions:
+            delete_git_bookkeeping(plan, self._kept_remote_deletions)
+        _report_replaced_folders(plan)
+        if plan.local_deletes or plan.remote_deletes:
+            _keep_needed_folders(plan)
+        plan.downloads.sort(key=_path_sort_key)
+        plan.uploads.sort(key=_path_sort_key)
+        return plan
 
     def _add_step(self, path: str, decision: Decision, states: "_PathStates") -> None:
         plan = self._plan
@@ -241,8 +244,6 @@ class Planner:
                 plan.state_updates[path] = None
             case Action.DOWNLOAD:
                 plan.downloads.append(states.download_step(path))
-            case Action.UPLOAD if path in self._not_to_upload:
-                self.skipped.add(path)
             case Action.UPLOAD:
                 plan.uploads.append(states.upload_step(path, decision))
             case Action.DELETE_LOCAL:
@@ -406,8 +407,6 @@ def _keep_needed_folders(plan: Plan) -> None:
         delete for delete in plan.remote_deletes if delete.path not in downloaded
     ]
     plan.local_deletes = [remove for remove in plan.local_deletes if remove.path not in uploaded]
-    plan.downloads.sort(key=_path_sort_key)
-    plan.uploads.sort(key=_path_sort_key)
 
 
 def _path_sort_key(step: Download | Upload) -> list[str]:

@@ -22,17 +22,18 @@ from aeorsync.folder.model.events import Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Step
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 
 
 def forget_missing(
-    ledger: Ledger, restore: RestorePass | None, local_changes: Iterable[LocalChange]
+    ledger: Ledger, restore: RestorePass, local_changes: Iterable[LocalChange]
 ) -> bool:
     """Forget that missing paths were synced, so that the next pass downloads them. Blocking.
 
     Returns whether there were any; then the server has to list everything again.
     """
-    if restore is None or restore.step not in {RestoreStep.APPLY, RestoreStep.REFILL}:
+    if restore.step not in {RestoreStep.APPLY, RestoreStep.REFILL}:
         return False
     gone = [one for one in local_changes if one.fingerprint is None]
     paths = [
@@ -47,7 +48,7 @@ def forget_missing(
         ledger.forget(paths)
         for path in copies:
             ledger.drop_copy(path)
-        ledger.journal.cursor = None
+        ledger.journal.request_listing()
     return True
 
 
@@ -66,14 +67,7 @@ def restrict_plan(context: PassContext, restore: RestorePass, plan: Plan) -> Non
         _restrict_to_uploads(restore, plan)
     else:
         _restrict_to_downloads(restore, plan)
-    # Recording such a path as equal would drop the server's change before its copies are updated.
-    postponed = {path for path in plan.conflict_updates if not _updates_copies(restore, path)}
-    plan.state_updates = {
-        path: one for path, one in plan.state_updates.items() if path not in postponed
-    }
-    plan.conflict_updates = {
-        path: state for path, state in plan.conflict_updates.items() if path not in postponed
-    }
+    plan.remove_steps(Step.CONFLICT_UPDATE, lambda path: not _updates_copies(restore, path))
 
 
 def protect_never_seen_files(context: PassContext, plan: Plan, unseen: Container[str]) -> None:
@@ -84,11 +78,7 @@ def protect_never_seen_files(context: PassContext, plan: Plan, unseen: Container
     """
     if not context.ledger.journal.server_in_doubt:
         return
-    replaced = [
-        download.path
-        for download in plan.downloads
-        if download.fingerprint and not download.has_same_content
-    ]
+    replaced = [download.path for download in plan.downloads if download.replaces_content]
     kept = {
         path for path in (*replaced, *(one.path for one in plan.local_deletes)) if path in unseen
     }
@@ -96,50 +86,35 @@ def protect_never_seen_files(context: PassContext, plan: Plan, unseen: Container
         context.report_problem(
             path, ProblemReason.LOCAL_CHANGE, "the server has never seen the local version"
         )
-    above = local.ancestor_folders(kept)
-    plan.local_deletes = [
-        step for step in plan.local_deletes if not (step.path in kept or step.path in above)
-    ]
-    plan.downloads = [step for step in plan.downloads if step.path not in kept]
+    plan.remove_steps(Step.LOCAL_DELETE, (kept | local.ancestor_folders(kept)).__contains__)
+    plan.remove_steps(Step.DOWNLOAD, kept.__contains__)
 
 
 def _restrict_to_uploads(restore: RestorePass, plan: Plan) -> None:
-    plan.uploads = [step for step in plan.uploads if _is_restored_or_ancestor(restore, step.path)]
+    plan.remove_steps(Step.LOCAL_DELETE | Step.COPY_DELETE)
+    plan.remove_steps(Step.UPLOAD, lambda path: not _is_restored_or_ancestor(restore, path))
+    plan.remove_steps(Step.COPY_EDIT, lambda path: not _is_restored_path(restore, path))
     files = {step.path for step in plan.uploads if step.fingerprint.kind is not Kind.DIRECTORY}
-    plan.remote_deletes = [
-        step
-        for step in plan.remote_deletes
-        if not files.isdisjoint(local.path_and_ancestors(step.path))
-    ]
-    plan.copy_edits = [
-        one
-        for one in plan.copy_edits
-        if one.change.fingerprint and _is_restored_path(restore, one.path)
-    ]
+    plan.remove_steps(
+        Step.REMOTE_DELETE, lambda path: files.isdisjoint(local.path_and_ancestors(path))
+    )
     # The server's ignore files come first, as in every pass. Nothing else is replaced yet: this
     # disk may have the last good copy of a file.
     rules = {step.path for step in plan.downloads if _is_relevant_ignore_file(restore, step.path)}
     rules |= local.ancestor_folders(rules)
-    plan.downloads = [step for step in plan.downloads if step.path in rules]
-    plan.local_deletes = []
+    plan.remove_steps(Step.DOWNLOAD, lambda path: path not in rules)
 
 
 def _restrict_to_downloads(restore: RestorePass, plan: Plan) -> None:
-    plan.uploads, plan.remote_deletes, plan.copy_edits = [], [], []
-    plan.downloads = [
-        step for step in plan.downloads if _is_restored_or_ancestor(restore, step.path)
-    ]
+    plan.remove_steps(Step.UPLOAD | Step.REMOTE_DELETE | Step.COPY_EDIT | Step.COPY_DELETE)
+    plan.remove_steps(Step.DOWNLOAD, lambda path: not _is_restored_or_ancestor(restore, path))
     if restore.step is RestoreStep.REFILL:
-        plan.downloads, plan.local_deletes = (
-            [step for step in plan.downloads if step.fingerprint is None],
-            [],
-        )
-    above_unrestorable = local.ancestor_folders(restore.unrestorable)
-    plan.local_deletes = [
-        step
-        for step in plan.local_deletes
-        if _is_restored_path(restore, step.path) and step.path not in above_unrestorable
-    ]
+        plan.downloads = [step for step in plan.downloads if step.fingerprint is None]
+        plan.remove_steps(Step.LOCAL_DELETE)
+    needed = local.ancestor_folders(restore.unrestorable)
+    plan.remove_steps(
+        Step.LOCAL_DELETE, lambda path: path in needed or not _is_restored_path(restore, path)
+    )
 
 
 def _updates_copies(restore: RestorePass, path: str) -> bool:

@@ -36,15 +36,17 @@ from aeorsync.core.equivalent_paths import unicode_spellings
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.journal import Release
 from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.local_checks.state_reset import read_contents, unversioned_state
-from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
+from aeorsync.folder.model import local, remote, waits
+from aeorsync.folder.model.events import Noted, ProblemReason
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedState
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.plan import withheld
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.scan import program_files
 from aeorsync.runtime import blocking, command_lines
 from aeorsync.wire.headers import NS_PER_MS
@@ -80,7 +82,11 @@ _PURGED_CONFLICT_MESSAGE: Final = (
 
 
 class StaleCopyFinder:
-    """The search for stale copies in one pass."""
+    """The search for stale copies in one pass.
+
+    Attributes:
+        waits: The former stale copies, which the next full pass uploads.
+    """
 
     def __init__(
         self,
@@ -90,6 +96,7 @@ class StaleCopyFinder:
         pending: PendingChanges,
     ) -> None:
         """Prepare the search among the local and the pending remote changes."""
+        self.waits: list[Wait] = []
         self._context = context
         self._journal = context.ledger.journal
         self._options = options
@@ -255,9 +262,8 @@ class StaleCopyFinder:
         for path in lost:
             self._rows.pop(path, None)
             self._local_changes.pop(path, None)
-        if not self._options.dry_run:
-            await blocking.run(self._forget_stale_copies, lost)
-            self._context.remaining.needs_full_pass = True
+        await blocking.run(self._forget_stale_copies, lost)
+        self.waits.append(Wait(waits.OUTDATED_PLAN, covers=lost))
 
     def _forget_stale_copies(self, paths: Collection[str]) -> None:
         with self._context.ledger.transaction():
@@ -348,21 +354,17 @@ class StaleCopyFinder:
                 release = command_lines.folder_command("release", context.root.path)
                 message = _TOO_MANY_MESSAGE.format(**counts, release=release)
                 if not options.dry_run:
-                    self._journal.held.update({"": False})  # the empty path stands for all
+                    self._journal.folder_hold = Release.WAITING
                     raise MassDeletionError(message, files)
                 context.report_problem("", ProblemReason.HELD, message)
+                self._journal.folder_hold = Release.RELEASED  # shows what a release would delete
         synced = [(path, _synced_state(self._local_changes.pop(path))) for path in sorted(stale)]
-        if options.dry_run:
-            for path in sorted(stale) if self._may_delete_local else ():
-                context.report(Planned(path, PlannedAction.DELETE_LOCAL))
-                context.stats.deleted_local += 1
-            return
         deletions = dict.fromkeys(stale, b"")
         with context.ledger.transaction(durable=bool(stale)):
             context.ledger.record_synced(synced)
             context.ledger.add_pending(deletions)
             self._journal.stale_copies.update(stale)
-            context.ended_fresh_start, self._journal.fresh_start = self._journal.fresh_start, None
+            self._journal.fresh_start = None
         self._rows |= deletions
 
     def _counts_if_over_limit(self, files: Collection[str]) -> dict[str, int] | None:
@@ -395,7 +397,7 @@ class StaleCopyFinder:
     def _is_confirmed_by_user(self, files: set[str]) -> bool:
         """Whether the user has confirmed, by the limit, a prompt or ``sync release``."""
         options = self._options
-        is_released = bool(self._journal.held.get(""))
+        is_released = self._journal.folder_hold is Release.RELEASED
         return options.max_delete.is_unlimited or files <= options.confirmed_paths or is_released
 
     def _outside_private_folders(self, paths: list[str]) -> list[str]:
@@ -414,20 +416,20 @@ class StaleCopyFinder:
                 self._context.report(_make_notice(text, some, command))
 
 
-def repeat_if_refused(context: PassContext) -> None:
+def repeat_if_refused(context: PassContext, fresh_start: int) -> None:
     """Resume the fresh start that a pass has ended, if the key had no access at all. Blocking.
 
     The server does not tell such a key which files were deleted.
     """
     is_refused = any(one.why is ProblemReason.REFUSED for one in context.stats.problems.values())
     if is_refused and context.ledger.is_empty():
-        context.ledger.journal.fresh_start = context.ended_fresh_start
+        context.ledger.journal.fresh_start = fresh_start
 
 
 def report_removed(context: PassContext) -> None:
     """Report the stale copies that this pass deleted, and remove their records. Blocking."""
     ledger = context.ledger
-    stale = ledger.journal.stale_copies.all() if ledger.journal.stale_copies else {}
+    stale = ledger.journal.stale_copies.all()
     ended = {path: kept for path, kept in stale.items() if ledger.pending_at(path) != b""}
     ledger.journal.stale_copies.remove(ended)
     removed = [

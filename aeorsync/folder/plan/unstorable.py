@@ -1,4 +1,4 @@
-"""Removes the downloads that this disk cannot store from a plan, and reports them.
+"""Finds the downloads that this disk cannot store.
 
     the server has                          problem
     --------------                          -------
@@ -13,7 +13,7 @@ The path gets no synced state, so it never counts as deleted.
 This precedes `ignore_files_first`, which would wait forever for an ignore file that cannot arrive.
 """
 
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from contextlib import suppress
 
 from aeorsync.core.equivalent_paths import unicode_forms
@@ -23,40 +23,34 @@ from aeorsync.folder.disk import names
 from aeorsync.folder.disk.directory import NO_SYMLINKS, NameCollisionError, collision_message
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Problem, ProblemReason
+from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.steps import Download, Plan
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 
 
-def remove_unstorable(root: SafeRoot, ledger: Ledger, plan: Plan) -> None:
-    """Replace the downloads that cannot succeed with problems. Blocking."""
-    problems: dict[str, Problem] = {}
-    kept: list[Download] = []
+def find_unstorable(root: SafeRoot, ledger: Ledger, plan: Plan) -> Iterator[Wait]:
+    """Yield a wait for each download that cannot succeed. Blocking."""
     deleted = {step.path for step in plan.local_deletes}
     for download in plan.downloads:
-        problem = _find_problem(root, download, deleted)
-        if problem is None and download.fingerprint is None and not root.preserves_names:
-            problem = _find_other_form(root, ledger, download.path, deleted)
-        if problem is None:
-            kept.append(download)
-        else:
-            problems[problem.path] = problem
-    plan.downloads = kept
-    plan.problems += problems.values()
+        wait = _find_obstacle(root, download, deleted)
+        if wait is None and download.fingerprint is None and not root.preserves_names:
+            wait = _find_other_form(root, ledger, download.path, deleted)
+        if wait is not None:
+            yield wait
 
 
-def _find_problem(root: SafeRoot, download: Download, deleted: set[str]) -> Problem | None:
+def _find_obstacle(root: SafeRoot, download: Download, deleted: set[str]) -> Wait | None:
     path = download.path
     if impossible := names.find_impossible_name(path):
         top, reason = impossible
         is_folder = top != path or download.remote.kind == Kind.DIRECTORY
         what = "It and its contents stay" if is_folder else "It stays"
         text = f"{reason} {what} on the server. Rename it there to sync it."
-        return Problem(top, ProblemReason.NAME, text)
+        return Wait(waits.IMPOSSIBLE_NAME, top, text, [path])
     if root.volume.has_symlinks is False and download.remote.kind == Kind.SYMLINK:
         text = f"it stays on the server, because this disk {NO_SYMLINKS}"
-        return Problem(path, ProblemReason.DISK, text)
+        return Wait(waits.UNSUPPORTED_LINK, path, text)
     if download.fingerprint is None and path.endswith(IGNORE_FILE_NAME):
         return _find_collision(root, path, deleted)
     return None
@@ -64,8 +58,8 @@ def _find_problem(root: SafeRoot, download: Download, deleted: set[str]) -> Prob
 
 def _find_other_form(
     root: SafeRoot, ledger: Ledger, path: str, deleted: Container[str]
-) -> Problem | None:
-    """Return the problem of a path that leads to an entry that is synced in another Unicode form.
+) -> Wait | None:
+    """Return the wait of a path that leads to an entry that is synced in another Unicode form.
 
     The disk cannot tell, because it may list the entry in either form.
     """
@@ -76,12 +70,14 @@ def _find_other_form(
                 continue
             with suppress(AeorError, OSError), root.open_parent(ancestor) as (folder, name):
                 if names.is_same_entry(folder.handle, name, form):
-                    return Problem(ancestor, ProblemReason.CLASH, collision_message(ancestor))
+                    return Wait(
+                        waits.COLLIDING_NAME, ancestor, collision_message(ancestor), [path]
+                    )
     return None
 
 
-def _find_collision(root: SafeRoot, path: str, deleted: Container[str]) -> Problem | None:
-    """Return the problem of a path that leads to an entry with another name."""
+def _find_collision(root: SafeRoot, path: str, deleted: Container[str]) -> Wait | None:
+    """Return the wait of a path that leads to an entry with another name."""
     for ancestor in sorted(local.path_and_ancestors(path)):
         with suppress(AeorError), root.open_parent(ancestor) as (folder, name):
             try:
@@ -90,5 +86,5 @@ def _find_collision(root: SafeRoot, path: str, deleted: Container[str]) -> Probl
                 listed = names.find_listed_variant(folder.handle, name) or name
                 if local.join(folder.path, listed) in deleted:
                     return None  # it was renamed on the server (`download.respelling`)
-                return Problem(ancestor, ProblemReason.CLASH, error.message)
+                return Wait(waits.COLLIDING_NAME, ancestor, error.message, [path])
     return None

@@ -17,18 +17,21 @@ rebuild. It is removed when the user releases it, when a rule ignores the path a
 parent directory is deleted.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
+from pathlib import Path
 from typing import Final, TypeAlias
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local
-from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime import command_lines
@@ -134,14 +137,13 @@ class WithheldFinder:
                 ]
             )
         }
-        if not self._options.dry_run:
-            with self._context.ledger.transaction():
-                self._journal.withheld.update({path: recorded[path] for path in added})
-                if is_full and "" not in self._unread:
-                    self._accept_current_rules(accepted)
-                    self._journal.withheld.remove(
-                        self._find_obsolete_records(recorded, {*withheld.values()})
-                    )
+        with self._context.ledger.transaction():
+            self._journal.withheld.update({path: recorded[path] for path in added})
+            if is_full and "" not in self._unread:
+                self._accept_current_rules(accepted)
+                self._journal.withheld.remove(
+                    self._find_obsolete_records(recorded, {*withheld.values()})
+                )
         return withheld
 
     def _no_longer_ignored(self, accepted: IgnoreFileTexts, *, is_full: bool) -> set[str]:
@@ -236,12 +238,16 @@ class WithheldFinder:
         return not self._unread.isdisjoint(local.path_and_ancestors(path))
 
 
-def report_withheld(context: PassContext, recorded: Iterable[str]) -> None:
-    """Report withheld paths, each with the command that releases it."""
-    for path in sorted(set(recorded)):
-        command = command_lines.release_withheld_command(context.root.path, path)
+def withhold_uploads(root: Path, withheld: Mapping[str, str], plan: Plan) -> Iterator[Wait]:
+    """Yield the waits of the uploads that are ``withheld``, as `WithheldFinder.find` says."""
+    uploads: defaultdict[str, list[str]] = defaultdict(list)
+    for upload in plan.uploads if withheld else ():
+        if upload.path in withheld:
+            uploads[withheld[upload.path]].append(upload.path)
+    for path in sorted(uploads):
+        command = command_lines.release_withheld_command(root, path)
         text = _MESSAGE.format(file=IGNORE_FILE_NAME, command=local.printable(command))
-        context.report_problem(path, ProblemReason.WITHHELD, text)
+        yield Wait(waits.WITHHELD, path, text, uploads[path])
 
 
 def release_withheld(ledger: Ledger, path: str) -> list[str]:

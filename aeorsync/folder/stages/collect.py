@@ -99,9 +99,7 @@ class ChangeCollector:
             scanned = await blocking.run(self._adopt_remote_names, scanned)
         if self._pair.private is None:
             await exclusions.require_not_made_private(self._context)
-        if await blocking.run(self._selection_changed, scanned, report) or await blocking.run(
-            restoring.forget_missing, self._ledger, self._options.restore, scanned.changes.values()
-        ):
+        if await blocking.run(self._selection_changed, scanned, report):
             return None
         return Changes(
             scanned, report, self._rules, self._exclusions, self._conflicted, self._problems
@@ -117,9 +115,7 @@ class ChangeCollector:
         has_cleaned = False
         if not pair.temps_cleaned and self._scan_scope.paths is None:
             pair.temps_cleaned = True
-            if needs_cleanup(scanned.scan.temp_files) and not self._options.dry_run:
-                self._clean_temp_files(scanned.scan)
-                has_cleaned = True
+            has_cleaned = self._clean_temp_files(scanned.scan)
         # This must follow the cleanup, which identifies temporary files by the synced state.
         downloads = self._unrecorded_downloads
         if downloads:
@@ -137,7 +133,7 @@ class ChangeCollector:
         if self._scan_scope.paths is None:
             await recheck_hidden(self._context)
         may_be_interrupted = self._scan_scope.all_pending or not self._pair.temps_cleaned
-        if may_be_interrupted and not self._options.dry_run:
+        if may_be_interrupted:
             self._unrecorded_downloads = await blocking.run(
                 interrupted.find_unrecorded_downloads, self._context
             )
@@ -166,10 +162,7 @@ class ChangeCollector:
         return self._run_scan() if self._remote_names else scanned
 
     def _load_rules_and_conflicts(self) -> None:
-        """Load the conflicts and ignore rules, and reset the cursor if the patterns changed.
-
-        With different patterns other paths are synced, so the server must list everything again.
-        """
+        """Load the conflicts and ignore rules, and notice if the patterns changed."""
         self._context.began_ns = self._pair.clock.now_ns()
         self._ledger.detect_external_writes()
         private_folders = self._pair.private_folders
@@ -188,14 +181,10 @@ class ChangeCollector:
         self._rules = replace(
             self._rules, copies=ignore_files_first.ignore_file_conflict_copies(self._ledger)
         )
-        salt = self._rules.salt.hex()
         journal = self._ledger.journal
-        if journal.patterns_digest != salt:
-            with self._ledger.transaction():
-                patterns = Ignore.parse(self._options.include, self._options.exclude)
-                new_patterns.remember_deselected(self._ledger, patterns)
-                journal.cursor, journal.patterns_digest = None, salt
-                state_reset.begin_fresh_start(self._ledger)
+        if journal.patterns_digest != self._rules.salt.hex():
+            patterns = Ignore.parse(self._options.include, self._options.exclude)
+            new_patterns.adopt_patterns(self._ledger, patterns)
         self._needs_listing = journal.cursor is None
         if (announced := self._scan_scope.announced) and self._pair.mount is None:
             self._inline_contents = select_inline_contents(self._pair, announced, self._exclusions)
@@ -212,15 +201,13 @@ class ChangeCollector:
             scan = self._new_scan()
             local_changes = list(scan.all_changes())
             problems: list[Problem] = []
-            if needs_cleanup(scan.temp_files) and not self._options.dry_run:
-                # The cleanup needs the synced state to identify files that were moved aside.
-                self._clean_temp_files(scan)
+            # The cleanup needs the synced state to identify files that were moved aside.
+            if self._clean_temp_files(scan):
                 problems = list(self._problems)
                 local_changes = list(self._new_scan().all_changes())
             state_reset.discard_unreliable(ledger, needed, local_changes)
             self._problems[:] = problems
-        if not self._options.dry_run:
-            ledger.journal.deletion_flags = state_reset.deletion_flags(self._options)
+        ledger.journal.deletion_flags = state_reset.deletion_flags(self._options)
         pair.is_rolled_back = age is not RelativeAge.SAME
         if pair.is_rolled_back:
             text = f"{age.value}: both sides will be compared again"
@@ -231,42 +218,51 @@ class ChangeCollector:
 
         Newly found exclusions are recorded, and the next pass compares without them.
         """
-        ledger, paths = self._ledger, self._scan_scope.paths
+        ledger, journal, paths = self._ledger, self._ledger.journal, self._scan_scope.paths
         links = exclusions.find_outside_links(self._pair.root, ledger, scanned.changes.values())
-        found = scanned.scan.exclusions | links
-        exclusions.record(ledger, found)
+        excluded = scanned.scan.exclusions | links
+        exclusions.record(ledger, excluded)
         if self._has_lost_placeholders:
-            ledger.journal.cursor = None
-        if ignore_files_first.has_new_rules(
-            ledger, self._rules.files, paths, needs_listing=self._needs_listing
-        ):
-            return True
+            journal.request_listing()
         # Paths that are synced again are listed again, and a partial scan may miss them.
-        needs_all = (
-            self._needs_listing or report.is_listing or bool(ledger.journal.remote_root_gone)
+        needs_all = self._needs_listing or report.is_listing or journal.remote_root_gone
+        restore = self._options.restore
+        return bool(
+            ignore_files_first.has_new_rules(
+                ledger, self._rules.files, paths, needs_listing=self._needs_listing
+            )
+            or excluded
+            or self._has_lost_placeholders
+            or journal.patterns_digest is None  # a mount has dropped synced state
+            or (needs_all and paths is not None)
+            or (restore and restoring.forget_missing(ledger, restore, scanned.changes.values()))
         )
-        return bool(found) or self._has_lost_placeholders or (needs_all and paths is not None)
 
     def _run_scan(self) -> LocalScan:
         scan, paths = self._new_scan(), self._scan_scope.paths
         scan.remote_names = self._remote_names
-        found = scan.all_changes() if paths is None else scan.changes_at(paths)
-        changes = {change.path: change for change in found}
+        scanned = scan.all_changes() if paths is None else scan.changes_at(paths)
+        changes = {change.path: change for change in scanned}
         self._context.stats.unscanned |= scan.unread
         if self._pair.mount is not None:
             changes = self._pair.mount.correct_changes(self._context, changes, paths)
-        changes = exclusions.keep_parent_directories(self._ledger, self._exclusions, changes)
+        if self._exclusions:
+            changes = exclusions.keep_parent_directories(self._ledger, self._exclusions, changes)
         changes, has_lost = placeholders.filter_local_changes(
             self._pair.root, self._ledger, changes
         )
         self._has_lost_placeholders |= has_lost
         return LocalScan(changes, scan)
 
-    def _clean_temp_files(self, scan: Scan) -> None:
+    def _clean_temp_files(self, scan: Scan) -> bool:
+        """Clean up the temporary files that a scan has found. Return whether there were any."""
         pair = self._pair
+        if self._options.dry_run or not needs_cleanup(scan.temp_files):
+            return False
         delete_obsolete_partials(pair.root, self._ledger, pair.transfers.downloads.__contains__)
         # Another scan follows, so only the problems of the cleanup are kept.
         self._problems[:] = clean_temp_files(pair.root, self._ledger, scan.temp_files, pair.clock)
+        return True
 
     def _new_scan(self) -> Scan:
         pair = self._pair

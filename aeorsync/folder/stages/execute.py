@@ -17,7 +17,9 @@ from aeorsync.folder.upload.push import push
 async def execute_steps(pair: SyncPair, context: PassContext, plan: Plan) -> None:
     """Download, upload, send edited conflict copies, then write new copies."""
     # A directory can be deleted only after the conflict copies in it, so those steps run last.
-    first, last = deleted_directories.split_at_conflicts(plan)
+    first, last = (
+        deleted_directories.split_at_conflicts(plan) if plan.conflict_updates else (plan, Plan())
+    )
     if first.downloads or first.local_deletes:
         await pull(context, first, pair.clock)
     if plan.uploads or plan.remote_deletes:

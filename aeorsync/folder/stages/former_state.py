@@ -58,11 +58,14 @@ class FormerStates:
         self.local_changes = dict(local_changes)
         self.pending = dict(pending)
 
-    async def apply(self) -> None:
-        """Give the paths that have a usable former state a synced state again."""
+    async def apply(self, *, writes: bool) -> None:
+        """Give the paths that have a usable former state a synced state again.
+
+        Without ``writes``, the folder keeps its file of former states.
+        """
         await blocking.run(self._apply_deselected)
         if self._pair.private is not None:
-            await self._apply_renewal(self._pair.private)
+            await self._apply_renewal(self._pair.private, writes=writes)
 
     def _apply_deselected(self) -> None:
         versions, options = deselected.read_versions(self._ledger), self._pair.options
@@ -80,7 +83,7 @@ class FormerStates:
             self._record_as_edited(unchanged_remotely)
             deselected.remove_versions(self._ledger, reselected)
 
-    async def _apply_renewal(self, server: "PrivateServer") -> None:
+    async def _apply_renewal(self, server: "PrivateServer", *, writes: bool) -> None:
         # Imported here, because they load the ciphers.
         from aeorsync.core.private.seals import covers  # noqa: PLC0415
         from aeorsync.folder.local_checks import last_synced  # noqa: PLC0415
@@ -98,7 +101,7 @@ class FormerStates:
         if contents:  # else the key is the same, or this is another folder
             directories = {path: b"" for path, one in states.items() if not one.content}
             await blocking.run(self._compare_with_contents, contents | directories)
-        if not self._pair.options.dry_run:
+        if writes:
             await blocking.run(last_synced.remove_last_synced, folder)
 
     def _compare_with_contents(self, former: Mapping[str, bytes]) -> None:

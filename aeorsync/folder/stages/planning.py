@@ -1,10 +1,11 @@
 """The third stage of a sync pass: turns the verified changes into a plan.
 
 `plan.planner.Planner` decides each path. This module selects the paths, leaves out those that are
-ignored or must wait, and removes the steps that are not allowed. Blocking.
+ignored, and postpones the steps that must wait (`model.waits`). Blocking.
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator, Mapping
+from functools import partial
 
 import msgspec
 from msgspec.structs import replace
@@ -20,6 +21,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Content, LocalChange, SyncedState
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Step, Wait, waiting_paths
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     reread_for_upload,
@@ -44,12 +46,12 @@ class PlanResult(msgspec.Struct, frozen=True):
 
     Attributes:
         skipped: Paths whose remote changes are ignored or blocked by a placeholder.
-        remote_exclusions: Remote directories that contain aeorsync's own data, with their kinds.
+        withheld: Local changes that are not uploaded until the user releases them.
     """
 
     plan: Plan
     skipped: set[str]
-    remote_exclusions: Mapping[str, str]
+    withheld: Container[str]
 
 
 def build_plan(
@@ -61,6 +63,34 @@ def build_plan(
 ) -> PlanResult:
     """Return the plan for the verified changes."""
     return _PlanBuilder(pair, scan_scope, context, changes, verified).build()
+
+
+def postpone_unsettled(
+    pair: SyncPair,
+    scan_scope: ScanScope,
+    context: PassContext,
+    local_changes: Mapping[str, LocalChange],
+    planned: PlanResult,
+) -> None:
+    """Postpone the steps that wait briefly, for a program or for new ignore rules."""
+    plan, mount = planned.plan, pair.mount
+    if pair.may_upload:
+        changes = {
+            path: change for path, change in local_changes.items() if path not in planned.withheld
+        }
+        growing = pair.growing_directories.find_waits(
+            context, pair.clock, changes, scan_scope.paths, is_watching=pair.is_watching
+        )
+        if mount is not None:
+            plan.postpone(mount.find_unfinished_saves(changes))
+            if mount.is_out_of_space:  # only uploads can free the disk
+                growing = [replace(wait, covers=()) for wait in growing]
+        plan.postpone(growing)
+    if plan.downloads:
+        open_in_mount = () if mount is None else mount.paths_open_for_writing()
+        now = pair.clock.monotonic()
+        plan.postpone(pair.open_files.find_waits(context, plan, now, open_in_mount))
+    plan.postpone(ignore_files_first.wait_for_ignore_files(plan, pair.ledger))
 
 
 class _PlanBuilder:
@@ -83,42 +113,38 @@ class _PlanBuilder:
         self._verified = verified
 
     def build(self) -> PlanResult:
-        options, pending = self._options, self._verified.pending
+        pair, options, status = self._pair, self._options, self._verified.status
         # Each path is removed from this copy once it is planned or postponed.
         local_changes = dict(self._verified.local.changes)
-        withheld_paths, growing = self._find_withheld_and_growing(local_changes)
-        policy = SyncPolicy(options.direction, options.delete_local, options.delete_remote)
+        withheld_paths = withheld.WithheldFinder(
+            self._context, options, self._verified.local.scan, local_changes
+        ).find(is_full=self._scan_scope.paths is None)
         planner = Planner(
-            policy,
+            SyncPolicy(options.direction, options.delete_local, options.delete_remote),
             self._changes.conflicted,
-            withheld_paths.keys() | growing,
-            has_execute_bits=not self._pair.root.remembers_modes,
+            has_execute_bits=not pair.root.remembers_modes,
         )
         is_all = self._scan_scope.paths is None or self._scan_scope.all_pending
-        own_data = exclusions.find_remote_own_data(self._ledger, dict(pending), is_all=is_all)
-        if is_all:
-            self._pair.pending_paths.clear()
-        self._pair.pending_paths.update(path for path, _ in pending)
-        status = self._verified.status
+        pending = dict(self._verified.pending)
+        own_data = exclusions.find_remote_own_data(self._ledger, pending, is_all=is_all)
         # While the server's identity is in doubt, the user must decide first. Until then, versions
         # that the server has never seen are not uploaded again.
         if self._ledger.journal.server_in_doubt:
-            status = VersionStatus(
-                status.current, not_yet_received=status.not_yet_received, hidden=status.hidden
-            )
+            status = VersionStatus(status.current, waits=status.waits, hidden=status.hidden)
         skipped = self._add_remote_changes(planner, local_changes, status, own_data)
-        self._pair.pending_paths -= skipped
+        if is_all:
+            pair.pending_paths.clear()
+        pair.pending_paths.update(pending)
+        pair.pending_paths -= skipped
         for path, change in local_changes.items():
             planner.add_path(
                 path, change.synced or status.resurrected.get(path), change, UNCHANGED
             )
-        plan = self._finalize_plan(planner)
-        if not self._context.remaining.needs_full_pass:  # else the next pass reports them
-            not_uploaded = planner.skipped & withheld_paths.keys()
-            withheld.report_withheld(
-                self._context, (withheld_paths[path] for path in not_uploaded)
-            )
-        return PlanResult(plan, skipped, own_data)
+        plan = planner.finish(partial(withheld.withhold_uploads, pair.root.path, withheld_paths))
+        plan.postpone(status.waits)
+        self._restrict_plan(plan)
+        plan.postpone(self._find_exclusions(own_data))
+        return PlanResult(plan, skipped, withheld_paths)
 
     def _add_remote_changes(
         self,
@@ -132,14 +158,16 @@ class _PlanBuilder:
         selection = PathFilter(self._pair.root, self._changes.rules)
         placeholder_files = placeholders.PlaceholderDetector(self._pair.root)
         is_first_sync = self._ledger.is_empty()
-        blocked = status.not_yet_received | status.hidden
+        blocked = waiting_paths(status.waits, Step.REMOTE_CHANGE) | status.hidden
         pending = [(path, row) for path, row in self._verified.pending if path not in blocked]
         postponed = self._postpone_recovered_paths(local_changes)
-        postponed |= read_files_changed_remotely(context, local_changes, pending) | status.current
-        postponed |= deleted_directories.paths_in_moved_private_stores(
-            local_changes, (path for path, _ in pending)
-        )
-        copies = {path: one.copy for path, one in local_changes.items() if one.copy is not None}
+        postponed |= status.current
+        if pending:
+            postponed |= read_files_changed_remotely(context, local_changes, pending)
+            postponed |= deleted_directories.paths_in_moved_private_stores(
+                local_changes, (path for path, _ in pending)
+            )
+        copies = {path: change.copy for path, change in local_changes.items() if change.copy}
         for path, copy in copies.items():
             planner.add_changed_copy(local_changes.pop(path), copy)
         self._add_deleted_copies(planner, pending, copies)
@@ -172,27 +200,6 @@ class _PlanBuilder:
     def _synced_state(self, path: str, change: LocalChange | None) -> SyncedState | None:
         return self._ledger.synced_state(path) if change is None else change.synced
 
-    def _find_withheld_and_growing(
-        self, local_changes: dict[str, LocalChange]
-    ) -> tuple[dict[str, str], set[str]]:
-        """Return the withheld paths, and the paths in growing directories."""
-        pair, context, scanned = self._pair, self._context, self._scan_scope.paths
-        withholding = withheld.WithheldFinder(
-            context, self._options, self._verified.local.scan, local_changes
-        )
-        withheld_paths = withholding.find(is_full=scanned is None)
-        if self._options.dry_run or not pair.may_upload:
-            return withheld_paths, set()
-        others = {path: one for path, one in local_changes.items() if path not in withheld_paths}
-        is_watching = pair.is_watching
-        growing = pair.growing_directories.postpone(
-            context, pair.clock, others, scanned, is_watching=is_watching
-        )
-        if pair.mount is not None:
-            saves = pair.mount.postpone_saves(context, others)
-            growing = saves if pair.mount.is_out_of_space else growing | saves
-        return withheld_paths, growing
-
     def _add_deleted_copies(
         self, planner: Planner, pending: list[tuple[str, bytes]], known: Container[str]
     ) -> None:
@@ -223,26 +230,32 @@ class _PlanBuilder:
             local_changes.pop(path, None)
         return recognised
 
-    def _finalize_plan(self, planner: Planner) -> Plan:
-        plan = planner.finish()
-        if self._options.restore is not None:
-            restoring.restrict_plan(self._context, self._options.restore, plan)
+    def _restrict_plan(self, plan: Plan) -> None:
+        """Correct the bases of uploads, and remove the steps that cannot succeed."""
         pair, context = self._pair, self._context
+        if self._options.restore is not None:
+            restoring.restrict_plan(context, self._options.restore, plan)
         plan.uploads = pair.save_bases.correct_uploads(plan.uploads)
-        if plan.downloads and not self._options.dry_run:
-            open_in_mount = () if pair.mount is None else pair.mount.paths_open_for_writing()
-            pair.open_files.postpone(context, plan, pair.clock.monotonic(), open_in_mount)
-        unstorable.remove_unstorable(self._pair.root, self._ledger, plan)
-        if not self._options.dry_run and ignore_files_first.prioritize_ignore_files(
-            plan, self._ledger
-        ):
-            self._ledger.journal.cursor = None
-            self._context.remaining.needs_full_pass = True
+        if plan.downloads:
+            plan.postpone(unstorable.find_unstorable(pair.root, self._ledger, plan))
+        if self._ledger.journal.hidden:
+            plan.postpone(withhold_hidden(context, plan))
         if plan.uploads or plan.problems:
-            plan = withhold_hidden(self._context, plan)
-        if plan.uploads or plan.problems:
-            plan = exclusions.block_uploads_to_private_folders(self._context, plan)
-        return plan
+            plan.postpone(exclusions.block_uploads_to_private_folders(self._ledger, plan))
+
+    def _find_exclusions(self, remote_own_data: Mapping[str, str]) -> Iterator[Wait]:
+        """Yield the excluded paths in the pass's scope, which would otherwise count as fixed."""
+        scanned = self._scan_scope.paths
+        excluded = {
+            path: kind
+            for path, kind in self._changes.exclusions.items()
+            if scanned is None or not scanned.isdisjoint(local.path_and_ancestors(path))
+        }
+        if excluded:
+            user_rules = self._changes.rules.with_exclusions(())
+            yield from exclusions.local_waits(self._pair.root, excluded, user_rules)
+        if scanned is None:
+            yield from exclusions.remote_waits(remote_own_data)
 
 
 def read_files_changed_remotely(
@@ -254,9 +267,9 @@ def read_files_changed_remotely(
         The paths of files that changed again or could not be read.
     """
     some = {
-        path: found.fingerprint
+        path: change.fingerprint
         for path, _ in pending
-        if (found := local_changes.get(path)) and found.is_unread and found.fingerprint
+        if (change := local_changes.get(path)) and change.is_unread and change.fingerprint
     }
     results = read_files(context.root, some, keep_data=False)
     for path, data in results.contents.items():

@@ -16,13 +16,14 @@ A change is not always what it seems. Each check prevents one kind of wrong uplo
 from collections.abc import Callable
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.local_checks import state_reset
 from aeorsync.folder.local_checks.conflict_copies import adopt_conflict_copies
 from aeorsync.folder.model import local
+from aeorsync.folder.observe.changes import RemoteReport
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     query_version_status,
@@ -34,18 +35,20 @@ from aeorsync.folder.stages.former_state import FormerStates
 from aeorsync.runtime import blocking
 
 
-class VerifiedChanges(msgspec.Struct, frozen=True):
+class VerifiedChanges(msgspec.Struct):
     """The changes to plan.
 
     Attributes:
         local: The local changes that remain after the checks.
         pending: The remote changes for this pass, as encoded ledger rows sorted by path.
         status: The server's report on the synced versions that these changes would affect.
+        fresh_start: `Journal.fresh_start`, if this pass has searched for stale copies.
     """
 
     local: LocalScan
     pending: list[tuple[str, bytes]]
     status: VersionStatus
+    fresh_start: int | None = None
 
 
 async def verify_changes(
@@ -56,70 +59,108 @@ async def verify_changes(
     rescan: Callable[[], LocalScan],
 ) -> VerifiedChanges:
     """Run the checks and return the corrected changes. ``rescan`` scans the folder again."""
-    options, is_rolled_back = pair.options, pair.is_rolled_back
-    scan = changes.local.scan
-    pending = await blocking.run(_pending_in_scope, pair.ledger, scan_scope, changes)
-    if pair.mount is not None:
+    writes = not pair.options.dry_run
+    pending = await blocking.run(_pending_in_scope, pair, scan_scope, changes)
+    if pending and pair.mount is not None:
         pending = await pair.mount.add_chunk_ids(context, pending, changes.local.changes)
     local_changes = await blocking.run(
-        adopt_conflict_copies, context, changes.local.changes, pending
+        adopt_conflict_copies, context, changes.local.changes, pending or []
     )
+    verified = VerifiedChanges(
+        LocalScan(local_changes, changes.local.scan), pending or [], VersionStatus()
+    )
+    if pending is not None:
+        await _correct_local_changes(pair, scan_scope, context, verified, writes=writes)
+        await _correct_remote_changes(pair, context, changes.remote, verified, rescan)
+    if pair.private is not None:
+        from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
+
+        verified.status = await forgeries.defer_forged_paths(
+            context,
+            pair.private,
+            verified.pending,
+            verified.status,
+            may_upload=pair.may_upload and writes,
+        )
+    return verified
+
+
+async def _correct_local_changes(
+    pair: SyncPair,
+    scan_scope: ScanScope,
+    context: PassContext,
+    verified: VerifiedChanges,
+    *,
+    writes: bool,
+) -> None:
+    """Recognize the local changes that are older than the server's state."""
+    options, is_rolled_back, is_full = pair.options, pair.is_rolled_back, scan_scope.paths is None
+    local_changes, pending = verified.local.changes, verified.pending
     if is_rolled_back or options.direction is not Direction.PUSH:
         local_changes, deletions = await state_reset.adopt_outdated_files(
             context, local_changes, pending, is_rolled_back=is_rolled_back
         )
         pending = sorted([*pending, *deletions.items()])
-    if scan_scope.paths is None and await blocking.run(_is_fresh_start, pair.ledger):
+    if is_full:
+        verified.fresh_start = await blocking.run(lambda: pair.ledger.journal.fresh_start)
+    if verified.fresh_start is not None:
         former = FormerStates(pair, context, local_changes, dict(pending))
-        await former.apply()
+        await former.apply(writes=writes)
         local_changes, pending = former.local_changes, sorted(former.pending.items())
     finder = stale_copies.StaleCopyFinder(context, options, local_changes, pending)
-    local_changes, pending = await finder.find(is_full=scan_scope.paths is None)
+    local_changes, pending = await finder.find(is_full=is_full)
     if options.direction is Direction.BOTH and local_changes and pending:
         from aeorsync.folder.plan import git_merge  # noqa: PLC0415  # slow to load
 
-        writes = not options.dry_run
         local_changes, pending = await git_merge.merge_repositories(
             context, local_changes, pending, is_rolled_back=is_rolled_back, writes=writes
         )
     if is_rolled_back:
         pair.is_rolled_back = pair.is_generation_current = False
-    status = await query_version_status(context, pending, changes.remote)
+    verified.local, verified.pending = LocalScan(local_changes, verified.local.scan), pending
+    verified.status = VersionStatus(waits=tuple(finder.waits))
+
+
+async def _correct_remote_changes(
+    pair: SyncPair,
+    context: PassContext,
+    report: RemoteReport,
+    verified: VerifiedChanges,
+    rescan: Callable[[], LocalScan],
+) -> None:
+    """Ask the server about the synced versions that its changes would replace."""
+    status = await query_version_status(context, verified.pending, report)
     if pair.mount is not None and (status.never_seen or status.hidden):
-        status = await pair.mount.correct_status(context, status, changes.remote.unreported_edits)
+        status = await pair.mount.correct_status(context, status, report.unreported_edits)
+    verified.status = replace(status, waits=verified.status.waits + status.waits)
     if status.hidden:  # these paths no longer have a synced state
         scanned = await blocking.run(rescan)
-        scan = scanned.scan
-        local_changes = await blocking.run(
-            adopt_conflict_copies, context, scanned.changes, pending
+        changes = await blocking.run(
+            adopt_conflict_copies, context, scanned.changes, verified.pending
         )
-    if pair.private is not None:
-        from aeorsync.folder.observe import forgeries  # noqa: PLC0415  # loads the ciphers
-
-        may_upload = pair.may_upload and not options.dry_run
-        status = await forgeries.defer_forged_paths(
-            context, pair.private, pending, status, may_upload=may_upload
-        )
-    return VerifiedChanges(LocalScan(local_changes, scan), pending, status)
-
-
-def _is_fresh_start(ledger: Ledger) -> bool:
-    return ledger.journal.fresh_start is not None
+        verified.local = LocalScan(changes, scanned.scan)
 
 
 def _pending_in_scope(
-    ledger: Ledger, scan_scope: ScanScope, changes: Changes
-) -> list[tuple[str, bytes]]:
-    """Return the pending remote changes that this pass processes. Blocking."""
-    scanned = scan_scope.paths
+    pair: SyncPair, scan_scope: ScanScope, changes: Changes
+) -> list[tuple[str, bytes]] | None:
+    """Return the pending remote changes that this pass processes. Blocking.
+
+    Returns None if the server is known to have the synced state, so that no check applies.
+    """
+    ledger, scanned = pair.ledger, scan_scope.paths
     if scanned is None or scan_scope.all_pending:
         return ledger.pending()
-    # A remote directory deletion may have been waiting for its last local entry to go.
+    if not ledger.has_pending():
+        is_unsure = pair.is_rolled_back or changes.remote.unreported_edits or ledger.is_empty()
+        return [] if is_unsure else None
+    # A remote directory deletion may have been waiting for its last local entry to go, and a
+    # change inside a directory may have been blocked by a file with the same name.
     paths = changes.remote.paths.union(
-        changes.local.changes, scanned, local.ancestor_folders(scanned)
+        changes.local.changes,
+        scanned,
+        local.ancestor_folders(scanned),
+        *map(ledger.pending_inside, scanned),
     )
-    if ledger.has_pending():
-        # A change inside a directory may have been blocked by a file with the same name.
-        paths = paths.union(*map(ledger.pending_inside, scanned))
     rows = ((path, ledger.pending_at(path)) for path in sorted(paths))
     return [(path, row) for path, row in rows if row is not None]

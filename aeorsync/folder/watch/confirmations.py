@@ -57,5 +57,4 @@ def _awaits_confirmation(ledger: Ledger) -> bool:
 
 
 def _unreleased_paths(ledger: Ledger) -> list[str]:
-    held = holds.held_paths(ledger)[Side.LOCAL]
-    return [path for path, is_released in held.items() if not is_released]
+    return sorted(holds.held_paths(ledger)[Side.LOCAL].waiting)

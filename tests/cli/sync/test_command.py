@@ -42,7 +42,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Folder
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import Status
 from aeorsync.folder.watch import retry
 from tests.support.commands.in_process import Call

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.database import LedgerWriteError
-from aeorsync.folder.ledger.journal import ChangeKind, PathRecords
+from aeorsync.folder.ledger.journal import ChangeKind, PathRecords, Release
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.steps import SentChange
@@ -54,8 +54,9 @@ RELEASED_FORMATS: list[tuple[str, str, str, object]] = [
     ("made edited", "edited", "unreported_changes", {"edited": ChangeKind.EDITED}),
     ("made gone", "deleted", "unreported_changes", {"gone": ChangeKind.DELETED}),
     ("placing a", "", "replacing", {"a": True}),
-    ("held a", "", "held", {"a": False}),
-    ("held ", "released", "held", {"": True}),
+    ("held a", "", "held", {"a": Release.WAITING}),
+    ("held b", "released", "held", {"b": Release.RELEASED}),
+    ("held ", "released", "folder_hold", Release.RELEASED),
     ("conflict a", "[2]", "conflicts", {"a": 2}),
     ("place a", "disk", "exclusions", {"a": "disk"}),
     ("elsewhere a", "", "placeholders", {"a": True}),

@@ -45,7 +45,7 @@ from aeorsync.core.versions import Kind, decode_entry
 from aeorsync.errors import AeorError
 from aeorsync.folder.model.events import Outcome
 from aeorsync.folder.model.options import Options
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.commit.replaced_versions import MIN_LIFETIME_MS, past_versions
