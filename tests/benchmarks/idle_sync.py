@@ -22,9 +22,7 @@ _CURRENT: Final = "this version"
 
 def bench_idle(folder: Path, figures: Figures) -> None:
     """Syncs with nothing to do, of one file and of many."""
-    packages = {_CURRENT: _install(recording.ROOT, folder / "idle-package")}
-    for number, source in enumerate(figures.wanted.baselines):
-        packages[source.resolve().name] = _install(source, folder / f"idle-package-{number}")
+    packages = install_versions(folder / "idle-packages", figures)
     with NodeProcess(folder / "idle-node") as node:
         for name, title, count in (
             ("one", "1 file", 1),
@@ -35,6 +33,22 @@ def bench_idle(folder: Path, figures: Figures) -> None:
                 for at, (version, package) in enumerate(packages.items())
             }
             _measure(f"nothing to do, {title}", clients, figures)
+
+
+def install_versions(folder: Path, figures: Figures) -> dict[str, Path]:
+    """Install this version and each baseline, and return their directories by name."""
+    packages = {_CURRENT: _install(recording.ROOT, folder / "current")}
+    for number, source in enumerate(figures.wanted.baselines):
+        packages[source.resolve().name] = _install(source, folder / str(number))
+    return packages
+
+
+def client_of_version(folder: Path, name: str, node: NodeProcess, package: Path) -> FolderProcess:
+    """Return a client that runs an installed version, and syncs with the path ``/name``."""
+    synced = client(folder, name, node, f"/{name}")
+    # Without a safe path, Python would prefer the package in the working directory.
+    synced.environment |= {"PYTHONPATH": str(package), "PYTHONSAFEPATH": "1"}
+    return synced
 
 
 def _install(source: Path, target: Path) -> Path:
@@ -48,9 +62,7 @@ def _install(source: Path, target: Path) -> Path:
 def _synced_folder(
     folder: Path, name: str, node: NodeProcess, package: Path, count: int
 ) -> FolderProcess:
-    synced = client(folder, name, node, f"/{name}")
-    # Without a safe path, Python would prefer the package in the working directory.
-    synced.environment |= {"PYTHONPATH": str(package), "PYTHONSAFEPATH": "1"}
+    synced = client_of_version(folder, name, node, package)
     make_tiny(synced.root, count)
     run(synced)
     return synced
@@ -63,14 +75,21 @@ def _measure(title: str, clients: dict[str, FolderProcess], figures: Figures) ->
     for turn in range(figures.wanted.rounds * RUNS_PER_ROUND):
         for version, synced in clients.items():
             used[version][turn] = run(synced).cpu_seconds * 1000
-    for version, samples in used.items():
-        times = list(samples.values())
-        name, spread = f"{title}, processor time: {version}", (min(times), max(times))
-        figures.add(name, statistics.median(times), "ms", "", met=True, spread=spread)
+    add_comparison(figures, f"{title}, processor time", "ms", used)
+
+
+def add_comparison(
+    figures: Figures, title: str, unit: str, versions: dict[str, dict[int, float]]
+) -> None:
+    """Add the median of each version's samples, and this version's ratio to each baseline."""
+    for version, samples in versions.items():
+        values = list(samples.values())
+        name, spread = f"{title}: {version}", (min(values), max(values))
+        figures.add(name, statistics.median(values), unit, "", met=True, spread=spread)
         if version != _CURRENT:
-            found = ratio(used[_CURRENT], samples)
-            name, spread = f"{title}: {_CURRENT} / {version}", (found.low, found.high)
-            figures.add(name, found.median, "", "", met=True, spread=spread)
+            relative = ratio(versions[_CURRENT], samples)
+            name, spread = f"{title}: {_CURRENT} / {version}", (relative.low, relative.high)
+            figures.add(name, relative.median, "", "", met=True, spread=spread)
 
 
 IDLE_WORKS = {"idle": bench_idle}
