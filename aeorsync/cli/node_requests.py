@@ -5,8 +5,8 @@
 """
 
 import json
-from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from collections.abc import Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar, cast
 
 import typer
 
@@ -35,8 +35,11 @@ from aeorsync.runtime.redact import escape_unprintable
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
-JsonResponse = dict[str, Any]
-"""The JSON object in a node's response."""
+JsonResponse = Mapping[str, object]
+"""A node's JSON response. To read its fields, cast it to `remote.admin.JsonOf` its struct."""
+Shown = TypeVar("Shown", bound=JsonResponse)
+"""The type of the JSON object that a command prints."""
+_Json = TypeVar("_Json")
 
 UrlOption = Annotated[
     str | None,
@@ -179,8 +182,8 @@ def _is_cluster_wide(method: str, path: str) -> bool:
 
 
 def print_response(
-    response: JsonResponse,
-    render: "Callable[[JsonResponse], Iterable[RenderableType]]",
+    response: Shown,
+    render: "Callable[[Shown], Iterable[RenderableType]]",
     *,
     as_json: bool,
 ) -> None:
@@ -192,13 +195,13 @@ def print_response(
     from aeorsync.cli.output.text import print_lines  # noqa: PLC0415
 
     # Texts from a node are untrusted: escape them, and never interpret them as markup.
-    print_lines(*render(_escape_json(response)))
+    print_lines(*render(escape_json(response)))
 
 
-def _escape_json(value: Any) -> Any:  # noqa: ANN401  # any JSON
+def escape_json(value: _Json) -> _Json:
     """Return a JSON value with all texts escaped for a terminal."""
     if isinstance(value, str):
-        return escape_unprintable(value)
+        return cast("_Json", escape_unprintable(value))
     if isinstance(value, dict):
-        return {name: _escape_json(value) for name, value in value.items()}
-    return list(map(_escape_json, value)) if isinstance(value, list) else value
+        return cast("_Json", {name: escape_json(inner) for name, inner in value.items()})
+    return cast("_Json", list(map(escape_json, value))) if isinstance(value, list) else value

@@ -12,6 +12,7 @@ from aeorsync.cli.node_requests import (
     JsonResponse,
     KeyOption,
     ProfileOption,
+    Shown,
     UrlOption,
     print_response,
     send_request,
@@ -57,8 +58,6 @@ class RequestOptions(ServerOptions):
         """Send one request to the server."""
         return send_request(self.node, method, path, body, deadline_s=deadline_s)
 
-    def show(
-        self, response: JsonResponse, render: "Callable[[JsonResponse], Iterable[RenderableType]]"
-    ) -> None:
+    def show(self, response: Shown, render: "Callable[[Shown], Iterable[RenderableType]]") -> None:
         """Print a response as text or as JSON."""
         print_response(response, render, as_json=self.as_json)

@@ -1,14 +1,14 @@
 """``aeorsync status``: shows the peers, conflicts and problems of a running node."""
 
 from collections.abc import Sequence
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 import typer
 from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, escape_json, send_request
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time, print_lines
 from aeorsync.cli.server_options import RequestOptions
@@ -17,9 +17,16 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.redact import escape_unprintable
 
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.status import StatusReply
+    from aeorsync.cluster.members.absence import Return
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.search.service import SearchState
+    from aeorsync.storage.records.exposed_keys import ExposedKey
+    from aeorsync.wire.conflicts import ConflictsReply
+
 commands = Commands()
 _MAX_PATHS_SHOWN: Final = 10
-_PROBLEM_FIELDS: Final = ("shut_out", "held_back", "lost_packs", "full_disk", "old_versions")
 
 
 @commands.command("status")
@@ -29,18 +36,24 @@ def status(*, caller: RequestOptions) -> None:
     This requires a root key. On a computer that was invited, it shows the synced folders instead.
     """
     try:
-        reply = caller.request("GET", "/sync/status")
+        reply = cast("JsonOf[StatusReply]", caller.request("GET", "/sync/status"))
     except CommandError as error:
         if not isinstance(error.__cause__, DeniedError):
             raise
         raise typer.Exit(_show_folders_instead(caller)) from None
-    conflicts = send_request(caller.node.at_named_node(), "GET", "/sync/conflicts")
+    conflicts = cast(
+        "JsonOf[ConflictsReply]",
+        send_request(caller.node.at_named_node(), "GET", "/sync/conflicts"),
+    )
     extra_fields = {
         "url": caller.node.url,
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
-    caller.show({**reply, **extra_fields}, lambda it: _render_status(it, caller.node))
+    caller.show(
+        {**reply, **extra_fields},
+        lambda _: _render_status(escape_json(reply), conflicts, caller.node),
+    )
 
 
 def _show_folders_instead(caller: RequestOptions) -> int:
@@ -58,24 +71,31 @@ def _show_folders_instead(caller: RequestOptions) -> int:
     return show_status(None, as_json=False)
 
 
-def _render_status(reply: JsonResponse, node: TargetNode) -> list[RenderableType]:
+def _render_status(
+    reply: "JsonOf[StatusReply]", conflicts: "JsonOf[ConflictsReply]", node: TargetNode
+) -> list[RenderableType]:
     head = Text.assemble(
-        ("aeorsync", "bold green"), f" {reply['version']} at ", (reply["url"], "bold")
+        ("aeorsync", "bold green"),
+        f" {reply['version']} at ",
+        (escape_unprintable(node.url), "bold"),
+    )
+    problems = (
+        reply.get("shut_out"),
+        reply.get("held_back"),
+        reply.get("lost_packs"),
+        reply.get("full_disk"),
+        reply.get("old_versions"),
     )
     lines: list[RenderableType] = [
         head,
         Text(
             f"  {_format_node_name(reply)}, {reply['seq']} changes, root {reply['root_hash'][:16]}"
         ),
-        _render_conflict_count(reply, node),
+        _render_conflict_count(conflicts, node),
         *_render_long_absence_notice(reply.get("absence"), node),
         *_render_search_problem(reply.get("search")),
         *_render_exposed_keys(reply.get("exposed_keys") or [], node),
-        *(
-            Text(f"  {escape_unprintable(reply[field])}", "red")
-            for field in _PROBLEM_FIELDS
-            if reply.get(field)
-        ),
+        *(Text(f"  {problem}", "red") for problem in problems if problem),
         Text(),
     ]
     if reply["peers"]:
@@ -84,13 +104,13 @@ def _render_status(reply: JsonResponse, node: TargetNode) -> list[RenderableType
     return [*lines, Text(f"No peers. To add one: {link}", "dim")]
 
 
-def _format_node_name(reply: JsonResponse) -> str:
+def _format_node_name(reply: "JsonOf[StatusReply]") -> str:
     node = f"node {reply['node_id']}"
-    return f"{escape_unprintable(reply['name'])} ({node})" if reply.get("name") else node
+    return f"{reply['name']} ({node})" if reply.get("name") else node
 
 
 def _render_long_absence_notice(
-    absence: JsonResponse | None, node: TargetNode
+    absence: "JsonOf[Return] | None", node: TargetNode
 ) -> list[RenderableType]:
     """Render the decision that a node needs after a long absence before it exchanges files."""
     if absence is None:
@@ -113,9 +133,9 @@ def _render_long_absence_notice(
     ]
 
 
-def _render_search_problem(search: JsonResponse | None) -> list[RenderableType]:
+def _render_search_problem(search: "JsonOf[SearchState] | None") -> list[RenderableType]:
     """Render the reason why search is unavailable, if it is."""
-    problem = (search or {}).get("problem")
+    problem = search.get("problem") if search else None
     return (
         [Text(f"  search is unavailable: {escape_unprintable(problem)}", "yellow")]
         if problem
@@ -123,7 +143,9 @@ def _render_search_problem(search: JsonResponse | None) -> list[RenderableType]:
     )
 
 
-def _render_exposed_keys(keys: Sequence[JsonResponse], node: TargetNode) -> list[RenderableType]:
+def _render_exposed_keys(
+    keys: "Sequence[JsonOf[ExposedKey]]", node: TargetNode
+) -> list[RenderableType]:
     """Render the paths of keys found among the synced files, and the steps to take."""
     if not keys:
         return []
@@ -151,11 +173,11 @@ def _render_exposed_keys(keys: Sequence[JsonResponse], node: TargetNode) -> list
     ]
 
 
-def _render_conflict_count(reply: JsonResponse, node: TargetNode) -> Text:
-    count = reply["conflict_count"]
+def _render_conflict_count(conflicts: "JsonOf[ConflictsReply]", node: TargetNode) -> Text:
+    count = len(conflicts["items"])
     if not count:
         return Text("  no conflicts", "green")
-    more = "more than " if reply["more_conflicts"] else ""
+    more = "more than " if conflicts["more"] else ""
     noun = "unresolved conflict" if count == 1 else "unresolved conflicts"
     command = node_command(node, "conflicts", "list")
     return Text(f"  {more}{count} {noun}: {command}", "yellow")

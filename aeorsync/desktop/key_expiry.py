@@ -5,7 +5,7 @@ import dataclasses
 from collections.abc import Iterable, Mapping
 from concurrent.futures import Future
 from pathlib import Path, PurePosixPath
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from aeorsync.config.folder_list import ListedFolder
 from aeorsync.config.folder_status import ClientState
@@ -15,6 +15,11 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.registry import StatusRecord
 from aeorsync.remote import admin
 from aeorsync.runtime import blocking, log
+
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.replies import KeysReply
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.devices import DevicesReply
 
 _CHECK_INTERVAL_MS: Final = 86_400_000
 _RETRY_INTERVAL_MS: Final = 3_600_000
@@ -59,7 +64,7 @@ def fetch_expiry(folder: StatusRecord) -> int | None:
     if node.key is None:
         return None
 
-    def list_items(path: str) -> list[dict[str, Any]]:
+    def fetch(path: str) -> object:
         request = admin.request_json(
             node.url,
             node.key,
@@ -69,15 +74,19 @@ def fetch_expiry(folder: StatusRecord) -> int | None:
             deadline_s=_TIMEOUT_S,
             roaming=roaming_for(node, "one"),
         )
-        return list(asyncio.run(request)["items"])
+        return asyncio.run(request)
 
-    own = next((one for one in list_items("/auth/keys") if one.get("is_current")), None)
+    keys = cast("JsonOf[KeysReply]", fetch("/auth/keys"))["items"]
+    own = next((key for key in keys if key.get("is_current")), None)
     if own is None:
         return None
+    devices = (
+        cast("JsonOf[DevicesReply]", fetch("/devices"))["items"] if own.get("is_device") else []
+    )
     # The key of a device has no rights of its own, and each of its grants expires separately.
     grants = [
         int(grant["expires_at"])
-        for device in (list_items("/devices") if own.get("is_device") else ())
+        for device in devices
         if device["is_current"]
         for grant in device["folders"]
         if PurePosixPath(folder.path).is_relative_to(grant["path"])

@@ -1,6 +1,6 @@
 """``aeorsync addresses``: lists and changes the addresses at which devices reach a cluster."""
 
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import urlencode
 
 import typer
@@ -24,6 +24,11 @@ from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.addresses import ROLE_FULL
 from aeorsync.wire.port_mapping import MAPPING_ROUTE
+
+if TYPE_CHECKING:
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.addresses import AddedAddress, AddressList, ClusterAddress
+    from aeorsync.wire.port_mapping import PortMappingStatus
 
 EPILOG: Final = """\
 Examples:
@@ -65,7 +70,7 @@ def add(address: AddressArgument, *, caller: RequestOptions) -> None:
     routers do not let a node reach its own outside address.
     """
     url = _parse_address_argument(address)
-    reply = _request(caller, "POST", "/addresses", {"url": url})
+    reply = cast("JsonOf[AddedAddress]", _request(caller, "POST", "/addresses", {"url": url}))
     text = f"Added {reply['url']} for {reply['node']}. Devices learn it when they next connect."
     caller.show(reply, lambda _: [Text(escape_unprintable(text))])
     if reply["warning"]:
@@ -76,7 +81,7 @@ def add(address: AddressArgument, *, caller: RequestOptions) -> None:
 def remove(address: AddressArgument, *, caller: RequestOptions) -> None:
     """Stop publishing an address that was added. This needs a root key."""
     query = urlencode({"url": address}, errors="replace")
-    reply = _request(caller, "DELETE", f"/addresses?{query}")
+    reply = cast("JsonOf[ClusterAddress]", _request(caller, "DELETE", f"/addresses?{query}"))
     caller.show(reply, lambda _: [Text(escape_unprintable(f"Removed {reply['url']}."))])
 
 
@@ -88,10 +93,11 @@ def map_port(switch: SwitchArgument = None, *, caller: RequestOptions) -> None:
     UPnP. If it gets no port, the exit code is 1 and the node keeps trying.
     """
     if switch is None:
-        status = _request(caller, "GET", MAPPING_ROUTE)
+        response = _request(caller, "GET", MAPPING_ROUTE)
     else:
         body = {"enabled": switch is Switch.ON}
-        status = _request(caller, "PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)
+        response = _request(caller, "PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)
+    status = cast("JsonOf[PortMappingStatus]", response)
     caller.show(status, render_mapping)
     if status["reason"]:
         text = "the port is not mapped" if status["enabled"] else "the port may still be open"
@@ -117,10 +123,10 @@ def _parse_address_argument(text: str) -> str:
         raise CommandError(error.message, Exit.USAGE) from error
 
 
-def _fetch_addresses(caller: RequestOptions) -> JsonResponse:
+def _fetch_addresses(caller: RequestOptions) -> "JsonOf[AddressList]":
     """Return the cluster's list, or this device's cached copy if no node responds."""
     try:
-        return _request(caller, "GET", "/addresses")
+        return cast("JsonOf[AddressList]", _request(caller, "GET", "/addresses"))
     except CommandError as error:
         cached = cached_address_list(caller.node)
         if cached is None or error.exit_code != Exit.NODE_UNREACHABLE:
@@ -151,7 +157,7 @@ def _request(
         raise
 
 
-def _render_addresses(reply: JsonResponse) -> list[RenderableType]:
+def _render_addresses(reply: "JsonOf[AddressList]") -> list[RenderableType]:
     if not reply["items"]:
         text = "no addresses: the node has no network address, or listens only on loopback"
         return [Text(text, "dim")]

@@ -6,7 +6,7 @@ apply to all keys, otherwise to the user's own.
 """
 
 import sys
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import urlencode
 from uuid import UUID
 
@@ -27,7 +27,7 @@ from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatc
 from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.devices.revocation import revoke_device
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import make_table, print_lines
 from aeorsync.cli.server_options import RequestOptions
@@ -36,6 +36,10 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.times import utc_datetime
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.replies import KeyItem, KeyMade, KeyRevoked, KeyUpdated
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -116,14 +120,14 @@ def create(
         confirm(question, assume_yes=root)
     elif root:
         raise CommandError("only a root key without rules can create root keys", Exit.NODE_REFUSED)
-    body: dict[str, Any] = {"rules": api_rules}
+    body: dict[str, object] = {"rules": api_rules}
     if label is not None:
         body["label"] = label
     if days is not None:
         body["expires_in_days"] = days
     if user is not None:
         body["user_id"] = find_user_id(node, user)
-    created = caller.request("POST", "/auth/keys", body)
+    created = cast("JsonOf[KeyMade]", caller.request("POST", "/auth/keys", body))
     caller.show(created, _render_created_key)
     for text in created.get("warnings", ()):
         print_lines(Text(escape_unprintable(f"warning: {text}")), err=True)
@@ -168,7 +172,9 @@ def revoke(
         return
     ask(f"Revoke the key {escape_unprintable(name)} permanently?")
     query = urlencode({"with_made": str(with_descendants).lower()})
-    reply = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
+    reply = cast(
+        "JsonOf[KeyRevoked]", caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
+    )
     caller.show(reply, _render_revoked_key)
     if "public_link" not in found:
         warn_of_numbered_keys(caller.node, found["key_id"], found["label"])
@@ -183,12 +189,12 @@ def rename(
     caller: RequestOptions,
 ) -> None:
     """Change the label of a key."""
-    found = find_key(caller.node, name)
-    reply = caller.request("PATCH", f"/auth/keys/{found['key_id']}", {"label": label})
+    url_path = f"/auth/keys/{find_key(caller.node, name)['key_id']}"
+    reply = cast("JsonOf[KeyUpdated]", caller.request("PATCH", url_path, {"label": label}))
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
 
-def _render_created_key(reply: JsonResponse) -> list[RenderableType]:
+def _render_created_key(reply: "JsonOf[KeyMade]") -> list[RenderableType]:
     until = _format_date(reply["expires_at"])
     parts: list[RenderableType] = [
         Text(str(reply["key"]), "bold"),
@@ -206,12 +212,12 @@ def _render_created_key(reply: JsonResponse) -> list[RenderableType]:
     return parts
 
 
-def _is_root_key(key: JsonResponse) -> bool:
+def _is_root_key(key: "JsonOf[KeyMade]") -> bool:
     """Whether a new key belongs to root and has no rules."""
     return key["user_id"] == _ROOT_USER_ID and not key["rules"]
 
 
-def _keys_table(keys: list[dict[str, Any]], now: int) -> Table:
+def _keys_table(keys: "list[JsonOf[KeyItem]]", now: int) -> Table:
     rows = make_table("KEY", "USER", "EXPIRES", "PERMISSIONS", no_wrap={"KEY", "EXPIRES"})
     for one in keys:
         name = Text(str(one["label"] or "-"), "bold")
@@ -228,7 +234,7 @@ def _keys_table(keys: list[dict[str, Any]], now: int) -> Table:
     return rows
 
 
-def _format_permissions(key: dict[str, Any]) -> str:
+def _format_permissions(key: "JsonOf[KeyItem]") -> str:
     """Return the rules of a key, one on each line."""
     lines = [format_rules(key["rules"])] if key["rules"] else []
     if key.get("is_device"):
@@ -240,11 +246,11 @@ def _format_permissions(key: dict[str, Any]) -> str:
     return "everything" if key["user_id"] == _ROOT_USER_ID else "same as its user"
 
 
-def _render_revoked_key(reply: JsonResponse) -> list[RenderableType]:
+def _render_revoked_key(reply: "JsonOf[KeyRevoked]") -> list[RenderableType]:
     others = reply["others"]
     more = f", along with {others} created with it" if others else ""
     return [Text(f"key {reply['key_id']} is revoked{more}")]
 
 
-def _format_date(ms: Any) -> str:  # noqa: ANN401 - a value from a JSON response
+def _format_date(ms: int) -> str:
     return utc_datetime(int(ms)).strftime("%Y-%m-%d")

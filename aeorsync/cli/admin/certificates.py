@@ -1,7 +1,7 @@
 """``aeorsync certificates``: shows a cluster's certificates and revokes them."""
 
 import asyncio
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 import typer
 from rich.console import RenderableType
@@ -10,12 +10,16 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import JsonOption, JsonResponse, UrlOption, to_command_error
+from aeorsync.cli.node_requests import JsonOption, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import aligned_lines, format_time, print_json
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, StartupError
+
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.certificates import CertificatesReply
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -40,7 +44,8 @@ def certificates() -> None:
 @certificates.command("list")
 def list_certificates(*, caller: RequestOptions) -> None:
     """Show the certificate authority's fingerprint and the certificates it has signed."""
-    caller.show(caller.request("GET", "/sync/certificates"), _render_certificates)
+    reply = cast("JsonOf[CertificatesReply]", caller.request("GET", "/sync/certificates"))
+    caller.show(reply, _render_certificates)
 
 
 @certificates.command("authority")
@@ -75,7 +80,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     warn_of_disconnected_peers(caller.node, besides=node_id)
 
 
-def _render_certificates(reply: JsonResponse) -> list[RenderableType]:
+def _render_certificates(reply: "JsonOf[CertificatesReply]") -> list[RenderableType]:
     rows = [
         (
             Text(item["name"] or str(item["node_id"]), "bold"),

@@ -1,6 +1,6 @@
 """``aeorsync console``: opens the web console of a node, signed in with the stored key."""
 
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 from rich.text import Text
@@ -17,6 +17,10 @@ from aeorsync.cli.output.text import format_time, print_json, print_lines
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
 from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.api.console.sign_in_links import SignInLink
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -53,7 +57,7 @@ def console(
     # The link names this URL. If only another address responds, a stranger may have this one.
     node = ServerOptions(url, key, profile).node.at_exact_url()
     try:
-        created = send_request(node, "POST", "/console/links")
+        created = cast("JsonOf[SignInLink]", send_request(node, "POST", "/console/links"))
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise

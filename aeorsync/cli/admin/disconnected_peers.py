@@ -1,6 +1,7 @@
 """Warns when access was withdrawn on one node, and some of its peers cannot learn of it yet."""
 
 from contextlib import suppress
+from typing import TYPE_CHECKING, cast
 
 from rich.text import Text
 
@@ -8,6 +9,10 @@ from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.tables import peer_name
 from aeorsync.cli.output.text import join_printable, print_lines
 from aeorsync.config.settings import TargetNode
+
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.peers import PeersReply
+    from aeorsync.remote.admin import JsonOf
 
 
 def warn_of_disconnected_peers(node: TargetNode, *, besides: int | None = None) -> None:
@@ -17,7 +22,7 @@ def warn_of_disconnected_peers(node: TargetNode, *, besides: int | None = None) 
     """
     # The change itself has succeeded, so a failed check must not fail the command.
     with suppress(CommandError):
-        connections = send_request(node, "GET", "/sync/peers")["items"]
+        connections = cast("JsonOf[PeersReply]", send_request(node, "GET", "/sync/peers"))["items"]
         peers = (one for one in connections if one["node_id"] != besides)
         disconnected = [
             one for one in peers if one["state"] != "active" or not one.get("enabled", True)

@@ -1,6 +1,6 @@
 """``aeorsync fork``: lets users try changes in a fork of the tree, then apply or drop them."""
 
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 from rich.console import RenderableType
@@ -8,7 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
     format_count,
@@ -20,6 +20,11 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.client.model import Fork
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.responses import Difference
 
 EPILOG: Final = """\
 Examples:
@@ -47,7 +52,7 @@ def fork() -> None:
 def list_forks(*, caller: RequestOptions) -> None:
     """List the forks, oldest first."""
     forks = run_with_client(caller.node, lambda client: client.forks())
-    caller.show({"items": _to_json(forks)}, _render_fork_list)
+    caller.show({"items": _to_json(forks)}, lambda it: _render_fork_list(it["items"]))
 
 
 @fork.command("create", epilog=EPILOG)
@@ -75,7 +80,7 @@ def create(
 def changes(fork: ForkArgument, *, caller: RequestOptions) -> None:
     """Show what was changed in a fork."""
     found = run_with_client(caller.node, lambda client: client.changes(fork=fork))
-    caller.show({"items": _to_json(found)}, _render_fork_changes)
+    caller.show({"items": _to_json(found)}, lambda it: _render_fork_changes(it["items"]))
 
 
 @fork.command("promote")
@@ -106,11 +111,11 @@ def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOption
     caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])
 
 
-def _render_fork_list(reply: JsonResponse) -> list[RenderableType]:
-    if not reply["items"]:
+def _render_fork_list(forks: "list[JsonOf[Fork]]") -> list[RenderableType]:
+    if not forks:
         return [Text("no forks", "dim")]
     rows = make_table("NAME", "CREATED", "FROM", "ID", no_wrap={"CREATED"})
-    for one in reply["items"]:
+    for one in forks:
         rows.add_row(
             Text(one["name"]),
             format_time(one["created_at"]),
@@ -120,9 +125,9 @@ def _render_fork_list(reply: JsonResponse) -> list[RenderableType]:
     return [rows]
 
 
-def _render_fork_changes(reply: JsonResponse) -> list[RenderableType]:
+def _render_fork_changes(changes: "list[JsonOf[Difference]]") -> list[RenderableType]:
     signs = {"added": "+", "deleted": "-"}
-    lines = [f"{signs.get(one['change_type'], '*')} {one['path']}" for one in reply["items"]]
+    lines = [f"{signs.get(one['change_type'], '*')} {one['path']}" for one in changes]
     return [Text(escape_unprintable(line)) for line in lines] or [
         Text("nothing was changed", "dim")
     ]

@@ -2,37 +2,43 @@
 
 import re
 from contextlib import suppress
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from rich.text import Text
 
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.replies import KeyItem, KeysReply
+    from aeorsync.remote.admin import JsonOf
+
 _MIN_ID_PREFIX: Final = 8
 _NUMBER_SUFFIX: Final = re.compile(r" [0-9]+\Z")
 
 
-def list_all_users_keys(node: TargetNode) -> JsonResponse | None:
+def list_all_users_keys(node: TargetNode) -> "JsonOf[KeysReply] | None":
     """Return the keys of all users; None unless the caller is root without rules."""
     try:
-        return send_request(node, "GET", "/auth/keys/admin")
+        return cast("JsonOf[KeysReply]", send_request(node, "GET", "/auth/keys/admin"))
     except CommandError as error:
         if error.exit_code != Exit.NODE_REFUSED:
             raise
         return None
 
 
-def list_visible_keys(node: TargetNode) -> JsonResponse:
+def list_visible_keys(node: TargetNode) -> "JsonOf[KeysReply]":
     """Return the keys that the caller may see: those of all users, or only its own."""
-    return list_all_users_keys(node) or send_request(node, "GET", "/auth/keys")
+    return list_all_users_keys(node) or cast(
+        "JsonOf[KeysReply]", send_request(node, "GET", "/auth/keys")
+    )
 
 
-def key_state(key: dict[str, Any], now: int) -> str:
+def key_state(key: "JsonOf[KeyItem]", now: int) -> str:
     """Return ``works``, ``revoked`` or ``expired``."""
     if key["is_revoked"]:
         return "revoked"
@@ -50,9 +56,9 @@ def ambiguous_name_error(name: str, ids: list[str], plural: str) -> CommandError
     return CommandError(f"{text}. Give a full id instead: {', '.join(ids)}")
 
 
-def find_key(node: TargetNode, name: str) -> dict[str, Any]:
+def find_key(node: TargetNode, name: str) -> "JsonOf[KeyItem]":
     """Return the key that the user named, which may be revoked or expired."""
-    keys: list[dict[str, Any]] = list_visible_keys(node)["items"]
+    keys = list_visible_keys(node)["items"]
     by_id = [one for one in keys if str(one["key_id"]) == name.lower()]
     by_start = [one for one in keys if is_id_prefix(name, one["key_id"])]
     by_label = [one for one in keys if one["label"] == name]

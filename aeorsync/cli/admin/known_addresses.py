@@ -1,7 +1,7 @@
 """The device's side of ``aeorsync addresses``: the cached list, and ``addresses try``."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
@@ -13,12 +13,13 @@ from aeorsync.wire.addresses import AddressList, ClusterAddress
 
 if TYPE_CHECKING:
     from aeorsync.remote.address_cache import AddressCache, KnownAddresses
+    from aeorsync.remote.admin import JsonOf
 
 SOURCE_TRIED: Final = "tried"
 """The source of an address that only this device knows, from ``addresses try`` or ``accept``."""
 
 
-def cached_address_list(node: TargetNode) -> JsonResponse | None:
+def cached_address_list(node: TargetNode) -> "JsonOf[AddressList] | None":
     """Return the addresses that this device has learned, or None if it knows none."""
     cache = _cache_of(node)
     if cache is None:
@@ -30,7 +31,7 @@ def cached_address_list(node: TargetNode) -> JsonResponse | None:
     if not items:
         return None
     reply: JsonResponse = msgspec.to_builtins(msgspec.structs.replace(published, items=items))
-    return {**reply, "cached": True}
+    return cast("JsonOf[AddressList]", {**reply, "cached": True})
 
 
 def verify_and_remember(node: TargetNode, url: str) -> JsonResponse:

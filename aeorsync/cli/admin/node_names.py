@@ -1,6 +1,6 @@
 """Finds the node that a user names: by its node id, its label, its name or its address."""
 
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 
@@ -8,6 +8,15 @@ from aeorsync.cli.files.completion import is_safe_completion, server_from_contex
 from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.errors import AeorError
+
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.members import MembersReply, MemberState
+    from aeorsync.api.cluster.peers import PeersReply
+    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.remote.admin import JsonOf
+
+    _Node = JsonOf[PeerState] | JsonOf[MemberState]
+    _Nodes = JsonOf[PeersReply] | JsonOf[MembersReply]
 
 PEERS_ROUTE: Final = "/sync/peers"
 """The route that lists a node's peer connections."""
@@ -21,9 +30,10 @@ _NOUN_AND_LIST_COMMAND: Final = {
 _COMPLETION_TIMEOUT_S: Final = 3.0
 
 
-def find_node(node: TargetNode, name: str, route: str = PEERS_ROUTE) -> JsonResponse:
+def find_node(node: TargetNode, name: str, route: str = PEERS_ROUTE) -> "_Node":
     """Return the peer or member that the user named."""
-    nodes = [one for one in send_request(node, "GET", route)["items"] if not one.get("removed_at")]
+    listed = cast("_Nodes", send_request(node, "GET", route))["items"]
+    nodes = [one for one in listed if not cast("JsonOf[MemberState]", one).get("removed_at")]
     wanted = name.rstrip("/")
     kind, command = _NOUN_AND_LIST_COMMAND[route]
     for field in _IDENTIFYING_FIELDS:
@@ -31,8 +41,7 @@ def find_node(node: TargetNode, name: str, route: str = PEERS_ROUTE) -> JsonResp
             one for one in nodes if one.get(field) and wanted in _accepted_spellings(one, field)
         ]
         if len(found) == 1:
-            peer: JsonResponse = found[0]
-            return peer
+            return found[0]
         if found:
             raise CommandError(f"{name} matches {len(found)} {kind}s; give a node id instead")
     raise CommandError(f"there is no {kind} {name}; see {command}", Exit.NOT_FOUND)
@@ -56,11 +65,12 @@ def complete_member(context: typer.Context, incomplete: str) -> list[str]:
 
 def _complete_node_names(context: typer.Context, incomplete: str, route: str) -> list[str]:
     try:
-        nodes = send_request(
+        response = send_request(
             server_from_context(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S
-        )["items"]
+        )
     except (AeorError, OSError):
         return []
+    nodes = cast("_Nodes", response)["items"]
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)
     texts = {str(name) for name in names if name}
     return sorted(

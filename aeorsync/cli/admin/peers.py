@@ -5,7 +5,7 @@ command fails and changes nothing.
 """
 
 from dataclasses import dataclass
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import urlencode, urlsplit
 
 import typer
@@ -24,6 +24,13 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.addresses import expand_address
 from aeorsync.core.globs import validate_peer_globs
 from aeorsync.errors import BadRequestError
+
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.absence import AbsenceReply
+    from aeorsync.api.cluster.peers import PeersReply, RemovedReply
+    from aeorsync.cluster.on_demand import TriggerReport
+    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -103,7 +110,7 @@ class PeerOptions:
         ),
     ] = None
 
-    def to_request_fields(self) -> dict[str, Any]:
+    def to_request_fields(self) -> JsonResponse:
         """Return the options that were given, keyed by their API field names."""
         options = {
             "label": self.label,
@@ -131,7 +138,7 @@ def list_peers(*, caller: RequestOptions) -> None:
     """List the peers of a node, with their states."""
     none = Text(f"No peers. To add one: {_example_add_command(caller.node)}", "dim")
     caller.show(
-        caller.request("GET", "/sync/peers"),
+        cast("JsonOf[PeersReply]", caller.request("GET", "/sync/peers")),
         lambda response: [peers_table(response["items"]) if response["items"] else none],
     )
 
@@ -150,13 +157,12 @@ def add(
     warn_of_unmatched_globs(caller.node, "the exclusion", terms.exclude or ())
 
 
-def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> JsonResponse:
+def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> "JsonOf[PeerState]":
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a bare word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
-    return caller.request(
-        "POST", "/sync/peers", {"address": address, **options.to_request_fields()}
-    )
+    body = {"address": address, **options.to_request_fields()}
+    return cast("JsonOf[PeerState]", caller.request("POST", "/sync/peers", body))
 
 
 @peers.command("set", epilog=EPILOG)
@@ -168,19 +174,22 @@ def change(
     caller: RequestOptions,
 ) -> None:
     """Change a peer connection. Omitted options are unchanged."""
-    body = terms.to_request_fields() | ({} if address is None else {"address": address})
+    body = {**terms.to_request_fields(), **({} if address is None else {"address": address})}
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     url_path = f"/sync/peers/{find_node(caller.node, peer)['node_id']}"
-    caller.show(caller.request("PATCH", url_path, body), lambda peer: [peers_table([peer])])
+    reply = cast("JsonOf[PeerState]", caller.request("PATCH", url_path, body))
+    caller.show(reply, lambda peer: [peers_table([peer])])
     warn_of_unmatched_globs(caller.node, "the exclusion", terms.exclude or ())
 
 
 @peers.command("remove")
 def remove(peer: PeerArgument, *, caller: RequestOptions) -> None:
     """Remove a peer connection. Both nodes keep their files."""
-    removed = find_node(caller.node, peer)
-    reply = caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
+    removed = cast("JsonOf[PeerState]", find_node(caller.node, peer))
+    reply = cast(
+        "JsonOf[RemovedReply]", caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
+    )
     caller.show(
         reply,
         lambda response: _render_removed_peer(response, _readd_command(caller.node, removed)),
@@ -207,9 +216,8 @@ def decide(
     )
     text = "the files are kept; other nodes get them back when they sync"
     if choice == "delete":
-        text = (
-            f"{format_count(reply['deleted'], 'file')} deleted; aeorsync restore can recover them"
-        )
+        count = cast("JsonOf[AbsenceReply]", reply)["deleted"]
+        text = f"{format_count(count, 'file')} deleted; aeorsync restore can recover them"
     caller.show(reply, lambda _: [Text(text)])
 
 
@@ -228,9 +236,10 @@ def push(peer: OptionalPeerArgument = None, *, caller: RequestOptions) -> None:
 def _trigger_sync_cycle(caller: RequestOptions, peer: str | None, direction: str) -> None:
     query = {"direction": direction}
     if peer is not None:
-        query["peer"] = find_node(caller.node, peer)["node_id"]
-    reply = caller.request(
-        "POST", f"/sync/trigger?{urlencode(query)}", deadline_s=_SYNC_CYCLE_TIMEOUT_S
+        query["peer"] = str(find_node(caller.node, peer)["node_id"])
+    url_path = f"/sync/trigger?{urlencode(query)}"
+    reply = cast(
+        "JsonOf[TriggerReport]", caller.request("POST", url_path, deadline_s=_SYNC_CYCLE_TIMEOUT_S)
     )
     caller.show(reply, lambda response: [cycles_table(response, direction)])
     if text := describe_failed_cycles(reply, direction):
@@ -265,7 +274,9 @@ def _validate_globs(flag: str, given: list[str] | None) -> list[str] | None:
         raise CommandError(f"{flag} {error.message}", Exit.USAGE) from error
 
 
-def _render_removed_peer(reply: JsonResponse, readd_command: str) -> list[RenderableType]:
+def _render_removed_peer(
+    reply: "JsonOf[RemovedReply]", readd_command: str
+) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
     if not reply.get("peer_told", True):
         reason = reply.get("reason") or "it did not respond"
@@ -275,7 +286,7 @@ def _render_removed_peer(reply: JsonResponse, readd_command: str) -> list[Render
     return [*lines, Text("to restore the connection:"), Text(f"    {readd_command}", "cyan")]
 
 
-def _readd_command(node: TargetNode, peer: JsonResponse) -> str:
+def _readd_command(node: TargetNode, peer: "JsonOf[PeerState]") -> str:
     """Return the command that recreates a removed peer connection with the same options."""
     words = [str(peer["address"])]
     for flag, field in _FIELD_BY_FLAG.items():

@@ -1,7 +1,7 @@
 """``aeorsync policies``: manages cluster-wide folder policies. Requires a root key."""
 
 from collections.abc import Iterable
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import quote
 
 import typer
@@ -12,11 +12,16 @@ from rich.text import Text
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError, escape_json
 from aeorsync.cli.output.text import format_count, format_time, make_table
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
+
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.diverged import DivergedPath, DivergedReply
+    from aeorsync.api.cluster.policies import PoliciesReply, PolicyRemoved, PolicyState
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -60,7 +65,7 @@ def list_policies(*, caller: RequestOptions) -> None:
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
     none = Text(f"No policies. To create one: {example}", "dim")
     caller.show(
-        caller.request("GET", _POLICIES_ROUTE),
+        cast("JsonOf[PoliciesReply]", caller.request("GET", _POLICIES_ROUTE)),
         lambda it: [_policies_table(it["items"]) if it["items"] else none],
     )
 
@@ -116,7 +121,7 @@ def change(
         "copies": copies,
         "keep_versions": keep_versions,
     }
-    body: dict[str, Any] = {
+    body: dict[str, object] = {
         name: None if text == _NONE else text for name, text in given.items() if text is not None
     }
     if writers is not None:
@@ -130,9 +135,8 @@ def change(
             "specify --writers, --conflicts, --consistency, --copies, --zones or --keep-versions"
         )
         raise CommandError(text, Exit.USAGE)
-    policy = caller.request(
-        "PUT", _POLICIES_ROUTE, {"path": validate_path_argument(folder), **body}
-    )
+    body = {"path": validate_path_argument(folder), **body}
+    policy = cast("JsonOf[PolicyState]", caller.request("PUT", _POLICIES_ROUTE, body))
     caller.show(policy, _render_updated_policy)
     warn_of_unmatched_globs(caller.node, "the policy", [policy["path"]])
 
@@ -140,21 +144,24 @@ def change(
 @policies.command("diverged")
 def diverged(*, caller: RequestOptions) -> None:
     """List changes that are not replicated because this node is not an allowed writer."""
-    found: list[dict[str, Any]] = []
+    paths: list[JsonOf[DivergedPath]] = []
     after: str | None = ""
     while after is not None:
-        page = caller.request("GET", f"/sync/diverged?after={quote(after)}")
-        found += page["items"]
+        page = cast(
+            "JsonOf[DivergedReply]", caller.request("GET", f"/sync/diverged?after={quote(after)}")
+        )
+        paths += page["items"]
         after = page["next"]
-    caller.show({"items": found, "count": len(found)}, _render_diverged_paths)
+    caller.show(
+        {"items": paths, "count": len(paths)}, lambda _: _render_diverged_paths(escape_json(paths))
+    )
 
 
 @policies.command("remove")
 def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     """Remove a folder's policy. Its files are kept, and parent policies apply."""
-    reply = caller.request(
-        "DELETE", f"{_POLICIES_ROUTE}?path={quote(validate_path_argument(folder))}"
-    )
+    url_path = f"{_POLICIES_ROUTE}?path={quote(validate_path_argument(folder))}"
+    reply = cast("JsonOf[PolicyRemoved]", caller.request("DELETE", url_path))
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
 
 
@@ -168,17 +175,15 @@ def _split_name_list(text: str, advice: str) -> list[str] | None:
     return [] if names == [_ALL] else names
 
 
-def _render_diverged_paths(reply: JsonResponse) -> Iterable[RenderableType]:
-    if not reply["items"]:
+def _render_diverged_paths(paths: "list[JsonOf[DivergedPath]]") -> Iterable[RenderableType]:
+    if not paths:
         return [Text("No changes on this node are held back by a policy.")]
-    rows = [
-        (format_time(one["updated_at"]), one["deleted"], one["path"]) for one in reply["items"]
-    ]
+    rows = [(format_time(one["updated_at"]), one["deleted"], one["path"]) for one in paths]
     lines = [Text(f"{at}  {path}{' (deleted here)' * gone}") for at, gone, path in rows]
-    return [*lines, Text(f"{format_count(reply['count'], 'path')} only on this node", "dim")]
+    return [*lines, Text(f"{format_count(len(paths), 'path')} only on this node", "dim")]
 
 
-def _render_updated_policy(policy: JsonResponse) -> Iterable[RenderableType]:
+def _render_updated_policy(policy: "JsonOf[PolicyState]") -> Iterable[RenderableType]:
     yield _policies_table([policy])
     if policy["writers"]:
         text = (
@@ -189,7 +194,7 @@ def _render_updated_policy(policy: JsonResponse) -> Iterable[RenderableType]:
         yield Text(warning, "yellow")
 
 
-def _policies_table(items: list[dict[str, Any]]) -> Table:
+def _policies_table(items: "list[JsonOf[PolicyState]]") -> Table:
     found = make_table("FOLDER", "WRITERS", "CONFLICTS", "CONSISTENCY", "COPIES", "VERSIONS")
     for one in items:
         names = one["writer_names"]
@@ -200,7 +205,7 @@ def _policies_table(items: list[dict[str, Any]]) -> Table:
     return found
 
 
-def _format_copies(policy: JsonResponse) -> str:
+def _format_copies(policy: "JsonOf[PolicyState]") -> str:
     """Format a policy's number of copies and its zones. Empty if neither is set."""
     number, zones = policy.get("copies"), policy.get("zones")  # an older node has neither
     where = "" if zones is None else f"in {', '.join(zones) or 'all zones'}"

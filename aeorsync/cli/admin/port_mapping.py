@@ -3,13 +3,15 @@
 import shutil
 import textwrap
 from enum import StrEnum
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.node_requests import JsonResponse
+if TYPE_CHECKING:
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.port_mapping import PortMappingStatus
 
 MAPPING_DEADLINE_S: Final = 120.0
 """A slow router may use up the node's deadline for each protocol."""
@@ -29,7 +31,7 @@ SwitchArgument = Annotated[
 ]
 
 
-def render_mapping(status: JsonResponse) -> list[RenderableType]:
+def render_mapping(status: "JsonOf[PortMappingStatus]") -> list[RenderableType]:
     """Return the state of port mapping, and what to do if something failed."""
     colour = "yellow" if status["reason"] else "green" if status["url"] else ""
     lines: list[RenderableType] = [Text.assemble("state   ", (status["state"], colour))]

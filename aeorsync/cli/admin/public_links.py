@@ -8,7 +8,7 @@ A link is an API key, so ``aeorsync keys`` lists it and ``aeorsync keys revoke``
 import sys
 from dataclasses import dataclass
 from ipaddress import ip_address
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import urlsplit
 
 import typer
@@ -20,7 +20,7 @@ from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.output.text import aligned_lines, format_count, local_datetime, print_lines
 from aeorsync.cli.path_arguments import resolve_path
@@ -30,6 +30,11 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.text import decode_text
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.public_links import PublicLinkMade
+    from aeorsync.api.accounts.replies import KeyItem
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -94,7 +99,7 @@ class LinkOptions:
         ),
     ] = None
 
-    def request_body(self, path: str) -> dict[str, Any]:
+    def request_body(self, path: str) -> dict[str, object]:
         """Return the request body that creates a link to a path."""
         link = {
             "path": path,
@@ -130,20 +135,19 @@ def share(
     if is_list == (path is not None) or (is_list and wish != LinkOptions()):
         raise CommandError("specify a path to share, or --list on its own", Exit.USAGE)
     if path is None:
-        items = [
-            _link_summary(one)
-            for one in list_visible_keys(caller.node)["items"]
-            if "public_link" in one
-        ]
-        caller.show({"items": items}, _render_link_list)
+        keys = [key for key in list_visible_keys(caller.node)["items"] if "public_link" in key]
+        summaries = [_link_summary(key) for key in keys]
+        caller.show({"items": summaries}, lambda _: _render_link_list(escape_json(keys)))
         return
     target = resolve_path(path, caller)
     require_unencrypted_path(
         target, "nodes cannot decrypt it for a public link; see aeorsync private invite"
     )
     with hint_if_not_synced_yet(target):
-        created = send_request(target.node, "POST", "/auth/keys", wish.request_body(target.path))
-    caller.show({name: created[name] for name in _CREATED_LINK_FIELDS}, _render_created_link)
+        response = send_request(target.node, "POST", "/auth/keys", wish.request_body(target.path))
+    created = cast("JsonOf[PublicLinkMade]", response)
+    shown = {name: response[name] for name in _CREATED_LINK_FIELDS}
+    caller.show(shown, lambda _: _render_created_link(escape_json(created)))
     for text in created.get("warnings", ()):
         print_lines(Text(escape_unprintable(text), "yellow"), err=True)
 
@@ -157,7 +161,7 @@ def _ask_password() -> str:
     return line
 
 
-def _link_summary(key: dict[str, Any]) -> dict[str, Any]:
+def _link_summary(key: "JsonOf[KeyItem]") -> JsonResponse:
     link = key["public_link"]
     return {
         "url": link["url"],
@@ -173,7 +177,7 @@ def _link_summary(key: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _render_created_link(created: JsonResponse) -> list[RenderableType]:
+def _render_created_link(created: "JsonOf[PublicLinkMade]") -> list[RenderableType]:
     permission = "upload files" if created["hand_in"] else "view and download"
     line = Text(str(created["url"]), "bold").append(
         f"     {permission}, until {_format_day(created['expires_at'])}", "not bold"
@@ -202,23 +206,24 @@ def _describe_reachability(url: str) -> str:
     return "in your network" if address.is_private else ""
 
 
-def _render_link_list(reply: JsonResponse) -> list[RenderableType]:
-    if not reply["items"]:
+def _render_link_list(keys: "list[JsonOf[KeyItem]]") -> list[RenderableType]:
+    if not keys:
         return [Text("no links", "dim")]
     rows = []
-    for one in reply["items"]:
-        is_open = one["state"] == "open"
-        until = _format_day(one["expires_at"]) if is_open else str(one["state"])
+    for key in keys:
+        link = key["public_link"]
+        is_open = link["state"] == "open"
+        until = _format_day(key["expires_at"]) if is_open else str(link["state"])
         used = (
-            format_count(one["handed_in"], "file")
-            if one["hand_in"]
-            else format_count(one["downloads"], "download")
+            format_count(link["handed_in"], "file")
+            if link["hand_in"]
+            else format_count(link["downloads"], "download")
         )
-        path = f"into {one['path']}" if one["hand_in"] else str(one["path"])
-        link = str(one["url"] or f"key {one['key_id']}")
+        path = f"into {link['path']}" if link["hand_in"] else str(link["path"])
+        url = str(link["url"] or f"key {key['key_id']}")
         expires = Text(until, "" if is_open else "red")
-        last_used = format_time_ago(one["last_used_at"]) if one["last_used_at"] else "-"
-        rows.append((str(one["title"]), path, expires, used, last_used, link))
+        last_used = format_time_ago(link["last_used_at"]) if link["last_used_at"] else "-"
+        rows.append((str(link["title"]), path, expires, used, last_used, url))
     return [*aligned_lines(("TITLE", "PATH", "EXPIRES", "USED", "LAST USED", "LINK"), rows)]
 
 

@@ -10,7 +10,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -21,6 +21,10 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import parse, to_names
 from aeorsync.errors import AeorError
+
+if TYPE_CHECKING:
+    from aeorsync.core.auth.api_keys import KeyRule
+    from aeorsync.remote.admin import JsonOf
 
 _NO_ACCESS: Final = "--------"
 _READ: Final = "-r--l---"
@@ -81,7 +85,7 @@ def warn_of_unmatched_denials(
     warn_of_unmatched_globs(node, "the denial", denied)
 
 
-def format_rules(rules: Sequence[Mapping[str, str]]) -> str:
+def format_rules(rules: "Sequence[JsonOf[KeyRule]]") -> str:
     """Format the rules from a node's response, one per line."""
     lines: list[str] = []
     last = ("", "")

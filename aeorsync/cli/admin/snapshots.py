@@ -1,7 +1,7 @@
 """``aeorsync snapshots``: creates, lists, restores and deletes snapshots."""
 
 from collections.abc import Iterable, Sequence
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import quote
 
 import typer
@@ -10,7 +10,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -22,6 +22,16 @@ from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.api.snapshots.restores import RestoredPathReply
+    from aeorsync.api.snapshots.snapshots import (
+        DeletedSnapshotReply,
+        RestoredTreeReply,
+        SnapshotReply,
+        SnapshotsReply,
+    )
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -56,7 +66,7 @@ commands.add_typer(snapshots, name="snapshot", epilog=EPILOG)
 @snapshots.command("list")
 def list_snapshots(*, caller: RequestOptions) -> None:
     """List the snapshots, oldest first."""
-    caller.show(caller.request("GET", "/versions/snapshots"), _render_snapshot_list)
+    caller.show(_fetch_snapshots(caller), _render_snapshot_list)
 
 
 @snapshots.command("create", epilog=EPILOG)
@@ -66,9 +76,8 @@ def create(
     caller: RequestOptions,
 ) -> None:
     """Take a snapshot of all files. This is instant and uses almost no space."""
-    caller.show(
-        caller.request("POST", "/versions/snapshots", {"name": name}), _render_created_snapshot
-    )
+    reply = caller.request("POST", "/versions/snapshots", {"name": name})
+    caller.show(cast("JsonOf[SnapshotReply]", reply), _render_created_snapshot)
 
 
 @snapshots.command("delete")
@@ -81,7 +90,8 @@ def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Reques
         assume_yes=yes,
     )
     reply = caller.request("DELETE", f"/versions/snapshots/{quote(snapshot, safe='')}")
-    caller.show(reply, lambda it: [Text(f"deleted snapshot {it['name']}")])
+    deleted = cast("JsonOf[DeletedSnapshotReply]", reply)
+    caller.show(deleted, lambda it: [Text(f"deleted snapshot {it['name']}")])
 
 
 @snapshots.command("restore", epilog=EPILOG)
@@ -93,23 +103,28 @@ def restore(
         # For example from an unset variable of a script.
         raise CommandError("--path is empty; omit it to restore everything", Exit.USAGE)
     if snapshot == PRE_RESTORE_PREFIX:
-        known = caller.request("GET", "/versions/snapshots")["items"]
+        known = _fetch_snapshots(caller)["items"]
         snapshot = latest_pre_restore_snapshot([one["name"] for one in known])
     if path is None:
         # In this field the server looks for an id first, and then for a name.
-        reply = caller.request(
+        response = caller.request(
             "POST", "/versions/restore", {"name": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
         )
     else:
         url_path = f"/versions/restore/{quote(validate_path_argument(path, caller).strip('/'))}"
-        reply = caller.request(
+        response = caller.request(
             "POST", url_path, {"snapshot": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
         )
+    reply = cast("JsonOf[RestoredTreeReply] | JsonOf[RestoredPathReply]", response)
     caller.show(reply, _render_restore_result)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
         text = f"not restored: {join_printable(private)}. Restore each with {command}"
         raise CommandError(text, is_reported=True)
+
+
+def _fetch_snapshots(caller: RequestOptions) -> "JsonOf[SnapshotsReply]":
+    return cast("JsonOf[SnapshotsReply]", caller.request("GET", "/versions/snapshots"))
 
 
 def latest_pre_restore_snapshot(names: Sequence[str]) -> str:
@@ -126,7 +141,7 @@ def latest_pre_restore_snapshot(names: Sequence[str]) -> str:
     )
 
 
-def _render_snapshot_list(reply: JsonResponse) -> Iterable[RenderableType]:
+def _render_snapshot_list(reply: "JsonOf[SnapshotsReply]") -> Iterable[RenderableType]:
     if not reply["items"]:
         return [Text("no snapshots")]
     rows = [
@@ -141,12 +156,14 @@ def _render_snapshot_list(reply: JsonResponse) -> Iterable[RenderableType]:
     return aligned_lines(("NAME", "CREATED", "KIND", "ID"), rows)
 
 
-def _render_created_snapshot(reply: JsonResponse) -> Iterable[RenderableType]:
+def _render_created_snapshot(reply: "JsonOf[SnapshotReply]") -> Iterable[RenderableType]:
     word = "already exists, and nothing has changed since" if reply.get("duplicate") else "created"
     return [Text(f"snapshot {reply['name']} {word} (id {reply['id']})")]
 
 
-def _render_restore_result(reply: JsonResponse) -> Iterable[RenderableType]:
+def _render_restore_result(
+    reply: "JsonOf[RestoredTreeReply] | JsonOf[RestoredPathReply]",
+) -> Iterable[RenderableType]:
     private = skipped_private_lines(reply.get("private", ()))
     if not reply["changed"]:
         return [

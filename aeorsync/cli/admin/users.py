@@ -4,7 +4,7 @@ The commands take the name or the id of a user.
 """
 
 from dataclasses import dataclass
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 from rich.console import RenderableType
@@ -14,12 +14,16 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import make_table
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.replies import KeyMade, UserNames, UserReply, UsersReply
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -64,7 +68,7 @@ def list_users(*, caller: RequestOptions) -> None:
         "No users. To add one: aeorsync users add NAME --write PATH --with-key LABEL", "dim"
     )
     caller.show(
-        caller.request("GET", "/system/users"),
+        cast("JsonOf[UsersReply]", caller.request("GET", "/system/users")),
         lambda response: [_users_table(response["items"]) if response["items"] else none],
     )
 
@@ -87,17 +91,21 @@ def add(
 ) -> None:
     """Create a user. The rules limit what all of the user's keys may do."""
     body = {"username": name, **_request_fields(notes, rules.to_api_rules())}
-    reply = caller.request("POST", "/system/users", body)
+    user = cast("JsonOf[UserReply]", caller.request("POST", "/system/users", body))
+    key = None
     if with_key is not None:
-        key_request = {"label": with_key, "user_id": reply["user_id"]}
+        key_request = {"label": with_key, "user_id": user["user_id"]}
         try:
-            reply["key"] = caller.request("POST", "/auth/keys", key_request)
+            key = cast("JsonOf[KeyMade]", caller.request("POST", "/auth/keys", key_request))
         except CommandError as error:
             text = f"user {name} was created, but without a key: {error.message}. To create one:"
             raise CommandError(
                 f"{text} {_create_key_command(caller.node, name)}", error.exit_code
             ) from error
-    caller.show(reply, lambda response: _render_added_user(response, caller.node))
+    shown: JsonResponse = user if key is None else {**user, "key": key}
+    caller.show(
+        shown, lambda _: _render_added_user(escape_json(user), escape_json(key), caller.node)
+    )
     warn_of_unmatched_denials(caller.node, rules.to_api_rules())
 
 
@@ -131,7 +139,8 @@ def change(
     body.update({} if enable is None else {"is_active": enable})
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
-    reply = caller.request("PATCH", f"/system/users/{find_user_id(node, user)}", body)
+    url_path = f"/system/users/{find_user_id(node, user)}"
+    reply = cast("JsonOf[UserReply]", caller.request("PATCH", url_path, body))
     caller.show(reply, lambda response: [_users_table([response])])
     warn_of_unmatched_denials(node, api_rules)
     if enable is False or api_rules:
@@ -155,21 +164,21 @@ def find_user_id(node: TargetNode, name: str) -> str:
     """Return the id of the user with this name or id."""
     from aeorsync.core.auth.users import normalize_username  # noqa: PLC0415  # loads the rules
 
-    users = send_request(node, "GET", "/auth/keys/users")["items"]
+    users = cast("JsonOf[UserNames]", send_request(node, "GET", "/auth/keys/users"))["items"]
     wanted = normalize_username(name)
-    for field in ("user_id", "username"):
-        found = [one for one in users if normalize_username(str(one[field])) == wanted]
-        if len(found) == 1:
-            return str(found[0]["user_id"])
-        if found:
-            ids = ", ".join(str(one["user_id"]) for one in found)
-            raise CommandError(f"{len(found)} users are called {name}; give an id: {ids}")
+    ids = [user["user_id"] for user in users if normalize_username(user["user_id"]) == wanted] or [
+        user["user_id"] for user in users if normalize_username(user["username"]) == wanted
+    ]
+    if len(ids) == 1:
+        return ids[0]
+    if ids:
+        raise CommandError(f"{len(ids)} users are called {name}; give an id: {', '.join(ids)}")
     raise CommandError(f"there is no user {name}; see aeorsync users list", Exit.NOT_FOUND)
 
 
-def _request_fields(details: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, Any]:
+def _request_fields(details: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, object]:
     """Return the options that were given, keyed by their API field names."""
-    fields: dict[str, Any] = {}
+    fields: dict[str, object] = {}
     if details.email is not None:
         fields["email"] = details.email or None
     if details.tag is not None:
@@ -183,9 +192,10 @@ def _create_key_command(node: TargetNode, user: str) -> str:
     return node_command(node, "keys", "create", "LABEL", "--user", user)
 
 
-def _render_added_user(reply: JsonResponse, node: TargetNode) -> list[RenderableType]:
+def _render_added_user(
+    reply: "JsonOf[UserReply]", key: "JsonOf[KeyMade] | None", node: TargetNode
+) -> list[RenderableType]:
     parts: list[RenderableType] = [_users_table([reply])]
-    key = reply.get("key")
     if key is None:
         if not reply["rules"]:
             text = (
@@ -200,7 +210,7 @@ def _render_added_user(reply: JsonResponse, node: TargetNode) -> list[Renderable
     return [*parts, Text(str(key["key"]), "bold"), Text("shown only once: keep it safe")]
 
 
-def _users_table(users: list[dict[str, Any]]) -> Table:
+def _users_table(users: "list[JsonOf[UserReply]]") -> Table:
     rows = make_table("USER", "STATE", "PERMISSIONS", no_wrap={"USER"})
     for one in users:
         name = Text(str(one["username"]), "bold")

@@ -6,7 +6,7 @@ those in `admin.peers`.
 
 import asyncio
 import sys
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 from rich.console import RenderableType
@@ -19,7 +19,7 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_requests import CommandError, JsonResponse, print_response, send_request
+from aeorsync.cli.node_requests import CommandError, escape_json, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import make_console
@@ -33,7 +33,12 @@ from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
+    from aeorsync.api.cluster.orphans import OrphansReply
+    from aeorsync.api.cluster.status import StatusReply
     from aeorsync.client.base import BaseClient
+    from aeorsync.cluster.placement.departure import LeavingState
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.peers import JoiningReply
 
 EPILOG: Final = """\
 Examples:
@@ -144,15 +149,16 @@ def join(
 @cluster.command("info")
 def info(*, caller: RequestOptions) -> None:
     """Show a node's name, id, address and cluster."""
-    status = caller.request("GET", "/sync/status")
+    status = overview.fetch_status(caller.node)
+    address = status.get("address") or caller.node.url
     details = {
         "node_id": status["node_id"],
         "name": status.get("name"),
-        "address": status.get("address") or caller.node.url,
+        "address": address,
         "cluster": status.get("cluster"),
         "version": status["version"],
     }
-    caller.show(details, _render_node_info)
+    caller.show(details, lambda _: _render_node_info(escape_json(status), escape_json(address)))
 
 
 @cluster.command("remove")
@@ -203,7 +209,7 @@ def leave(
         text = "this node stays in the cluster and accepts changes again"
         caller.show(caller.request("DELETE", LEAVING_ROUTE), lambda _: [Text(text)])
         return
-    orphans = _describe_orphaned_data(node, caller.request("GET", "/sync/status")["node_id"])
+    orphans = _describe_orphaned_data(node, overview.fetch_status(node)["node_id"])
     if remove:
         text = "Remove this node permanently when done? It can only rejoin as a new node."
         _confirm_orphaned_data(orphans, text, is_agreed=yes)
@@ -285,18 +291,11 @@ def push_config(
     url = _other_node_url(address, node)
     other = TargetNode(url, _root_key_for(url, join_token), resolve_target(url, None).cluster_ca)
     other = other.at_exact_url()
-    ours, theirs = (
-        send_request(node, "GET", "/sync/status"),
-        send_request(other, "GET", "/sync/status"),
-    )
+    ours, theirs = overview.fetch_status(node), overview.fetch_status(other)
     if ours.get("cluster") and ours.get("cluster") == theirs.get("cluster"):
-        reply: JsonResponse = {
-            "address": url,
-            "node_id": theirs["node_id"],
-            "cluster": ours["cluster"],
-        }
+        details = {"address": url, "node_id": theirs["node_id"], "cluster": ours["cluster"]}
         text = f"{escape_unprintable(url)} is in this cluster; its settings sync automatically"
-        caller.show(reply, lambda _: [Text(text)])
+        caller.show(details, lambda _: [Text(text)])
         return
     known = Profiles.for_current_user().ca_fingerprint_of(node.url)
     reply = _join_cluster(
@@ -305,11 +304,11 @@ def push_config(
     caller.show(reply, lambda reply: _render_join_result(reply, url, node.url))
 
 
-def _render_node_info(details: JsonResponse) -> list[RenderableType]:
+def _render_node_info(status: "JsonOf[StatusReply]", address: str) -> list[RenderableType]:
     rows = [
-        ("node", f"{details['name'] or ''} {details['node_id']}".strip()),
-        ("address", details["address"]),
-        ("cluster", details["cluster"] or "unknown: the node is too old"),
+        ("node", f"{status.get('name') or ''} {status['node_id']}".strip()),
+        ("address", address),
+        ("cluster", status.get("cluster") or "unknown: the node is too old"),
     ]
     lines: list[RenderableType] = [
         Text.assemble((f"{word:<9}", "dim"), text) for word, text in rows
@@ -320,7 +319,7 @@ def _render_node_info(details: JsonResponse) -> list[RenderableType]:
             "All nodes of a cluster show the same cluster id. To join it, run on the new node:",
             "dim",
         ),
-        Text(f"  aeorsync cluster join {details['address']}", "cyan"),
+        Text(f"  aeorsync cluster join {address}", "cyan"),
     ]
 
 
@@ -345,7 +344,9 @@ def _other_node_url(address: str, node: TargetNode) -> str:
     )
 
 
-def _render_join_result(reply: JsonResponse, requested: str, other: str) -> list[RenderableType]:
+def _render_join_result(
+    reply: "JsonOf[JoiningReply]", requested: str, other: str
+) -> list[RenderableType]:
     """Render which node joined which cluster. A standalone node joins the other node."""
     joined, host = (requested, other) if reply["is_restarting"] else (other, requested)
     lines: list[RenderableType] = [Text(f"{joined} is in the cluster of {host}")]
@@ -362,7 +363,7 @@ def _render_join_result(reply: JsonResponse, requested: str, other: str) -> list
 
 def _join_cluster(
     node: TargetNode, address: str, key: str | None, fingerprint: str | None, *, is_merging: bool
-) -> JsonResponse:
+) -> "JsonOf[JoiningReply]":
     """Join a node to a cluster. In a terminal, confirm the fingerprint and any merge."""
     body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
     try:
@@ -386,7 +387,7 @@ def _join_cluster(
         confirm(question, assume_yes=False)
         return _join_cluster(node, address, key, fingerprint, is_merging=True)
     _await_ready(node)
-    return reply
+    return cast("JsonOf[JoiningReply]", reply)
 
 
 def _await_ready(node: TargetNode) -> None:
@@ -426,17 +427,21 @@ def _describe_orphaned_data(node: TargetNode, node_id: int) -> str:
         if isinstance(error.__cause__, NotFoundError):  # older nodes do not have this route
             return ""
         raise
-    return "\n".join(map(escape_unprintable, reply["lines"]))
+    return "\n".join(map(escape_unprintable, cast("JsonOf[OrphansReply]", reply)["lines"]))
 
 
 def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
     """Make a node leave, and wait until it has handed over its data."""
-    state = send_request(node, "PUT", LEAVING_ROUTE)
+
+    def request_state(method: str) -> "JsonOf[LeavingState]":
+        return cast("JsonOf[LeavingState]", send_request(node, method, LEAVING_ROUTE))
+
+    state = request_state("PUT")
     try:
         with make_console(err=True).status(describe_leaving(state)) as shown:
             while not state["done"]:
                 asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
-                state = send_request(node, "GET", LEAVING_ROUTE)
+                state = request_state("GET")
                 if not state["leaving"]:
                     raise CommandError("leaving was canceled by someone else; this node stays")
                 shown.update(describe_leaving(state))
@@ -445,12 +450,12 @@ def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
         stay = node_command(node, "cluster", "leave", "--stay")
         text = f"the node is still leaving. To see its progress: {status}. To keep it: {stay}"
         raise CommandError(text, Exit.INTERRUPTED) from None
-    node_id = send_request(node, "GET", "/sync/status")["node_id"]
+    node_id = overview.fetch_status(node)["node_id"]
     if removes and not state["removed"] and not state["deleted"]:
         send_request(node, "DELETE", f"{MEMBERS_ROUTE}/{node_id}")
-        state = send_request(node, "GET", LEAVING_ROUTE)
+        state = request_state("GET")
     print_response(
-        {"node_id": node_id, **state}, lambda it: _render_leave_result(node, it), as_json=as_json
+        {"node_id": node_id, **state}, lambda _: _render_leave_result(node, state), as_json=as_json
     )
     if state["deleted"] and not state["removed"]:
         raise CommandError(
@@ -461,7 +466,7 @@ def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
         )
 
 
-def _render_leave_result(node: TargetNode, state: JsonResponse) -> list[Text]:
+def _render_leave_result(node: TargetNode, state: "JsonOf[LeavingState]") -> list[Text]:
     if state["deleted"]:
         return [Text(escape_unprintable(describe_leaving(state)), "yellow")]
     lines = [Text("the other nodes have all of its data: this node can be shut down")]

@@ -1,7 +1,7 @@
 """Renders the overview of a cluster: each node's presence, lag and role."""
 
 from collections.abc import Iterator
-from typing import Final, TypeAlias
+from typing import TYPE_CHECKING, Final, TypedDict, cast
 
 from rich.console import Group, RenderableType
 from rich.text import Text
@@ -15,8 +15,17 @@ from aeorsync.runtime import command_lines
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
-PlacementByNode: TypeAlias = dict[int, JsonResponse]
-"""Maps each node id to the ``keeps``, ``moves`` and ``leaving`` fields of its row."""
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.members import MembersReply, MemberState
+    from aeorsync.api.cluster.placement import PlacementReply, WorkReply
+    from aeorsync.api.cluster.policies import PoliciesReply, PolicyState
+    from aeorsync.api.cluster.status import StatusReply
+    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.cluster.placement.departure import LeavingState
+    from aeorsync.cluster.placement.rebalancer import Moves
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.conflicts import ConflictsReply
+
 THIS_NODE: Final = "this node"
 PRESENCE_COLORS: Final = {
     "active": "green",
@@ -26,11 +35,6 @@ PRESENCE_COLORS: Final = {
     "leaving": "yellow",
     "failed": "red",
     "away": "red",
-}
-_ROLE_LABELS: Final = {
-    "is_leaving": "leaving",
-    "replica_only": "read-only copy",
-    "reject_local_writes": "rejects writes",
 }
 _PRESENCE_BY_STATE: Final = {"honeymoon": "connecting", "disconnected": "away"}
 _REACHABLE_STATES: Final = {THIS_NODE, "active", "connecting"}
@@ -43,19 +47,82 @@ _MIN_SHOWN_LAG_MS: Final = 2_000
 _LONG_OFFLINE_MS: Final = 86_400_000
 
 
-def fetch_overview(node: TargetNode) -> JsonResponse:
+class NodePlacement(TypedDict, total=False):
+    """A node's percentage of each partially replicated folder, and its pending work."""
+
+    keeps: dict[str, int]
+    moves: "JsonOf[Moves] | None"
+    leaving: "JsonOf[LeavingState] | None"
+
+
+class NodeSummary(NodePlacement):
+    """The displayed fields of one node."""
+
+    node_id: int
+    name: str | None
+    address: str | None
+    presence: str
+    behind_ms: int
+    lag_ms: int
+    replica_only: bool
+    reject_local_writes: bool
+    is_leaving: bool
+    since: int | None
+    reason: str | None
+    is_member: bool
+
+
+class UnwrittenFolder(TypedDict):
+    """A folder whose writers were all removed, with their names."""
+
+    path: str
+    writers: list[str]
+
+
+class Overview(TypedDict):
+    """The output of ``aeorsync cluster status --json``."""
+
+    url: str
+    node_id: int
+    name: str | None
+    cluster: str | None
+    nodes: list[NodeSummary]
+    placement: "JsonOf[PlacementReply] | None"
+    shut_out: str | None
+    lost_packs: str | None
+    full_disk: str | None
+    old_versions: str | None
+    held_back: str | None
+    consistency: list[str]
+    unwritten: list[UnwrittenFolder]
+    conflict_count: int
+    more_conflicts: bool
+
+
+def fetch_status(node: TargetNode) -> "JsonOf[StatusReply]":
+    """Fetch the status of a node and its peer connections."""
+    return cast("JsonOf[StatusReply]", send_request(node, "GET", "/sync/status"))
+
+
+def fetch_overview(node: TargetNode) -> Overview:
     """Fetch a node's view of its cluster. Removed nodes are omitted."""
     node = node.at_named_node()
-    status = send_request(node, "GET", "/sync/status")
-    members = send_request(node, "GET", "/sync/members")["items"]
-    conflicts = send_request(node, "GET", "/sync/conflicts")
+    status = fetch_status(node)
+    members = cast("JsonOf[MembersReply]", send_request(node, "GET", "/sync/members"))["items"]
+    conflicts = cast("JsonOf[ConflictsReply]", send_request(node, "GET", "/sync/conflicts"))
     # Older nodes have no policy fields.
     policies = (
-        send_request(node, "GET", "/sync/policies")["items"] if "consistency" in status else []
+        cast("JsonOf[PoliciesReply]", send_request(node, "GET", "/sync/policies"))["items"]
+        if "consistency" in status
+        else []
     )
     has_placement = any(one.get("copies") or one.get("zones") for one in policies)
     has_placement |= any(one.get("leaving") for one in members)
-    placement = send_request(node, "GET", "/sync/placement") if has_placement else None
+    placement = (
+        cast("JsonOf[PlacementReply]", send_request(node, "GET", "/sync/placement"))
+        if has_placement
+        else None
+    )
     return {
         "url": node.url,
         "node_id": status["node_id"],
@@ -77,27 +144,31 @@ def fetch_overview(node: TargetNode) -> JsonResponse:
     }
 
 
-def _consistency_levels(status: JsonResponse, policies: list[JsonResponse]) -> list[str]:
+def _consistency_levels(
+    status: "JsonOf[StatusReply]", policies: "list[JsonOf[PolicyState]]"
+) -> list[str]:
     """Return the consistency levels set by the node and by folder policies."""
     levels = {status.get("consistency"), *(one["consistency"] for one in policies)}
     return sorted(map(str, levels - {None}))
 
 
 def find_folders_without_writers(
-    members: list[JsonResponse], policies: list[JsonResponse]
-) -> list[JsonResponse]:
+    members: "list[JsonOf[MemberState]]", policies: "list[JsonOf[PolicyState]]"
+) -> list[UnwrittenFolder]:
     """Return the folders whose writers were all removed, so no node replicates them."""
     member_ids = {one["node_id"] for one in members if not one["removed_at"]}
     return [
-        {"path": one["path"], "writers": one["writer_names"]}
+        {"path": one["path"], "writers": one["writer_names"] or []}
         for one in policies
         if one["writers"] and not member_ids.intersection(one["writers"])
     ]
 
 
-def _placement_by_node(node: TargetNode, placement: JsonResponse) -> PlacementByNode:
+def _placement_by_node(
+    node: TargetNode, placement: "JsonOf[PlacementReply]"
+) -> dict[int, NodePlacement]:
     """Return each node's share of, and pending work for, partially replicated folders."""
-    found: PlacementByNode = {}
+    found: dict[int, NodePlacement] = {}
     for rule in placement["items"]:
         if rule["copies"] == "all" and not rule["zones"]:
             continue
@@ -105,34 +176,50 @@ def _placement_by_node(node: TargetNode, placement: JsonResponse) -> PlacementBy
             percent = round(100 * one["copies"] / len(rule["partitions"]))
             keeps = found.setdefault(one["node_id"], {"keeps": {}})["keeps"]
             keeps.update(dict.fromkeys(rule["folders"], percent))
-    for work in send_request(node, "GET", "/sync/placement/nodes")["items"]:
-        found.setdefault(work["node_id"], {}).update(moves=work["moves"], leaving=work["leaving"])
+    pending = cast("JsonOf[WorkReply]", send_request(node, "GET", "/sync/placement/nodes"))
+    for work in pending["items"]:
+        found.setdefault(work["node_id"], {}).update(
+            {"moves": work["moves"], "leaving": work["leaving"]}
+        )
     return found
 
 
 def summarize_nodes(
-    status: JsonResponse, members: list[JsonResponse], placement: PlacementByNode | None = None
-) -> list[JsonResponse]:
+    status: "JsonOf[StatusReply]",
+    members: "list[JsonOf[MemberState]]",
+    placement: dict[int, NodePlacement] | None = None,
+) -> list[NodeSummary]:
     """Return all nodes: this node first, then its peers, then the other members."""
     connections = {peer["node_id"]: peer for peer in status["peers"]}
-    known = {one["node_id"]: one for one in members if not one["removed_at"]}
+    known: dict[int, JsonResponse] = {
+        one["node_id"]: one for one in members if not one["removed_at"]
+    }
     member_ids = {*known, status["node_id"]}
-    own = {"label": None, "address": status.get("address")}
-    own |= known.pop(status["node_id"], {}) | {"name": status.get("name")}
-    found = [_summarize_node(own | {"node_id": status["node_id"]}, None, THIS_NODE)]
-    found += [_summarize_node(known.pop(at, {}) | peer, peer) for at, peer in connections.items()]
-    found += [_summarize_node(one, None) for one in known.values()]
-    # An address that never responded is listed, but has no vote.
-    found = [one | {"is_member": one["node_id"] in member_ids} for one in found]
-    nothing: JsonResponse = {"keeps": {}, "moves": None, "leaving": None}
-    return [one | nothing | (placement or {}).get(one["node_id"], {}) for one in found]
+    own = {"label": None, "address": status.get("address"), **known.pop(status["node_id"], {})}
+    own |= {"name": status.get("name"), "node_id": status["node_id"]}
+    summaries = [_summarize_node(own, None, THIS_NODE)]
+    summaries += [
+        _summarize_node({**known.pop(at, {}), **peer}, peer) for at, peer in connections.items()
+    ]
+    summaries += [_summarize_node(member, None) for member in known.values()]
+    for summary in summaries:
+        # An address that never responded is listed, but has no vote.
+        summary["is_member"] = summary["node_id"] in member_ids
+        placed = (placement or {}).get(summary["node_id"], {})
+        summary["keeps"] = placed.get("keeps", {})
+        summary["moves"], summary["leaving"] = placed.get("moves"), placed.get("leaving")
+    return summaries
 
 
 def _summarize_node(
-    member: JsonResponse, connection: JsonResponse | None, presence: str | None = None
-) -> JsonResponse:
-    """Return the displayed fields of one node."""
-    behind = connection and connection.get("behind_since")
+    fields: JsonResponse, connection: "JsonOf[PeerState] | None", presence: str | None = None
+) -> NodeSummary:
+    """Summarize a node from the ``fields`` of its membership, overridden by its connection's."""
+    member = cast("JsonOf[MemberState]", fields)
+    behind = since = reason = None
+    if connection is not None:
+        behind, since = connection.get("behind_since"), connection.get("since")
+        reason = connection.get("reason") or connection["sync_status"]["last_error"]
     return {
         "node_id": member["node_id"],
         "name": peer_name(member) if member["address"] or member.get("name") else None,
@@ -143,13 +230,13 @@ def _summarize_node(
         "replica_only": bool(member.get("replica_only")),
         "reject_local_writes": bool(member.get("reject_local_writes")),
         "is_leaving": bool(member.get("leaving")),
-        "since": connection and connection.get("since"),
-        "reason": connection
-        and (connection.get("reason") or connection["sync_status"]["last_error"]),
+        "since": since,
+        "reason": reason,
+        "is_member": True,
     }
 
 
-def _presence_label(member: JsonResponse, connection: JsonResponse | None) -> str:
+def _presence_label(member: "JsonOf[MemberState]", connection: "JsonOf[PeerState] | None") -> str:
     if connection is None:
         return str(member.get("presence") or "no link")
     if not connection.get("enabled", True):
@@ -163,7 +250,7 @@ def _presence_label(member: JsonResponse, connection: JsonResponse | None) -> st
     )
 
 
-def render_overview(reply: JsonResponse, target: TargetNode | None = None) -> list[RenderableType]:
+def render_overview(reply: Overview, target: TargetNode | None = None) -> list[RenderableType]:
     """Render the overview for 80 columns. Recommended commands address ``target``."""
     found = reply["nodes"]
     columns: dict[str, list[str | Text]] = {
@@ -194,7 +281,7 @@ def render_overview(reply: JsonResponse, target: TargetNode | None = None) -> li
     return [Text(_format_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
 
 
-def display_name(node: JsonResponse) -> str:
+def display_name(node: NodeSummary) -> str:
     """Return a node's display name: its name, address or id."""
     return str(node["name"] or f"node {node['node_id']}")
 
@@ -206,18 +293,23 @@ def name_cell(name: str) -> Text:
     return cell
 
 
-def format_lag(node: JsonResponse) -> str:
+def format_lag(node: NodeSummary) -> str:
     """Format a node's lag behind the queried node. Empty if they are in sync."""
     late_ms = max(node["behind_ms"], node["lag_ms"])
     return "" if late_ms < _MIN_SHOWN_LAG_MS else format_duration(late_ms // 1000)
 
 
-def format_role(node: JsonResponse) -> str:
+def format_role(node: NodeSummary) -> str:
     """Format a node's role restrictions. Empty if it has none."""
-    return ", ".join(text for word, text in _ROLE_LABELS.items() if node[word])
+    roles = {
+        "leaving": node["is_leaving"],
+        "read-only copy": node["replica_only"],
+        "rejects writes": node["reject_local_writes"],
+    }
+    return ", ".join(text for text, applies in roles.items() if applies)
 
 
-def _describe_pending_work(node: JsonResponse) -> Iterator[str]:
+def _describe_pending_work(node: NodeSummary) -> Iterator[str]:
     """Describe a node's pending transfers for partially replicated folders."""
     moves, leaving = node["moves"], node["leaving"]
     if leaving and leaving["leaving"]:
@@ -233,7 +325,7 @@ def _describe_pending_work(node: JsonResponse) -> Iterator[str]:
         yield moves["problem"]
 
 
-def describe_leaving(state: JsonResponse) -> str:
+def describe_leaving(state: "JsonOf[LeavingState]") -> str:
     """Summarize the progress of a node that is leaving."""
     if state["done"] and state.get("deleted"):
         reason = f" ({state['problem']})" if state["problem"] else ""
@@ -251,7 +343,7 @@ def describe_leaving(state: JsonResponse) -> str:
     return "leaving"
 
 
-def format_stored_share(node: JsonResponse) -> str:
+def format_stored_share(node: NodeSummary) -> str:
     """Format a node's share of partially replicated folders. Empty if it stores everything."""
     shares = [
         f"{share} % of {_folder_from_glob(folder)}"
@@ -265,7 +357,7 @@ def _folder_from_glob(folder: str) -> str:
     return folder.removesuffix("/**") or "/"
 
 
-def _format_title(reply: JsonResponse) -> str:
+def _format_title(reply: Overview) -> str:
     is_in_sync = all(node["presence"] in {THIS_NODE, "active"} for node in reply["nodes"])
     is_in_sync &= not any(
         format_lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
@@ -283,13 +375,12 @@ def _suggested_command(target: TargetNode | None, *arguments: str) -> str:
     )
 
 
-def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterator[str]:
+def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[str]:
     """Yield a message for each problem that needs attention."""
-    if reply.get("shut_out"):
-        yield reply["shut_out"]
-    for field in ("lost_packs", "held_back"):
-        if reply.get(field):
-            yield escape_unprintable(reply[field])
+    for text in filter(
+        None, (reply.get("shut_out"), reply.get("lost_packs"), reply.get("held_back"))
+    ):
+        yield escape_unprintable(text)
     for text in filter(None, (reply.get("full_disk"), reply.get("old_versions"))):
         yield f"{display_name(reply['nodes'][0])}: {escape_unprintable(text)}"
     for folder in reply.get("unwritten", ()):
@@ -309,6 +400,7 @@ def _describe_problems(reply: JsonResponse, target: TargetNode | None) -> Iterat
     for node in reply["nodes"]:
         if (
             node["presence"] == "failed"
+            and node["since"] is not None
             and SystemClock().now_ms() - node["since"] > _LONG_OFFLINE_MS
         ):
             command = _suggested_command(target, "cluster", "remove", str(node["node_id"]))

@@ -7,7 +7,7 @@ transfers.
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
-from typing import Any, ClassVar, Final
+from typing import TYPE_CHECKING, ClassVar, Final, cast
 
 import typer
 from rich.filesize import decimal
@@ -22,6 +22,7 @@ from aeorsync.cli.admin.console import console_link_at
 from aeorsync.cli.cluster.overview import (
     PRESENCE_COLORS,
     THIS_NODE,
+    NodeSummary,
     display_name,
     format_lag,
     format_role,
@@ -30,7 +31,7 @@ from aeorsync.cli.cluster.overview import (
 )
 from aeorsync.cli.conflicts.operations import describe_conflict, format_version_line
 from aeorsync.cli.files.events import event_lines
-from aeorsync.cli.node_requests import JsonResponse, error_text
+from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.tables import describe_peer_settings
 from aeorsync.cli.output.text import format_count
 from aeorsync.client import AsyncClient
@@ -42,6 +43,16 @@ from aeorsync.config.settings import TargetNode, has_display
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.members import MembersReply, MemberState
+    from aeorsync.api.cluster.orphans import OrphansReply
+    from aeorsync.api.cluster.status import StatusReply
+    from aeorsync.api.console.sign_in_links import SignInLink
+    from aeorsync.cluster.on_demand import TriggerReport
+    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.conflicts import ConflictsReply
 
 _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "TRANSFER", "SYNCS")
 _DIRECTION_LABELS: Final = {"pull": "download", "push": "upload"}
@@ -70,8 +81,8 @@ _MAX_PATHS: Final = 20
 class NodeRow:
     """A node's table row. ``note`` describes its problem or its current transfer."""
 
-    def __init__(self, node: JsonResponse, connection: dict[str, Any] | None) -> None:
-        self.node_id: int = node["node_id"]
+    def __init__(self, node: NodeSummary, connection: "JsonOf[PeerState] | None") -> None:
+        self.node_id = node["node_id"]
         self.name = escape_unprintable(display_name(node))
         self.connection = connection
         presence = node["presence"]
@@ -102,14 +113,16 @@ class NodeRow:
         return self.connection is not None and not self.connection.get("enabled", True)
 
 
-def build_node_rows(status: JsonResponse, members: list[JsonResponse]) -> list[NodeRow]:
+def build_node_rows(
+    status: "JsonOf[StatusReply]", members: "list[JsonOf[MemberState]]"
+) -> list[NodeRow]:
     """Return a row for each node, starting with the queried node."""
     links = {peer["node_id"]: peer for peer in status["peers"]}
     return [NodeRow(node, links.get(node["node_id"])) for node in summarize_nodes(status, members)]
 
 
-def _format_transfer_speed(connection: dict[str, Any] | None) -> str:
-    running = connection and connection.get("progress")
+def _format_transfer_speed(connection: "JsonOf[PeerState] | None") -> str:
+    running = connection.get("progress") if connection else None
     if not running:
         return ""
     took = SystemClock().now_ms() - running["started_at"]
@@ -119,8 +132,8 @@ def _format_transfer_speed(connection: dict[str, Any] | None) -> str:
     return f"{decimal(running['bytes_done'] * 1000 // took)}/s {where}"
 
 
-def _format_transfer_progress(connection: dict[str, Any] | None) -> str:
-    running = connection and connection.get("progress")
+def _format_transfer_progress(connection: "JsonOf[PeerState] | None") -> str:
+    running = connection.get("progress") if connection else None
     if not running:
         return ""
     done, total = running["files_done"], running["files_total"]
@@ -256,17 +269,21 @@ class ClusterView(App[None]):
 
     async def _refresh_status(self) -> None:
         try:
-            status = await self._client.status()
-            members = await self._client.call("GET", "/sync/members")
-            found = await self._client.call("GET", "/sync/conflicts", query={"limit": 100})
+            status = cast("JsonOf[StatusReply]", await self._client.status())
+            members: JsonOf[MembersReply] = await self._client.call("GET", "/sync/members")
+            conflicts: JsonOf[ConflictsReply] = await self._client.call(
+                "GET", "/sync/conflicts", query={"limit": 100}
+            )
         except AeorError as error:
             self._error_text = escape_unprintable(error_text(error))
             self._draw_note()
         else:
             self._error_text = ""
-            number = len(found["items"])
+            number = len(conflicts["items"])
             text = (
-                f"{number}+ conflicts" if found.get("more") else format_count(number, "conflict")
+                f"{number}+ conflicts"
+                if conflicts.get("more")
+                else format_count(number, "conflict")
             )
             self._conflicts = text if number else ""
             self._draw_node_table(build_node_rows(status, members["items"]))
@@ -375,7 +392,7 @@ class ClusterView(App[None]):
             report = await self._client.trigger(
                 peer=peer, direction="push" if direction == "push" else "pull"
             )
-            return _describe_sync_outcome(report, direction, who)
+            return _describe_sync_outcome(cast("JsonOf[TriggerReport]", report), direction, who)
 
         self.notify(f"{direction}: {who} ...", timeout=2, markup=False)
         self._run_in_background(exchange)
@@ -388,7 +405,7 @@ class ClusterView(App[None]):
         """Open the web console, signed in; or show the link where no browser would be seen."""
 
         async def open_console() -> str:
-            created = await self._client.call("POST", "/console/links")
+            created: JsonOf[SignInLink] = await self._client.call("POST", "/console/links")
             connection = console_link_at(self._node.url, created["url"])
             if has_display():
                 typer.launch(connection)
@@ -420,7 +437,7 @@ class ClusterView(App[None]):
         async def ask_for_confirmation() -> str:
             orphans: list[str] = []
             with suppress(NotFoundError):  # older nodes do not have this route
-                reply = await self._client.call(
+                reply: JsonOf[OrphansReply] = await self._client.call(
                     "GET", f"{member}/orphans", deadline_s=_ORPHANS_TIMEOUT_S
                 )
                 orphans = [*map(escape_unprintable, reply["lines"])]
@@ -438,9 +455,9 @@ class ClusterView(App[None]):
         self._run_in_background(ask_for_confirmation)
 
 
-def _describe_sync_outcome(report: JsonResponse, direction: str, who: str) -> str:
+def _describe_sync_outcome(report: "JsonOf[TriggerReport]", direction: str, who: str) -> str:
     """Summarize the result of a pull or push."""
-    problems: list[dict[str, Any]] = [one for one in report["results"] if not one["ok"]]
+    problems = [one for one in report["results"] if not one["ok"]]
     if problems:
         return f"{direction} failed: {escape_unprintable(str(problems[0].get('error')))}"
     if report["skipped"]:

@@ -1,7 +1,7 @@
 """``aeorsync devices``: lists the computers that accepted an invitation, and revokes them."""
 
 from collections.abc import Iterator
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
 
 import typer
 from rich.console import RenderableType
@@ -12,12 +12,17 @@ from aeorsync.cli.admin.key_names import ambiguous_name_error, is_id_prefix, lis
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.devices.revocation import format_access, has_left_access, revoke_device
 from aeorsync.cli.file_client import parse_server_path
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+
+if TYPE_CHECKING:
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.device_reports import ClientStatus
+    from aeorsync.wire.devices import DeviceFolder, DeviceItem, DevicesReply
 
 EPILOG: Final = """\
 Examples:
@@ -79,23 +84,23 @@ def revoke(
     """
     where = None if folder is None else parse_server_path(folder, caller)
     node = caller.node if where is None else where.node
-    found = _find_device(node, name)
-    notice = "This is the device you are using. " if found["is_current"] else ""
+    device = _find_device(node, name)
+    notice = "This is the device you are using. " if device.is_current else ""
     revoke_device(
         node,
-        found["id"],
+        device.id,
         lambda question: confirm(notice + question, assume_yes=yes),
         folder=None if where is None else where.path,
         keep_made=keep_made,
-        has_ended=found.get("has_ended", False),
+        has_ended=device.has_ended,
         as_json=caller.as_json,
     )
 
 
-def fetch_devices(node: TargetNode) -> JsonResponse:
+def fetch_devices(node: TargetNode) -> "JsonOf[DevicesReply]":
     """Return the devices that the caller may see."""
     try:
-        return send_request(node, "GET", "/devices")
+        return cast("JsonOf[DevicesReply]", send_request(node, "GET", "/devices"))
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise
@@ -106,15 +111,22 @@ def fetch_devices(node: TargetNode) -> JsonResponse:
         ) from error
 
 
-def _find_device(node: TargetNode, name: str) -> dict[str, Any]:
-    known: list[dict[str, Any]] = fetch_devices(node)["items"]
-    found = [one for one in known if one["id"] == name.lower()] or [
+class _NamedDevice(NamedTuple):
+    id: str
+    is_current: bool = False
+    has_ended: bool = False
+
+
+def _find_device(node: TargetNode, name: str) -> _NamedDevice:
+    known = fetch_devices(node)["items"]
+    listed = [one for one in known if one["id"] == name.lower()] or [
         one for one in known if one["name"] == name or is_id_prefix(name, one["id"])
     ]
+    found = [_NamedDevice(device["id"], device["is_current"]) for device in listed]
     keys = [] if found else list_visible_keys(node)["items"]
     # A retired or expired device is not listed, but what it made may still work.
     found += [
-        {"id": one["key_id"], "is_current": False, "has_ended": True}
+        _NamedDevice(one["key_id"], has_ended=True)
         for one in keys
         if one.get("is_device")
         and (one["label"] == name or is_id_prefix(name, one["key_id"]))
@@ -123,7 +135,7 @@ def _find_device(node: TargetNode, name: str) -> dict[str, Any]:
     if len(found) == 1:
         return found[0]
     if found:
-        raise ambiguous_name_error(name, [one["id"] for one in found], "devices")
+        raise ambiguous_name_error(name, [device.id for device in found], "devices")
     if any(one["label"] == name and not (one["is_revoked"] or "is_device" in one) for one in keys):
         command = node_command(node, "keys", "revoke", name, "--with-descendants")
         text = f"{name} is an ordinary key, not a device; nothing was changed. To revoke it:"
@@ -132,7 +144,7 @@ def _find_device(node: TargetNode, name: str) -> dict[str, Any]:
     raise CommandError(text, Exit.NOT_FOUND)
 
 
-def _render_devices(reply: JsonResponse) -> Iterator[RenderableType]:
+def _render_devices(reply: "JsonOf[DevicesReply]") -> Iterator[RenderableType]:
     if not reply["items"]:
         yield Text("no devices. To add one: aeorsync invite PATH", "dim")
     for number, device in enumerate(reply["items"]):
@@ -151,7 +163,9 @@ def _render_devices(reply: JsonResponse) -> Iterator[RenderableType]:
         yield from _render_status(client, f"key {key}" if key else "no key")
 
 
-def _render_status(computer: dict[str, Any], owner: str) -> Iterator[RenderableType]:
+def _render_status(
+    computer: "JsonOf[DeviceItem] | JsonOf[ClientStatus]", owner: str
+) -> Iterator[RenderableType]:
     """Yield the lines about a device or a sync client, and about each of its folders."""
     contact, version = computer.get("last_contact"), computer.get("version")
     facts = (
@@ -165,10 +179,11 @@ def _render_status(computer: dict[str, Any], owner: str) -> Iterator[RenderableT
         yield _indented(Text("no folders", "dim"))
     for folder in computer["folders"]:
         state, reason = folder.get("state", "unknown"), folder.get("reason")
+        grant = cast("JsonOf[DeviceFolder]", folder) if "may_write" in folder else None
         yield _indented(
             Text.assemble(
                 folder["path"],
-                f" ({format_access(folder)}): " if "may_write" in folder else ": ",
+                f" ({format_access(grant)}): " if grant else ": ",
                 (state.replace("-", " "), _STATE_STYLES.get(state, "dim")),
                 f"; {reason}" if reason else "",
             )

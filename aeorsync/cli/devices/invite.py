@@ -7,7 +7,7 @@ import sys
 from contextlib import aclosing
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 from rich.text import Text
@@ -20,7 +20,7 @@ from aeorsync.cli.file_client import (
     parse_server_path,
     run_with_client,
 )
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.path_syntax import is_local_spelling
@@ -37,8 +37,12 @@ from aeorsync.errors import AeorError, BadRequestError, DeniedError, NotFoundErr
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
+    from aeorsync.api.accounts.invitations import InvitationMade, InvitationState
+    from aeorsync.api.accounts.replies import UserReply
     from aeorsync.client.base import BaseClient
+    from aeorsync.remote.admin import JsonOf
     from aeorsync.runtime.system.interface.services import ServiceManager
+    from aeorsync.wire.devices import DeviceItem, DevicesReply
 
 EPILOG: Final = """\
 Examples:
@@ -103,7 +107,7 @@ def invite(
     """
     if (path is None) == (not node) or (node and (read or user is not None)):
         raise CommandError("specify either PATH, or --node on its own", Exit.USAGE)
-    body: dict[str, Any] = {"is_for_node": node, "may_write": not read, "address": address}
+    body: dict[str, object] = {"is_for_node": node, "may_write": not read, "address": address}
     from aeorsync.cli.devices.local_node import ensure_node_running  # noqa: PLC0415  # loads HTTP
     from aeorsync.cli.devices.service import warn_of_installation  # noqa: PLC0415
 
@@ -147,16 +151,18 @@ def _find_or_add_user(target: TargetNode, name: str) -> str:
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND or re.fullmatch(_USER_ID_PATTERN, name):
             raise
-    user = send_request(target, "POST", "/system/users", {"username": name})
+    user = cast(
+        "JsonOf[UserReply]", send_request(target, "POST", "/system/users", {"username": name})
+    )
     print_lines(Text(f"Added the user {escape_unprintable(name)}."), err=True)
     return str(user["user_id"])
 
 
-def _create_invitation(target: TargetNode, body: dict[str, Any]) -> JsonResponse:
+def _create_invitation(target: TargetNode, body: dict[str, object]) -> "JsonOf[InvitationMade]":
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415
 
     try:
-        return send_request(target, "POST", "/invitations", body)
+        return cast("JsonOf[InvitationMade]", send_request(target, "POST", "/invitations", body))
     except CommandError as error:
         if not (
             isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__)
@@ -305,7 +311,7 @@ def _confirm_merge(node: TargetNode, path: TreePath, local: Path) -> None:
         key["public_link"] for key in list_visible_keys(node)["items"] if "public_link" in key
     )
     is_public = any(
-        link["state"] == "open" and not link["hand_in"] and is_inside(path, link["path"])
+        link["state"] == "open" and not link["hand_in"] and is_inside(path, TreePath(link["path"]))
         for link in links
     )
     if not is_public and run_with_client(node, lambda client: _is_empty(client, path)):
@@ -334,7 +340,7 @@ def _warn_of_service_limits(local: Path, manager: "ServiceManager | None") -> No
     print_service_limits(manager)
 
 
-def _print_invitation(invitation: JsonResponse) -> None:
+def _print_invitation(invitation: "JsonOf[InvitationMade]") -> None:
     until = datetime.fromtimestamp(invitation["expires_at"] / 1000, UTC).astimezone()
     print_lines(
         Text.assemble(
@@ -374,13 +380,15 @@ def _render_qr_code(link: str) -> str:
     return drawn.getvalue().rstrip("\n")
 
 
-def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_write: bool) -> None:
+def _wait_for_redemption(
+    node: TargetNode, invitation: "JsonOf[InvitationMade]", *, may_write: bool
+) -> None:
     """Wait until the code is redeemed, and report who redeemed it."""
     url_path = f"/invitations/{invitation['code'].partition('-')[0]}"
 
-    async def poll_until_closed(client: "BaseClient") -> Any:  # noqa: ANN401  # any JSON
+    async def poll_until_closed(client: "BaseClient") -> "JsonOf[InvitationState]":
         while True:
-            state = await client.call("GET", url_path)
+            state: JsonOf[InvitationState] = await client.call("GET", url_path)
             if state["state"] != "open":
                 return state
             await asyncio.sleep(_POLL_INTERVAL_S)
@@ -394,10 +402,10 @@ def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_writ
         print_lines(Text(f"{name} joins the cluster."))
         return
     try:
-        devices = send_request(node, "GET", "/devices")["items"]
+        devices = cast("JsonOf[DevicesReply]", send_request(node, "GET", "/devices"))["items"]
     except CommandError:  # an older node has no devices
         devices = []
-    key_id, path = state["key_id"], invitation["path"]
+    key_id, path = state["key_id"] or "", invitation["path"]
     folders = (folder for one in devices if one["id"] == key_id for folder in one["folders"])
     can_write = next((one["may_write"] for one in folders if one["path"] == path), may_write)
     what = f"It may {'read and change' if can_write else 'read'} {escape_unprintable(path)}"
@@ -408,7 +416,7 @@ def _wait_for_redemption(node: TargetNode, invitation: JsonResponse, *, may_writ
 
 
 def _revoke_command(
-    node: TargetNode, devices: list[dict[str, Any]], key_id: str, name: str, path: str
+    node: TargetNode, devices: "list[JsonOf[DeviceItem]]", key_id: str, name: str, path: str
 ) -> str:
     """Return the command that undoes an invitation, and leaves the guest's other folders."""
     guest = next((one for one in devices if one["id"] == key_id), None)

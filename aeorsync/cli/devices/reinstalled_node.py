@@ -8,7 +8,7 @@ import asyncio
 import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
 from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
@@ -21,6 +21,10 @@ from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime.redact import escape_unprintable
 
+if TYPE_CHECKING:
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.blobs import ConfigReply
+
 _MAX_FORGET_ATTEMPTS: Final = 40
 _RETRY_DELAY_S: Final = 0.25
 
@@ -31,7 +35,8 @@ def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) ->
     if not (cluster and known) or cluster in known:
         return False
     # A cluster that has merged with another one has a new name.
-    return known.isdisjoint(send_request(node, "GET", "/blobs/config").get("formerly", ()))
+    config = cast("JsonOf[ConfigReply]", send_request(node, "GET", "/blobs/config"))
+    return known.isdisjoint(config.get("formerly", ()))
 
 
 def confirm_merge_with_new_node(local: Path, node: TargetNode) -> None:

@@ -1,18 +1,22 @@
 """Revokes a device or one of its folders, for ``devices revoke`` and ``keys revoke``."""
 
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, cast
 from urllib.parse import urlencode
 
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.key_names import warn_of_numbered_keys
-from aeorsync.cli.node_requests import JsonResponse, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath, is_inside, parse
 from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.devices import DeviceFolder, DeviceRevoked, RevokedItem
 
 
 def revoke_device(
@@ -31,10 +35,11 @@ def revoke_device(
     device is already revoked or expired; what it made may still work.
     """
 
-    def send(*, dry_run: bool) -> JsonResponse:
+    def send(*, dry_run: bool) -> "JsonOf[DeviceRevoked]":
         query = {"keep_made": str(keep_made).lower(), "dry_run": str(dry_run).lower()}
         query |= {} if folder is None else {"folder": folder}
-        return send_request(node, "DELETE", f"/devices/{device_id}?{urlencode(query)}")
+        url_path = f"/devices/{device_id}?{urlencode(query)}"
+        return cast("JsonOf[DeviceRevoked]", send_request(node, "DELETE", url_path))
 
     plan = send(dry_run=True)
     print_lines(*map(_printable, _describe_plan(plan, has_ended=has_ended)), err=as_json)
@@ -53,11 +58,12 @@ def revoke_device(
 
 def has_left_access(node: TargetNode, device_id: str) -> bool:
     """Whether any link, key or device that a device made still works."""
-    plan = send_request(node, "DELETE", f"/devices/{device_id}?dry_run=true")
+    url_path = f"/devices/{device_id}?dry_run=true"
+    plan = cast("JsonOf[DeviceRevoked]", send_request(node, "DELETE", url_path))
     return bool(plan["made"] or plan["hidden"])
 
 
-def format_access(folder: dict[str, Any]) -> str:
+def format_access(folder: "JsonOf[DeviceFolder]") -> str:
     """Return what a device may do in a folder."""
     return "read-write" if folder["may_write"] else "read-only"
 
@@ -66,7 +72,7 @@ def _printable(line: str) -> Text:
     return Text(escape_unprintable(line))
 
 
-def _describe_plan(plan: JsonResponse, *, has_ended: bool) -> list[str]:
+def _describe_plan(plan: "JsonOf[DeviceRevoked]", *, has_ended: bool) -> list[str]:
     lost = ["  its key"] if plan["ends_key"] and not has_ended else []
     lost += [f"  {one['path']} ({format_access(one)})" for one in plan["folders"]]
     lines = [f"{plan['name']} {'loses:' if lost else 'has already lost this access.'}", *lost]
@@ -78,7 +84,7 @@ def _describe_plan(plan: JsonResponse, *, has_ended: bool) -> list[str]:
     return lines
 
 
-def _describe_made(item: dict[str, Any]) -> str:
+def _describe_made(item: "JsonOf[RevokedItem]") -> str:
     name = item["name"] or item["id"]
     if item["kind"] == "folder":
         return f"  access of the device {name} to {item['path'] or 'a folder'}"
@@ -86,7 +92,7 @@ def _describe_made(item: dict[str, Any]) -> str:
 
 
 def _describe_result(
-    plan: JsonResponse, result: JsonResponse, folder: TreePath | None
+    plan: "JsonOf[DeviceRevoked]", result: "JsonOf[DeviceRevoked]", folder: TreePath | None
 ) -> list[str]:
     lines = []
     late = [one for one in result["made"] if one not in plan["made"]]
@@ -100,7 +106,7 @@ def _describe_result(
     return lines
 
 
-def _warn_of_covering_folders(result: JsonResponse) -> None:
+def _warn_of_covering_folders(result: "JsonOf[DeviceRevoked]") -> None:
     """Name the remaining folders through which a device still reaches revoked files."""
     lost = [parse(one["path"]) for one in result["folders"]]
     remaining = (parse(one["path"]) for one in result["remaining"])

@@ -1,7 +1,7 @@
 """``aeorsync du``: shows how large folders are."""
 
 from contextlib import aclosing
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 from rich.console import RenderableType
@@ -9,7 +9,6 @@ from rich.console import RenderableType
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.text import aligned_lines, format_size, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
@@ -46,7 +45,7 @@ def du(
     """
     where = resolve_path(path, caller)
 
-    async def sum_sizes(client: "BaseClient") -> JsonResponse:
+    async def sum_sizes(client: "BaseClient") -> dict[str, Any]:
         top = where.path.rstrip("/") + "/"
         sums: dict[str, list[int]] = {}
         # By name, so that it takes no memory for each file.
@@ -65,7 +64,7 @@ def du(
     caller.show(run_on_paths([where], sum_sizes, PrivateCheck.MARKER), _render_size_table)
 
 
-def _render_size_table(reply: JsonResponse) -> list[RenderableType]:
+def _render_size_table(reply: dict[str, Any]) -> list[RenderableType]:
     total = {**reply, "path": reply["path"].rstrip("/") + "/"}
     rows = (
         (

@@ -1,14 +1,14 @@
 """``aeorsync events`` and ``trigger``: shows the events of a server, and starts a sync there."""
 
 import sys
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
 from aeorsync.cli.output.text import format_time, join_printable, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
@@ -22,6 +22,8 @@ from aeorsync.wire.event_kinds import EVENT_KINDS
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Event
+    from aeorsync.cluster.on_demand import TriggerReport
+    from aeorsync.remote.admin import JsonOf
 
 EVENTS_EPILOG: Final = """\
 Examples:
@@ -115,8 +117,8 @@ def trigger(
         raise CommandError("--direction: pull or push", Exit.USAGE)
     way: Final = "push" if direction == "push" else "pull"
 
-    async def send_trigger(client: "BaseClient") -> JsonResponse:
-        return await client.trigger(direction=way, force=force)
+    async def send_trigger(client: "BaseClient") -> "JsonOf[TriggerReport]":
+        return cast("JsonOf[TriggerReport]", await client.trigger(direction=way, force=force))
 
     report = run_with_client(caller.node.at_named_node(), send_trigger)
     caller.show(report, lambda response: [cycles_table(response, direction)])

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from itertools import pairwise
-from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
 from urllib.parse import quote
 
 import typer
@@ -16,7 +16,7 @@ from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
-from aeorsync.cli.node_requests import CommandError, JsonResponse, print_response
+from aeorsync.cli.node_requests import CommandError, print_response
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
@@ -31,14 +31,17 @@ from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit
+from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
+    from aeorsync.api.snapshots.histories import HistoryReply
     from aeorsync.client.base import BaseClient
     from aeorsync.client.model import Version
+    from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.timeline import Timeline
 
 HISTORY_EPILOG: Final = """\
@@ -56,7 +59,6 @@ _COLOURS: Final = {None: "green", "deleted": "red", "given up": "magenta", "in c
 _PAGE_SIZE: Final = 1000
 _DEFAULT_VERSION_LIMIT: Final = 200
 _DEFAULT_TIMELINE_LIMIT: Final = 20
-_NO_VERSIONS: Final[JsonResponse] = {"history": [], "unavailable": [], "kept": [], "next": None}
 
 commands = Commands()
 
@@ -137,7 +139,7 @@ def history(
 class _PathHistory(NamedTuple):
     """The version history and timeline of a path."""
 
-    reply: JsonResponse  # of the route for the versions of one path
+    reply: "JsonOf[HistoryReply]"
     timeline: "Timeline | None" = None
     is_deleted: bool = False  # whether it is a deleted directory that no snapshot has
     no_timeline_reason: str = ""  # why a directory has no timeline
@@ -167,7 +169,13 @@ async def _read_history_and_timeline(
             timeline = await read_timeline()
         except (NotFoundError, BadRequestError):
             raise unknown from None
-        reply = {"path": where.path[1:], **_NO_VERSIONS}
+        reply = {
+            "path": where.path[1:],
+            "history": [],
+            "unavailable": [],
+            "kept": [],
+            "next": None,
+        }
         return _PathHistory(reply, timeline, not await is_folder(client, where.path))
     if [row["entry_type"] for row in reply["history"][:1]] != [Kind.DIRECTORY]:
         return _PathHistory(reply)
@@ -193,26 +201,30 @@ def _show_timeline(
         return
     print_lines(*timeline_lines(where, timeline, all_commands=all_commands))
     for move in found.reply.get("earlier_paths", ())[:1]:
-        earlier = replace(where, path=move["path"], local=None)
+        earlier = replace(where, path=TreePath(move["path"]), local=None)
         text = f"It was moved here {format_moment(move['moved_at'])}. For the time before:"
         print_lines(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
 
 
-async def _fetch_history(client: "BaseClient", where: ServerPath, limit: int) -> JsonResponse:
+async def _fetch_history(
+    client: "BaseClient", where: ServerPath, limit: int
+) -> "JsonOf[HistoryReply]":
     """Return the history of a path, as many pages of it as it takes."""
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
-    reply: JsonResponse
     if as_private_client(client):
-        reply = to_json(await client.history(where.path, limit))
-        del reply["versions"]
-        return reply
+        fields = to_json(await client.history(where.path, limit))
+        del fields["versions"]
+        return cast("JsonOf[HistoryReply]", fields)
     url = f"/versions/history{quote(where.path)}?limit={min(limit, _PAGE_SIZE)}"
-    reply = await client.call("GET", url)
+    reply: JsonOf[HistoryReply] = await client.call("GET", url)
     while reply["next"] and max(len(reply["history"]), len(reply["kept"])) < limit:
-        page = await client.call("GET", f"{url}&after={quote(reply['next'])}")
-        lists = {name: reply[name] + page[name] for name in ("history", "kept")}
-        reply = {**reply, **lists, "next": page["next"]}
+        page: JsonOf[HistoryReply] = await client.call(
+            "GET", f"{url}&after={quote(reply['next'])}"
+        )
+        reply["history"] += page["history"]
+        reply["kept"] += page["kept"]
+        reply["next"] = page["next"]
     return reply
 
 
@@ -230,7 +242,7 @@ def _explain_no_versions(where: ServerPath) -> str | None:
     return None
 
 
-def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
+def history_lines(reply: "JsonOf[HistoryReply]", limit: int) -> Iterator[Text]:
     """Yield the lines that describe each version, with its id and snapshot."""
     import msgspec  # noqa: PLC0415  # loaded by now
 
@@ -251,9 +263,9 @@ def history_lines(reply: JsonResponse, limit: int) -> Iterator[Text]:
             yield Text("    its content is not on this node; another node may have it", "yellow")
         if one.snapshot is not None:
             yield Text(f"    in snapshot {one.snapshot}", "dim")
-    for one in reply.get("earlier_paths", ()):
+    for move in reply.get("earlier_paths", ()):
         yield Text(
-            f"Moved from {escape_unprintable(one['path'])} {format_moment(one['moved_at'])}"
+            f"Moved from {escape_unprintable(move['path'])} {format_moment(move['moved_at'])}"
         )
     if target := reply.get("moved_to"):
         command = command_lines.join(["aeorsync", "history", target])

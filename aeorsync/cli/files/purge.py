@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
 from rich.text import Text
@@ -13,7 +13,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_requests import CommandError, JsonResponse, print_response, send_request
+from aeorsync.cli.node_requests import CommandError, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -36,7 +36,9 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.purges import BYTES_DEFERRED
 
 if TYPE_CHECKING:
+    from aeorsync.api.files.purge import PurgedReply, PurgesReply, PurgeState, PurgingNode
     from aeorsync.client.base import BaseClient
+    from aeorsync.remote.admin import JsonOf
 
 EPILOG: Final = """\
 Examples:
@@ -137,7 +139,9 @@ def purge(
             PrivateCheck.PARENTS,
         )
         before, found = found, preview_purge(where, stored_path)
-        if not yes and any(found[field] > before[field] for field in ("files", "contents")):
+        if not yes and (
+            found["files"] > before["files"] or found["contents"] > before["contents"]
+        ):
             raise CommandError(f"{where.path} has changed; it was deleted but not purged")
     # A confirmation applies only to the content that was previewed.
     done = start_purge(
@@ -149,11 +153,13 @@ def purge(
         run_with_client(where.node, lambda client: whole_folders.put_marker(client, where.path))
     state = wait_for_purge(where.node, str(done["id"]))
     # The marker file of a private folder was put back on purpose.
-    entries = 0 if old_versions or is_root else state["entries"]
+    entries = state["entries"] = 0 if old_versions or is_root else state["entries"]
     reply = {**done, "path": where.path, "nodes": state["nodes"], "entries": entries}
     verb = "are" if old_versions else "is"
     print_response(
-        reply, lambda it: _render_purge_result(where, it, f"{what} {verb}"), as_json=caller.as_json
+        reply,
+        lambda _: _render_purge_result(where, done, state, f"{what} {verb}"),
+        as_json=caller.as_json,
     )
     if not (caller.as_json or is_root):
         print_lines(
@@ -168,7 +174,7 @@ def purge(
 def _show_status(path: str | None, caller: RequestOptions) -> None:
     """Show all purges, or those that concern a path; fail if a node has not finished one."""
     where = None if path is None else resolve_path(path, caller)
-    reply = send_request(caller.node if where is None else where.node, "GET", PURGES_ROUTE)
+    reply = fetch_purges(caller.node if where is None else where.node)
     if where is not None:
         stored_path, is_root = _resolve_stored_path(where)
         own = {stored_path, stored_path + SUFFIX} if is_root else {stored_path}
@@ -193,7 +199,7 @@ def _purge_command(where: ServerPath, path: str, *options: str) -> str:
 
 
 def _earlier_path_lines(
-    where: ServerPath, reply: JsonResponse, *, old_versions: bool
+    where: ServerPath, reply: "JsonOf[PurgedReply]", *, old_versions: bool
 ) -> Iterable[Text]:
     """Yield the commands that remove the versions from before a move."""
     earlier = reply.get("earlier_paths", ())
@@ -228,7 +234,7 @@ def _was_private_root(where: ServerPath) -> bool:
 
 def preview_purge(
     where: ServerPath, stored_path: str, *, old_versions: bool = False
-) -> JsonResponse:
+) -> "JsonOf[PurgedReply]":
     """Return a preview of what a purge would remove."""
     request = {
         "path": stored_path,
@@ -245,15 +251,21 @@ def preview_purge(
         raise CommandError(
             error.message.replace(stored_path, where.path), error.exit_code
         ) from error
-    return {**found, "path": where.path}
+    return {**cast("JsonOf[PurgedReply]", found), "path": where.path}
 
 
 def start_purge(
     node: TargetNode, path: str, seen: str | None, *, old_versions: bool = False
-) -> JsonResponse:
+) -> "JsonOf[PurgedReply]":
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
-    return send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
+    response = send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
+    return cast("JsonOf[PurgedReply]", response)
+
+
+def fetch_purges(node: TargetNode) -> "JsonOf[PurgesReply]":
+    """Return all purges, with the progress of each node."""
+    return cast("JsonOf[PurgesReply]", send_request(node, "GET", PURGES_ROUTE))
 
 
 def _old_versions_field(*, old_versions: bool) -> dict[str, bool]:
@@ -267,7 +279,7 @@ async def _delete_in_private_folder(client: "BaseClient", path: str) -> None:
         await client.delete(path, recursive=True)
 
 
-def _format_purge_counts(found: JsonResponse, *, old_versions: bool) -> Text:
+def _format_purge_counts(found: "JsonOf[PurgedReply]", *, old_versions: bool) -> Text:
     """Describe how much a purge removes."""
     files, contents = format_count(found["files"], "file"), found["contents"]
     what = f"{files} with {format_count(contents, 'content')}"
@@ -283,7 +295,7 @@ def _format_purge_counts(found: JsonResponse, *, old_versions: bool) -> Text:
 
 
 def _describe_consequences(
-    where: ServerPath, found: JsonResponse, *, old_versions: bool
+    where: ServerPath, found: "JsonOf[PurgedReply]", *, old_versions: bool
 ) -> Iterable[Text]:
     """Describe what happens to copies outside the nodes."""
     if old_versions:
@@ -299,7 +311,7 @@ def _describe_consequences(
 
 
 def _describe_remaining_copies(
-    where: ServerPath, found: JsonResponse, *, is_private: bool
+    where: ServerPath, found: "JsonOf[PurgedReply]", *, is_private: bool
 ) -> Iterable[Text]:
     """Describe what remains on the nodes under other paths."""
     if is_private:
@@ -324,7 +336,7 @@ def _format_first_names(names: Sequence[str]) -> str:
     return join_printable(names[:_MAX_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
 
 
-def wait_for_purge(node: TargetNode, name: str) -> JsonResponse:
+def wait_for_purge(node: TargetNode, name: str) -> "JsonOf[PurgeState]":
     """Wait for the reachable nodes to finish, and return the progress of all nodes."""
     with make_console(err=True).status("the nodes are removing it") as shown:
         for _ in range(_MAX_POLLS):
@@ -337,18 +349,16 @@ def wait_for_purge(node: TargetNode, name: str) -> JsonResponse:
     return _fetch_purge_status(node, name)
 
 
-def _fetch_purge_status(node: TargetNode, name: str) -> JsonResponse:
-    return next(
-        one for one in send_request(node, "GET", PURGES_ROUTE)["items"] if one["id"] == name
-    )
+def _fetch_purge_status(node: TargetNode, name: str) -> "JsonOf[PurgeState]":
+    return next(one for one in fetch_purges(node)["items"] if one["id"] == name)
 
 
-def _unfinished_nodes(purge: JsonResponse) -> list[JsonResponse]:
+def _unfinished_nodes(purge: "JsonOf[PurgeState]") -> "list[JsonOf[PurgingNode]]":
     """Return the nodes that have work left, apart from deferred garbage collection."""
     return [one for one in purge["nodes"] if not one["done"] and one["left"] != BYTES_DEFERRED]
 
 
-def describe_pending_node(one: JsonResponse) -> str:
+def describe_pending_node(one: "JsonOf[PurgingNode]") -> str:
     """Return why a node has not removed everything yet."""
     name = escape_unprintable(str(one["name"] or one["node_id"]))
     if one["is_older"]:
@@ -361,13 +371,15 @@ def describe_pending_node(one: JsonResponse) -> str:
     )
 
 
-def _render_purge_result(where: ServerPath, reply: JsonResponse, subject: str) -> Iterable[Text]:
+def _render_purge_result(
+    where: ServerPath, done: "JsonOf[PurgedReply]", state: "JsonOf[PurgeState]", subject: str
+) -> Iterable[Text]:
     """Render the result of a purge. ``subject`` names what was purged and ends with a verb."""
-    waiting, conflicts = _format_pending_nodes(reply), reply.get("conflicts", ())
-    if not (waiting or conflicts or reply["entries"]):
+    waiting, conflicts = _format_pending_nodes(state), done.get("conflicts", ())
+    if not (waiting or conflicts or state["entries"]):
         yield Text(f"{subject} gone from all nodes")
         return
-    if conflicts or reply["entries"] or _unfinished_nodes(reply):
+    if conflicts or state["entries"] or _unfinished_nodes(state):
         yield Text(f"The purge of {escape_unprintable(where.path)} is not complete.")
     else:
         yield Text(f"{subject} purged, and no node can serve or restore it.")
@@ -381,12 +393,12 @@ def _render_purge_result(where: ServerPath, reply: JsonResponse, subject: str) -
         yield from _wrap_indented(_format_first_names(conflicts), "yellow")
         yield Text("Resolve their conflicts, or save those that have none. Then run:")
         yield Text(f"  {_purge_command(where, where.path, '--old-versions')}", "cyan")
-    if reply["entries"]:
+    if state["entries"]:
         yield Text("Files written there during the purge were kept. To remove them too:", "yellow")
         yield Text(f"  {_purge_command(where, where.path)}", "cyan")
 
 
-def _render_purge_list(reply: JsonResponse) -> Iterable[Text]:
+def _render_purge_list(reply: "JsonOf[PurgesReply]") -> Iterable[Text]:
     if not reply["items"]:
         return [Text("nothing was purged")]
     rows = [
@@ -412,7 +424,7 @@ def _render_purge_list(reply: JsonResponse) -> Iterable[Text]:
     return drawn
 
 
-def _format_pending_nodes(one: JsonResponse) -> list[Text]:
+def _format_pending_nodes(one: "JsonOf[PurgeState]") -> list[Text]:
     """Return the lines about the nodes that have not finished a purge yet."""
     left = (describe_pending_node(node) for node in one["nodes"] if not node["done"])
     return [line for words in left for line in _wrap_indented(words, "yellow")]

@@ -1,6 +1,6 @@
 """Renders peers and sync cycles as tables for people."""
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Final
 
 from rich.console import Group
 from rich.text import Text
@@ -10,14 +10,19 @@ from aeorsync.core.globs import Glob
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.members import MemberState
+    from aeorsync.cluster.on_demand import TriggerReport
+    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.remote.admin import JsonOf
+
 _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
 _CYCLE_COLUMNS: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
 _STATE_COLOURS: Final = {"active": "green", "honeymoon": "yellow", "disconnected": "red"}
-_OTHER_SYNC_TIME_FIELDS: Final = ("last_push_at", "last_offer_at")
 _DURATION_UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
 
-def peers_table(peers: list[dict[str, Any]]) -> Group:
+def peers_table(peers: "list[JsonOf[PeerState]]") -> Group:
     """Return a table of the peers in a reply of ``GET /sync/peers``, with notes on each below."""
     rows = make_table(*_PEER_COLUMNS, no_wrap=_PEER_COLUMNS)
     remarks = []
@@ -36,7 +41,8 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
             format_time_ago(
                 max(
                     peer["last_sync_at"] or 0,
-                    *(peer.get(field) or 0 for field in _OTHER_SYNC_TIME_FIELDS),
+                    peer.get("last_push_at") or 0,
+                    peer.get("last_offer_at") or 0,
                 )
             ),
             _format_clock_offset(peer),
@@ -46,12 +52,12 @@ def peers_table(peers: list[dict[str, Any]]) -> Group:
     return Group(rows, *remarks)
 
 
-def peer_name(peer: dict[str, Any]) -> str:
+def peer_name(peer: "JsonOf[PeerState] | JsonOf[MemberState]") -> str:
     """Return a peer's display name: its label, name or address."""
     return str(peer["label"] or peer.get("name") or peer["address"])
 
 
-def cycles_table(report: dict[str, Any], direction: str) -> Group:
+def cycles_table(report: "JsonOf[TriggerReport]", direction: str) -> Group:
     """Return a table of the cycles in a reply of ``POST /sync/trigger``, with failures below."""
     rows = make_table(*_CYCLE_COLUMNS, no_wrap=_CYCLE_COLUMNS)
     remarks = []
@@ -72,7 +78,7 @@ def cycles_table(report: dict[str, Any], direction: str) -> Group:
     return Group(rows, *remarks)
 
 
-def describe_failed_cycles(report: dict[str, Any], direction: str) -> str | None:
+def describe_failed_cycles(report: "JsonOf[TriggerReport]", direction: str) -> str | None:
     """Return a sentence if some cycles failed to update their peers; None if none failed."""
     bad = report["peers_failed"] + report["peers_skipped"]
     return f"{bad} of {bad + report['peers_synced']} peers did not {direction}" if bad else None
@@ -89,7 +95,7 @@ def format_duration(seconds: int) -> str:
     return f"{seconds // size} {word}"
 
 
-def _format_clock_offset(peer: dict[str, Any]) -> str:
+def _format_clock_offset(peer: "JsonOf[PeerState]") -> str:
     offset, trip = peer["clock_offset_ms"], peer["round_trip_ms"]
     return "" if offset is None else f"{round(offset):+d} ms\n{trip:.1f} ms away"
 
@@ -102,7 +108,7 @@ def _format_globs(texts: list[str]) -> str:
     )
 
 
-def _format_failed_attempts(peer: dict[str, Any]) -> str | None:
+def _format_failed_attempts(peer: "JsonOf[PeerState]") -> str | None:
     """Describe the failed connection attempts to an unreachable peer."""
     status = peer["sync_status"]
     if peer["state"] != "disconnected" or not peer.get("enabled", True):
@@ -115,31 +121,31 @@ def _format_failed_attempts(peer: dict[str, Any]) -> str | None:
     )
 
 
-def _peer_remarks(peer: dict[str, Any]) -> list[str]:
+def _peer_remarks(peer: "JsonOf[PeerState]") -> list[str]:
     """Return the problems of a peer, and the settings of its connection."""
     error = peer["sync_status"]["last_error"]
     errors = (peer["reason"], error, _format_failed_attempts(peer), peer.get("push_error"))
     notes = list(dict.fromkeys(text for text in errors if text))
-    if peer.get("last_offer_at") and peer["state"] != "active":
-        notes.append(f"it pushes to this node, last {format_time_ago(peer['last_offer_at'])}")
+    if (offered_at := peer.get("last_offer_at")) and peer["state"] != "active":
+        notes.append(f"it pushes to this node, last {format_time_ago(offered_at)}")
     return notes + describe_peer_settings(peer)
 
 
-def describe_peer_settings(peer: dict[str, Any]) -> list[str]:
+def describe_peer_settings(peer: "JsonOf[PeerState]") -> list[str]:
     """Return the settings of a peer connection that differ from the defaults."""
     notes: list[str] = []
     if peer.get("direction", "both") != "both":
         notes.append(f"only {peer['direction']}")
     if peer["sync_paths"]:
         notes.append("only " + _format_globs(peer["sync_paths"]))
-    if peer.get("excludes"):
-        notes.append("without " + _format_globs(peer["excludes"]))
-    if peer.get("start_time"):
-        notes.append(f"skips files last written before {format_time(peer['start_time'])}")
-    if peer.get("given_paths"):
-        notes.append("sends only " + _format_globs(peer["given_paths"]))
-    if peer.get("given_excludes"):
-        notes.append("does not send " + _format_globs(peer["given_excludes"]))
+    if excludes := peer.get("excludes"):
+        notes.append("without " + _format_globs(excludes))
+    if start_time := peer.get("start_time"):
+        notes.append(f"skips files last written before {format_time(start_time)}")
+    if given_paths := peer.get("given_paths"):
+        notes.append("sends only " + _format_globs(given_paths))
+    if given_excludes := peer.get("given_excludes"):
+        notes.append("does not send " + _format_globs(given_excludes))
     if peer.get("bandwidth_limit"):
         notes.append(f"at most {peer['bandwidth_limit']} KB/s")
     return notes

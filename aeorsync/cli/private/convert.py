@@ -8,14 +8,14 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase
@@ -38,6 +38,10 @@ from aeorsync.folder.ledger.private_key import PrivateKey, read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime import blocking, command_lines, private_marker, randomness
 from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.api.files.purge import PurgedReply
+    from aeorsync.remote.admin import JsonOf
 
 _PURGE_LIMITS_MESSAGE: Final = (
     "The nodes' databases keep the old names in their tombstones until those expire. "
@@ -76,7 +80,7 @@ def convert_folder(
     )
     if recovery is not None:
         print_recovery_passphrase(root, recovery, state="is being converted to a private folder")
-    purges: list[JsonResponse] = []
+    purges: list[JsonOf[PurgedReply]] = []
     with progress_bar(is_quiet=caller.as_json, resume_hint="the same command continues") as shown:
 
         async def work(client: BaseClient) -> int:
@@ -139,21 +143,19 @@ def _is_another_folder(record: FolderRecord, local: Path) -> bool:
     return not identity.is_ledger_folder_at(record.ledger, local)
 
 
-def _preview_purge(where: ServerPath, path: str) -> JsonResponse | None:
+def _preview_purge(where: ServerPath, path: str) -> "JsonOf[PurgedReply] | None":
     """Return a preview of a path's purge, or None if the node has no record of the path."""
     try:
         return purge.preview_purge(where, path)
     except CommandError as error:
         if not isinstance(error.__cause__ and error.__cause__.__cause__, NotFoundError):
             raise
-    send_request(
-        where.node, "GET", purge.PURGES_ROUTE
-    )  # a node that is too old for purges also says 404
+    purge.fetch_purges(where.node)  # a node that is too old for purges also says 404
     return None
 
 
 def _confirm_conversion(
-    local: Path, where: ServerPath, found: JsonResponse | None, *, assume_yes: bool
+    local: Path, where: ServerPath, found: "JsonOf[PurgedReply] | None", *, assume_yes: bool
 ) -> None:
     snapshots = len(found["snapshots"]) if found else 0
     also = f", also in {format_count(snapshots, 'snapshot or fork', 'snapshots and forks')}"
@@ -191,7 +193,7 @@ def _make_local_sync_private(
         )
 
 
-def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> PurgeRequests:
+def _make_purge_callbacks(where: ServerPath, purges: "list[JsonOf[PurgedReply]]") -> PurgeRequests:
     """Return the requests of a purge; the responses of those that ran go to ``purges``."""
 
     async def preview() -> str | None:
@@ -210,11 +212,11 @@ def _make_purge_callbacks(where: ServerPath, purges: list[JsonResponse]) -> Purg
     return PurgeRequests(preview, run)
 
 
-def _remaining_plaintext(where: ServerPath, purges: list[JsonResponse]) -> Iterator[str]:
+def _remaining_plaintext(where: ServerPath, purges: "list[JsonOf[PurgedReply]]") -> Iterator[str]:
     """Wait for the nodes, then yield a line for everything that still holds plaintext."""
     if purges:
         purge.wait_for_purge(where.node, str(purges[-1]["id"]))
-    states = send_request(where.node, "GET", purge.PURGES_ROUTE)["items"]
+    states = purge.fetch_purges(where.node)["items"]
     nodes = (node for one in states if one["path"] == where.path for node in one["nodes"])
     if pending := dict.fromkeys(
         purge.describe_pending_node(node) for node in nodes if not node["done"]

@@ -1,0 +1,69 @@
+"""Commands print a node's JSON as it was sent, whether the node is older or newer."""
+
+import json
+from typing import Any
+
+import pytest
+
+from aeorsync.remote import admin
+from tests.support.commands.in_process import Call
+from tests.support.ports import REFUSING_URL
+
+TEXT = "a\x1b[2Jb"
+"""A text from the node that would clear the terminal."""
+NEWER = {"added_later": {"kind": "unknown"}}
+PEER = {
+    "node_id": 2,
+    "address": "http://b:1",
+    "label": TEXT,
+    "state": "a new state",
+    "reason": None,
+    "last_sync_at": None,
+    "sync_status": {"last_error": None},
+    "sync_paths": None,
+    "clock_offset_ms": None,
+    "round_trip_ms": None,
+    **NEWER,
+}
+STATUS = {"node_id": 1, "version": TEXT, "seq": 0, "root_hash": "", "peers": [PEER], **NEWER}
+USER = {"user_id": "u", "username": TEXT, "email": None, "tags": [], "rules": [], "bounds": []}
+USER |= {"is_active": True, "is_duplicate": False, **NEWER}
+KEY = {"key": TEXT, **NEWER}
+DIVERGED = {"path": TEXT, "deleted": False, "updated_at": 1, **NEWER}
+RESPONSES = {
+    "/sync/status": STATUS,
+    "/sync/conflicts": {"items": [], "more": False},
+    "/sync/peers": {"items": [PEER], **NEWER},
+    "/sync/diverged?after=": {"items": [DIVERGED], "next": None},
+    "/system/users": USER,
+    "/auth/keys": KEY,
+}
+"""Each response lacks fields that the current server sends, and has one that it does not know."""
+OUTPUTS = {
+    "status": {**STATUS, "url": REFUSING_URL, "conflict_count": 0, "more_conflicts": False},
+    "peers list": RESPONSES["/sync/peers"],
+    "policies diverged": {"items": [DIVERGED], "count": 1},
+    "users add ada": USER,
+    "users add ada --with-key laptop": {**USER, "key": KEY},
+}
+
+
+@pytest.fixture(autouse=True)
+def node(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def respond(_url: str, _key: str, _method: str, path: str, *_: Any, **__: Any) -> Any:
+        return json.loads(json.dumps(RESPONSES[path]))
+
+    monkeypatch.setattr(admin, "request_json", respond)
+
+
+@pytest.mark.parametrize("command", OUTPUTS)
+def test_json_output_keeps_unknown_fields_and_invents_none(aeorsync: Call, command: str) -> None:
+    printed = aeorsync(*command.split(), "--url", REFUSING_URL, "--json").out
+    assert json.loads(printed) == OUTPUTS[command]
+
+
+@pytest.mark.parametrize("command", OUTPUTS)
+def test_text_output_escapes_the_texts_of_a_node(aeorsync: Call, command: str) -> None:
+    printed = aeorsync(*command.split(), "--url", REFUSING_URL).out
+    assert "a\\x1b[2Jb" in printed
+    assert TEXT not in printed
