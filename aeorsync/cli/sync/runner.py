@@ -15,13 +15,11 @@ the next run does the rest. A second Ctrl-C ends the process immediately.
 import asyncio
 import dataclasses
 import re
-import sqlite3
 import sys
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, closing, nullcontext, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -63,7 +61,7 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger import heartbeat
-from aeorsync.folder.ledger.database import LedgerFile, LedgerLostError
+from aeorsync.folder.ledger.database import LedgerLostError
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StoredOptions
@@ -71,7 +69,7 @@ from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError, PrivateFolders
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event
-from aeorsync.folder.plan.deletion_guard import MassDeletionError
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.remote.bandwidth import BandwidthLimit
 from aeorsync.runtime import blocking
@@ -382,8 +380,6 @@ class FolderRunner:
             root, ledger = self._folder.local, self._record.ledger
             if self._sync_options.dry_run:
                 await blocking.run(self._refuse_overlaps)
-                scratch = stack.enter_context(TemporaryDirectory(prefix="aeorsync-plan-"))
-                root, ledger = await blocking.run(prepare_dry_run, root, ledger, Path(scratch))
             else:
                 self._create_folder_and_record()
                 if private is not None:
@@ -619,29 +615,6 @@ def _own_output_patterns(root: Path) -> list[str]:
     return [
         "/" + re.sub(r"[][*?\\ ]", r"\\\g<0>", one) for one in sorted(found) if one.isprintable()
     ]
-
-
-def prepare_dry_run(root: Path, ledger: Path, scratch: Path) -> tuple[Path, Path]:
-    """Return a folder and a ledger for a dry run, which changes neither of the real ones.
-
-    The ledger is copied to ``scratch``, so that a dry run works while another process syncs the
-    folder. A folder that does not exist yet is replaced by an empty one.
-    """
-    if ledger.exists():
-        try:
-            with (
-                closing(sqlite3.connect(ledger)) as old,
-                closing(sqlite3.connect(scratch / ledger.name)) as new,
-            ):
-                old.backup(new)
-        except sqlite3.Error as error:
-            LedgerFile(ledger, read_only=True).close()  # raises if the ledger itself is at fault
-            text = f"cannot copy {ledger} to {scratch} for the dry run: {error}"
-            raise StartupError(text, Exit.DATA_UNUSABLE) from error
-    elif not root.exists():
-        root = scratch / "empty"
-        root.mkdir()
-    return root, scratch / ledger.name
 
 
 def is_interactive() -> bool:
