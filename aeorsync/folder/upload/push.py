@@ -406,7 +406,7 @@ class _Push:
             # The node may lack the other version's content, which is placed on another node.
             # Both versions are kept without restating that one; only the winner differs.
             uploads = [
-                one._replace(visible_version=None) if one.path == path else one
+                msgspec.structs.replace(one, visible_version=None) if one.path == path else one
                 for one in batch.uploads
             ]
             return msgspec.structs.replace(batch, uploads=uploads)
@@ -554,7 +554,7 @@ class _Push:
         ledger = self._context.ledger
         with ledger.transaction():
             ledger.forget(paths)
-            ledger.journal.cursor = None
+            ledger.journal.request_listing()
 
     def _handle_rejection(self, batch: CommitBatch, path: str, error: AeorError) -> None:
         self._rejection_count += 1
