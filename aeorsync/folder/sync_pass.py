@@ -269,6 +269,8 @@ class SyncPass:
     def _remove_stale_temps(self, scanned_temps: list[str], skipped: Container[str]) -> None:
         """Delete partial downloads of ignored files, and those that moved with a directory."""
         pair, ledger, temps = self._pair, self._ledger, list(scanned_temps)
+        if not (temps or ledger.partial_downloads()):
+            return
         delete_obsolete_partials(pair.root, ledger, pair.transfers.downloads.__contains__)
         if pair.transfers.downloads:
             return

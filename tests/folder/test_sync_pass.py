@@ -28,5 +28,5 @@ def test_only_a_fingerprint_that_is_not_racy_identifies_moved_content(
     upload = Upload("file", fingerprint, None, "", "", None, is_unread=True)
     plan = Plan(uploads=[upload], remote_deletes=[DeleteRemote("before", was, "")])
     assert hash_possibly_moved_files(root, plan).uploads == [
-        upload._replace(content=file_content.content_from_bytes(found), is_unread=False)
+        replace(upload, content=file_content.content_from_bytes(found), is_unread=False)
     ]

@@ -147,8 +147,6 @@ def pack_chunk_list(references: Iterable[tuple[bytes, int]]) -> bytes:
 
 def chunk_ids(chunks: bytes) -> list[bytes]:
     """Return the ids of the chunks of a packed list, in file order."""
-    if len(chunks) == CHUNK_REFERENCE.size:  # most files
-        return [chunks[:HASH_SIZE]]
     return [name for name, _ in CHUNK_REFERENCE.iter_unpack(chunks)]
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.core.versions import Kind
@@ -59,7 +60,7 @@ class Download(NamedTuple):
         )
 
 
-class Upload(NamedTuple):
+class Upload(msgspec.Struct, frozen=True, gc=False):
     """Upload the local version of a path.
 
     Attributes:
@@ -107,11 +108,11 @@ class Upload(NamedTuple):
             else None
         )
         if mode is None:
-            return self._replace(permissions=before)
+            return replace(self, permissions=before)
         after = after_upload(before, mode)
         if is_replaced and self.synced is not None and self.synced.permissions is not None:
             after = Permissions(after.shared | self.synced.permissions.shared, after.local)
-        return self._replace(permissions=after)
+        return replace(self, permissions=after)
 
     @property
     def was_restricted(self) -> bool:
@@ -138,7 +139,7 @@ class Upload(NamedTuple):
 
     def with_content(self, content: Content | None) -> "Upload":
         """Return this step with the content that has been read, if any."""
-        return self if content is None else self._replace(content=content, is_unread=False)
+        return self if content is None else replace(self, content=content, is_unread=False)
 
 
 class DeleteLocal(msgspec.Struct, frozen=True):
@@ -198,7 +199,9 @@ class SentChange(msgspec.Struct, frozen=True, array_like=True):
         """
         if self.fingerprint is None:
             return None
-        fingerprint = Fingerprint(Kind(self.fingerprint[0]), *self.fingerprint[1:])
+        fingerprint = self.fingerprint
+        if not isinstance(fingerprint, Fingerprint):  # it was read from the journal
+            fingerprint = Fingerprint(Kind(fingerprint[0]), *fingerprint[1:])
         return SyncedState(
             fingerprint,
             self.mtime_ns,

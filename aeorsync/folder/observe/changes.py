@@ -279,11 +279,12 @@ class RemoteChangeReader:
             for path, state in found.items():
                 self._former_etags.record_new_etag(path, state)
                 self._match_unconfirmed(path, state)
-                synced = None if is_new else self._ledger.synced_state(path)
+            synced_states = {} if is_new else self._ledger.synced_states(found)
+            for path, state in found.items():
+                synced = synced_states.get(path)
                 if state is None and synced is None:
-                    synced = self._unrecorded_downloads.get(
-                        path
-                    )  # it was downloaded, and must be deleted
+                    # It may have been downloaded, and must then be deleted.
+                    synced = self._unrecorded_downloads.get(path)
                 if synced and state and has_pending and self._is_recreated(path, synced, state):
                     self._ledger.forget([path])
                     self._report.recreated.add(path)
@@ -410,7 +411,7 @@ class RemoteChangeReader:
         """Store the paths that a full listing omits as deleted, and return them."""
         for path in self._unconfirmed.keys() - listed:
             self._match_unconfirmed(path, None)
-        gone = [path for path, _ in self._ledger.synced_below() if path not in listed]
+        gone = [path for path in self._ledger.synced_paths() if path not in listed]
         stale = [path for path, _ in self._ledger.pending() if path not in listed]
         if gone and not (listed or self._has_remote_root):
             self._journal.remote_root_gone = True

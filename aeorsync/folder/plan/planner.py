@@ -54,6 +54,7 @@ class _Unchanged:
 
 
 UNCHANGED: Final = _Unchanged()
+_EQUAL_SIDES: Final = (Action.NOTHING, Action.RECORD)  # hashing an enum is slow
 _PROBLEM_MESSAGES: Final = {
     KeepReason.NOT_SEEN: (
         ProblemReason.DISK,
@@ -129,7 +130,7 @@ class Planner:
             decision = reconcile_after_rollback(local_state, remote_state, self._policy)
         else:
             decision = reconcile(before, local_state, remote_state, self._policy)
-        if decision.verb in {Action.NOTHING, Action.RECORD} and local_state is not None:
+        if decision.verb in _EQUAL_SIDES and local_state is not None:
             decision = decide_mode(synced, change, known, self._policy.direction) or decision
         if decision.verb is Action.DELETE_REMOTE and not _was_deleted(synced, change, known):
             decision = reconcile_unseen(remote_state if known else None, self._policy)
@@ -323,7 +324,7 @@ class _PathStates(msgspec.Struct, frozen=True):
         # For a path that was never synced, the newer version is visible, not the last uploaded.
         is_older = reported is not None and self.required_fingerprint.mtime_ns < reported.mtime_ns
         visible_version = reported if both and was is None and is_older else None
-        upload = Upload(
+        return Upload(
             path,
             self.required_fingerprint,
             content,
@@ -333,8 +334,8 @@ class _PathStates(msgspec.Struct, frozen=True):
             both,
             unread,
             visible_version=visible_version,
+            has_new_mode=change is not None and change.has_new_mode,
         )
-        return upload._replace(has_new_mode=True) if change and change.has_new_mode else upload
 
     def remote_delete_step(self, path: str, decision: Decision) -> DeleteRemote:
         synced = self.synced

@@ -122,7 +122,7 @@ class SaveBases:
         if not self._records:
             return uploads
         return [
-            upload._replace(base=self._safe_base(upload.path, record), is_conflict=True)
+            replace(upload, base=self._safe_base(upload.path, record), is_conflict=True)
             if upload.base
             and upload.fingerprint.kind is Kind.FILE
             and (record := self._checked_record(upload.path, upload.synced))

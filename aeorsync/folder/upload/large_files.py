@@ -327,7 +327,7 @@ class LargeUploadTracker:
         if fingerprint != step.fingerprint:
             # It has changed since: this pass commits what was sent, the next one the new content.
             self._context.remaining.retry_paths.add(step.path)
-        return step._replace(fingerprint=fingerprint).with_content(content)
+        return replace(step, fingerprint=fingerprint).with_content(content)
 
     def requeue_uncommitted(self, paths: Iterable[str]) -> None:
         """Keep the transfers of files that were not committed for the next pass."""
