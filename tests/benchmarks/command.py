@@ -113,7 +113,7 @@ def parse() -> argparse.Namespace:
         type=Path,
         action="append",
         default=[],
-        help="for `idle` and `client`: another version's checkout to compare with; repeatable",
+        help="for `idle`, `client` and `mount-first`: a checkout to compare with; repeatable",
     )
     parser.add_argument(
         "--scale", type=float, default=1.0, help="data size factor; use 0.01 for a smoke test"

@@ -15,6 +15,7 @@ from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.root import DiskClock
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.model.events import Deleted, Mended, Planned, ProblemReason, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.steps import Plan
@@ -236,6 +237,32 @@ def test_a_dry_run_reports_its_plan_and_changes_nothing(a: Person, b: Person) ->
     assert {event.path for event in b.events if isinstance(event, Planned)} == {"here", "there"}
     assert b.names == ["here"]
     assert a.sync().changes == 0
+
+
+def test_a_dry_run_leaves_the_ledger_unchanged_while_another_client_has_it(
+    a: Person, b: Person
+) -> None:
+    create_and_sync(a, b, *(f"file {number}" for number in range(20)))
+    a.create_files("there")
+    a.sync()
+    for name in b.names:
+        b.delete(name)
+    before = b.ledger.read_bytes()
+    other_client = PairLock(lock_path(b.ledger))
+    planned = b.sync(Options(dry_run=True))
+    other_client.release()
+    assert (planned.downloaded, planned.deleted_remote) == (1, 20)
+    assert [problem.why for problem in planned.problems] == [ProblemReason.HELD]
+    assert b.ledger.read_bytes() == before
+
+
+def test_a_dry_run_of_a_new_folder_creates_neither_it_nor_a_ledger(a: Person, b: Person) -> None:
+    a.create_files("there")
+    a.sync()
+    b.path.rmdir()
+    assert b.sync(Options(dry_run=True)).downloaded == 1
+    assert not b.path.exists()
+    assert not b.ledger.exists()
 
 
 def test_a_dry_run_keeps_the_temporary_files_of_a_running_sync(a: Person) -> None:

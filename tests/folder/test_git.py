@@ -210,7 +210,7 @@ def test_commits_that_only_an_old_copy_has_stay_on_branches(
     before = tree(copy.path)
     copy.sync(Options(dry_run=True))
     assert tree(copy.path) == before
-    copy.ledger.unlink()
+    assert not copy.ledger.exists()
     sync(copy, a)
     assert any(isinstance(one, Noted) and rescued in one.message for one in copy.events)
     for who in (a, copy):

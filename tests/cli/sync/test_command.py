@@ -6,9 +6,8 @@ import json
 import os
 import shlex
 import signal
-import sqlite3
 from collections.abc import Awaitable, Callable
-from contextlib import closing, nullcontext
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Self
@@ -43,7 +42,7 @@ from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.holds import MassDeletionError
-from aeorsync.folder.session import Status
+from aeorsync.folder.session import FolderSync, Status
 from aeorsync.folder.watch import retry
 from tests.support.commands.in_process import Call
 from tests.support.messages import assert_mentions
@@ -68,8 +67,7 @@ class FakeFolderSync:
     ) -> None:
         assert more["private"] is None
         self.root, self.remote_path, self.options, self.ledger = root, path, options, ledger
-        assert root.is_dir()
-        assert ledger.parent.is_dir()
+        assert options.dry_run or (root.is_dir() and ledger.parent.is_dir())
         FakeFolderSync.instances.append(self)
 
     async def __aenter__(self) -> Self:
@@ -269,27 +267,10 @@ def test_a_dry_run_changes_nothing_at_all(sync: Call, home: Path) -> None:
     assert FakeFolderSync.instances[0].options.dry_run
 
 
-def test_a_dry_run_uses_a_copy_of_the_ledger(sync: Call) -> None:
-    sync("docs", URL)
-    ledger = FakeFolderSync.instances[0].ledger
-    with closing(sqlite3.connect(ledger)) as db, db:
-        db.execute("CREATE TABLE agreed (path TEXT)")
-
-    async def play(session: FakeFolderSync, _report: Report) -> Outcome:
-        with closing(sqlite3.connect(session.ledger)) as db, db:
-            db.execute("DROP TABLE agreed")
-        return Outcome(is_dry=True)
-
-    FakeFolderSync.play = play
-    sync("docs", URL, "--dry-run")
-    assert FakeFolderSync.instances[1].ledger != ledger
-    with closing(sqlite3.connect(ledger)) as db:
-        assert db.execute("SELECT count(*) FROM agreed").fetchone() == (0,)
-
-
-def test_a_dry_run_reports_a_damaged_ledger(sync: Call) -> None:
+def test_a_dry_run_reports_a_damaged_ledger(sync: Call, monkeypatch: pytest.MonkeyPatch) -> None:
     sync("docs", URL)
     FakeFolderSync.instances[0].ledger.write_text("no database " * 100)
+    monkeypatch.setattr(runner, "FolderSync", FolderSync)
     assert "move it away" in sync("docs", URL, "--dry-run", code=Exit.DAMAGED).out
 
 

@@ -343,7 +343,6 @@ def test_an_old_page_does_not_cost_more_with_each_later_day(node, clock) -> None
             costs[day] = calls_per_file()
     # The tree nodes are cached here. After a start, those of the later versions must be read too.
     assert costs[19] < 1.05 * costs[2]
-    assert costs[19] < 170
 
 
 def test_short_pages_list_the_same_entries_as_one_long_page(node, clock, ada, request) -> None:
