@@ -184,7 +184,7 @@ class DiffPage:
         self, path: TreePath, entry: Entry, visible: VisibleVersions, *, is_new: bool
     ) -> None:
         changes = self._changes
-        match visible.winner.kind:
+        match Kind(visible.winner.kind):
             case Kind.FILE:
                 files = changes.files_added if is_new else changes.files_modified
                 files.append(self._describe_file(path, entry, visible))

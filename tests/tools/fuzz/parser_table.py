@@ -856,7 +856,11 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "client page",
         client_page,
         [JSON(DIFF)],
-        ("folder.model.remote:decode", "folder.model.remote:read_page"),
+        (
+            "folder.model.remote:decode",
+            "folder.model.remote:read_page",
+            "folder.model.remote:_parse_hashes",
+        ),
     ),
     Parser(
         "AeorDB answers",
