@@ -97,7 +97,7 @@ class _ExchangeLiveness:
                 max(2.0 * heartbeat_s, _MIN_STREAM_IDLE_S) if self.expects_data else None
             )
         elif self.connection.is_paused or (
-            flow.is_sending and flow.acked_bytes != self.acked_bytes
+            (flow.is_sending or flow.unsent) and flow.acked_bytes != self.acked_bytes
         ):
             self.since = self.moved_at = now
         self.acked_bytes = flow.acked_bytes

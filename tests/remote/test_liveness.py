@@ -116,15 +116,18 @@ async def test_server_that_accepts_but_never_responds_is_detected_quickly() -> N
             await way.call("POST", "/", b"{}", deadline_s=600)
 
 
-async def test_a_slow_upload_that_flows_is_never_cut_off() -> None:
+@pytest.mark.parametrize("piece", [32 * KIB, 512 * KIB], ids=["steadily", "in bursts"])
+async def test_a_slow_upload_that_flows_is_never_cut_off(piece: int) -> None:
+    """Between bursts, the server's buffer is full and no data is unacknowledged."""
+
     async def sip(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         # Otherwise the kernel would buffer the whole body.
-        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16 * KIB)
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, piece // 2)
         if (await reader.readuntil(b"\r\n\r\n")).startswith(b"OPTIONS"):
             await reader.read()  # never respond to probes
-        for _ in range(SIZE // (32 * KIB)):
-            await reader.readexactly(32 * KIB)
-            await asyncio.sleep(0.05)
+        for _ in range(SIZE // piece):
+            await reader.readexactly(piece)
+            await asyncio.sleep(8 * piece / SIZE)
         writer.write(OK)
 
     pieces, fields = [bytes(KIB)] * (SIZE // KIB), {"Content-Length": str(SIZE)}
