@@ -162,11 +162,12 @@ class SyncPass:
     def _plan(self, changes: Changes, verified: VerifiedChanges) -> planning.PlanResult | None:
         """Return the plan, or None if applying renames has made it out of date. Blocking."""
         pair, scan_scope, context = self._pair, self._scan_scope, self._context
-        planned = planning.build_plan(pair, scan_scope, context, changes, verified)
-        if not self._options.dry_run:  # it shows all steps, also those that would wait briefly
-            planning.postpone_unsettled(pair, scan_scope, context, verified.local.changes, planned)
-            if planned.plan.local_deletes and apply_case_renames(context, planned.plan):
-                return None
+        executes = not self._options.dry_run
+        planned = planning.build_plan(
+            pair, scan_scope, context, changes, verified, waits_briefly=executes
+        )
+        if executes and planned.plan.local_deletes and apply_case_renames(context, planned.plan):
+            return None
         if planned.plan.remote_deletes:  # so that the guard does not count moves as deletions
             plan = planning.hash_possibly_moved_files(pair.root, planned.plan)
             return replace(planned, plan=plan)
@@ -251,13 +252,8 @@ class SyncPass:
         if scanned is None:
             transfers.downloads.cancel_except({download.path for download in plan.downloads})
         elif self._scan_scope.remote and transfers.downloads:
-            paths, pending_at = (
-                [step.path for step in transfers.downloads],
-                self._ledger.pending_at,
-            )
-            pending = await blocking.run(
-                lambda: {at for at in paths if pending_at(at) is not None}
-            )
+            paths = [transfer.path for transfer in transfers.downloads]
+            pending = await blocking.run(self._ledger.pending_among, paths)
             transfers.downloads.cancel_except(pending)
 
     def _record_equal_paths(self, plan: Plan) -> None:

@@ -283,14 +283,14 @@ def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
     a.create_files("shop/.env")
     plan = _PlanBuilder.build
 
-    def copy_on(self: _PlanBuilder) -> object:
+    def copy_on(self: _PlanBuilder, **options: bool) -> object:
         while (
             RULES not in a.names or (a.path / "shop").stat().st_ctime_ns <= self._context.began_ns
         ):
             a.write("rules", ".env\n")
             a.move("rules", RULES)
         monkeypatch.setattr(_PlanBuilder, "build", plan)
-        return plan(self)
+        return plan(self, **options)
 
     monkeypatch.setattr(_PlanBuilder, "build", copy_on)
     monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 0.1)

@@ -5,7 +5,6 @@ ignored, and postpones the steps that must wait (`model.waits`). Blocking.
 """
 
 from collections.abc import Container, Iterator, Mapping
-from functools import partial
 
 import msgspec
 from msgspec.structs import replace
@@ -46,12 +45,10 @@ class PlanResult(msgspec.Struct, frozen=True):
 
     Attributes:
         skipped: Paths whose remote changes are ignored or blocked by a placeholder.
-        withheld: Local changes that are not uploaded until the user releases them.
     """
 
     plan: Plan
     skipped: set[str]
-    withheld: Container[str]
 
 
 def build_plan(
@@ -60,37 +57,15 @@ def build_plan(
     context: PassContext,
     changes: Changes,
     verified: VerifiedChanges,
+    *,
+    waits_briefly: bool,
 ) -> PlanResult:
-    """Return the plan for the verified changes."""
-    return _PlanBuilder(pair, scan_scope, context, changes, verified).build()
+    """Return the plan for the verified changes.
 
-
-def postpone_unsettled(
-    pair: SyncPair,
-    scan_scope: ScanScope,
-    context: PassContext,
-    local_changes: Mapping[str, LocalChange],
-    planned: PlanResult,
-) -> None:
-    """Postpone the steps that wait briefly, for a program or for new ignore rules."""
-    plan, mount = planned.plan, pair.mount
-    if pair.may_upload:
-        changes = {
-            path: change for path, change in local_changes.items() if path not in planned.withheld
-        }
-        growing = pair.growing_directories.find_waits(
-            context, pair.clock, changes, scan_scope.paths, is_watching=pair.is_watching
-        )
-        if mount is not None:
-            plan.postpone(mount.find_unfinished_saves(changes))
-            if mount.is_out_of_space:  # only uploads can free the disk
-                growing = [replace(wait, covers=()) for wait in growing]
-        plan.postpone(growing)
-    if plan.downloads:
-        open_in_mount = () if mount is None else mount.paths_open_for_writing()
-        now = pair.clock.monotonic()
-        plan.postpone(pair.open_files.find_waits(context, plan, now, open_in_mount))
-    plan.postpone(ignore_files_first.wait_for_ignore_files(plan, pair.ledger))
+    Without ``waits_briefly`` it includes the steps that wait only for a program or for new rules.
+    """
+    builder = _PlanBuilder(pair, scan_scope, context, changes, verified)
+    return builder.build(waits_briefly=waits_briefly)
 
 
 class _PlanBuilder:
@@ -112,7 +87,7 @@ class _PlanBuilder:
         self._changes = changes
         self._verified = verified
 
-    def build(self) -> PlanResult:
+    def build(self, *, waits_briefly: bool) -> PlanResult:
         pair, options, status = self._pair, self._options, self._verified.status
         # Each path is removed from this copy once it is planned or postponed.
         local_changes = dict(self._verified.local.changes)
@@ -140,11 +115,21 @@ class _PlanBuilder:
             planner.add_path(
                 path, change.synced or status.resurrected.get(path), change, UNCHANGED
             )
-        plan = planner.finish(partial(withheld.withhold_uploads, pair.root.path, withheld_paths))
+        unfinished = self._find_still_written(withheld_paths) if waits_briefly else []
+        plan = planner.finish(
+            lambda steps: [
+                *withheld.withhold_uploads(pair.root.path, withheld_paths, steps),
+                *unfinished,
+            ]
+        )
         plan.postpone(status.waits)
         self._restrict_plan(plan)
         plan.postpone(self._find_exclusions(own_data))
-        return PlanResult(plan, skipped, withheld_paths)
+        if waits_briefly:
+            if plan.downloads:
+                plan.postpone(self._find_open_files(plan))
+            plan.postpone(ignore_files_first.wait_for_ignore_files(plan, self._ledger))
+        return PlanResult(plan, skipped)
 
     def _add_remote_changes(
         self,
@@ -242,6 +227,30 @@ class _PlanBuilder:
             plan.postpone(withhold_hidden(context, plan))
         if plan.uploads or plan.problems:
             plan.postpone(exclusions.block_uploads_to_private_folders(self._ledger, plan))
+
+    def _find_still_written(self, withheld_paths: Container[str]) -> list[Wait]:
+        """Return the waits of growing directories, and of unfinished saves in a mount."""
+        pair, scanned = self._pair, self._scan_scope.paths
+        if not pair.may_upload:
+            return []
+        changes = {
+            path: change
+            for path, change in self._verified.local.changes.items()
+            if path not in withheld_paths
+        }
+        growing = pair.growing_directories.find_waits(
+            self._context, pair.clock, changes, scanned, is_watching=pair.is_watching
+        )
+        if pair.mount is None:
+            return growing
+        if pair.mount.is_out_of_space:  # only uploads can free the disk
+            growing = [replace(wait, covers=()) for wait in growing]
+        return growing + pair.mount.find_unfinished_saves(changes)
+
+    def _find_open_files(self, plan: Plan) -> Iterator[Wait]:
+        pair = self._pair
+        in_mount = () if pair.mount is None else pair.mount.paths_open_for_writing()
+        return pair.open_files.find_waits(self._context, plan, pair.clock.monotonic(), in_mount)
 
     def _find_exclusions(self, remote_own_data: Mapping[str, str]) -> Iterator[Wait]:
         """Yield the excluded paths in the pass's scope, which would otherwise count as fixed."""
