@@ -24,9 +24,9 @@ from tests.folder.scenarios import (
     Person,
     PersonFactory,
     create_and_sync,
+    has_event,
     record_calls,
     sync,
-    wait_for_content,
     watching_all,
 )
 from tests.support.loops import until
@@ -63,8 +63,9 @@ async def test_a_watching_client_needs_no_request_for_content_or_versions(
             b.events.clear()
             text = f"{path} {len(scopes)}\n" * 500
             await client.put(f"{a.remote}/{path}", text.encode())
-            await wait_for_content(b, path, text)
-            await until(lambda: any(isinstance(one, Downloaded) for one in b.events))
+            # Polling the file could make its download wait for the reader, and for a later pass.
+            await until(lambda: has_event(b, Downloaded))
+            assert b.read(path) == text
     assert fetches == queries == []
 
 
