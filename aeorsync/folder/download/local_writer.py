@@ -618,7 +618,7 @@ def _assemble_file(download: Download, sources: ChunkReader) -> tuple[bytes, byt
         DamagedError: A chunk is missing or damaged.
         CorruptError: The size or hash of the file differs from what the server reported.
     """
-    parts, references = [], []
+    parts, sizes = [], []
     size = 0
     for wanted in split_chunk_ids(download.remote.chunks):
         plain = sources.get(wanted)
@@ -628,13 +628,13 @@ def _assemble_file(download: Download, sources: ChunkReader) -> tuple[bytes, byt
         if size > download.remote.size:
             raise CorruptError("the server lists more chunk data than the size of the file")
         parts.append(plain)
-        references.append(local.CHUNK_REFERENCE.pack(wanted, len(plain)))
+        sizes.append((wanted, len(plain)))
     data = b"".join(parts)
     if content_hash(data) != download.remote.content:
         raise CorruptError(
             "the content that the server sent does not match its hash; it was discarded"
         )
-    return data, b"".join(references)
+    return data, local.pack_chunk_list(sizes)
 
 
 def stage_download(folder: Directory, download: Download) -> StagedFile:

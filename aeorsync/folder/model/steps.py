@@ -276,14 +276,14 @@ class Plan(msgspec.Struct):
         self.copy_edits = [
             edit for edit in self.copy_edits if not (edit.kind in kinds and at(edit.path))
         ]
-        for path in (
-            list(filter(at, self.conflict_updates)) if Step.CONFLICT_UPDATE in kinds else ()
-        ):
-            del self.conflict_updates[path]
-            # Recording the path as equal would drop its remote change before the copies exist.
-            self.state_updates.pop(path, None)
-        for path in list(filter(at, self.state_updates)) if Step.STATE_UPDATE in kinds else ():
-            del self.state_updates[path]
+        if Step.CONFLICT_UPDATE in kinds:
+            for path in list(filter(at, self.conflict_updates)):
+                del self.conflict_updates[path]
+                # Recording the path as equal would drop its remote change before the copies exist.
+                self.state_updates.pop(path, None)
+        if Step.STATE_UPDATE in kinds:
+            for path in list(filter(at, self.state_updates)):
+                del self.state_updates[path]
 
     @property
     def needs_full_pass(self) -> bool:
