@@ -13,7 +13,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_requests import CommandError, print_response, send_request
+from aeorsync.cli.node_requests import CommandError, escape_json, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -158,7 +158,9 @@ def purge(
     verb = "are" if old_versions else "is"
     print_response(
         reply,
-        lambda _: _render_purge_result(where, done, state, f"{what} {verb}"),
+        lambda _: _render_purge_result(
+            where, escape_json(done), escape_json(state), f"{what} {verb}"
+        ),
         as_json=caller.as_json,
     )
     if not (caller.as_json or is_root):
