@@ -156,6 +156,7 @@ def out_of_sight_for_a_while(world: World, me: Person) -> Iterator[None]:
     me.key = world.servers.key_without(f"{TOP}/wages")
     world.log.append(f"{me.name} may not see wages any more, and removes that folder")
     world.sync(me)
+    _forget_unsent_changes(world, me, "wages/")
     me.lose("wages")
     world.sync(me)
     yield
@@ -196,6 +197,7 @@ def left_out_for_a_while(world: World, me: Person) -> Iterator[None]:
     world.share(me, "films/long.mp4")
     me.flags = ("--exclude", "films/")
     world.sync(me)
+    _forget_unsent_changes(world, me, "films/")
     me.lose("films")
     world.sync(me)
     yield
@@ -366,14 +368,22 @@ def _go_on_with(world: World, me: Person, home: Path) -> None:
     them then. So what was deleted or replaced and not sent yet may be back. On the first pass with
     new ones, so may be what others have deleted.
     """
-    shown, here = world.servers.shown(TOP), me.shown()
-    is_first = not any(home.iterdir())
-    for version in world.truth.versions:
-        is_unsent = version.end.endswith(f"by {me.name}") and version.place in shown
-        if is_unsent or (is_first and version.end and version.place in here - shown):
-            world.truth.contested.add(version.place[1])
+    _forget_unsent_changes(world, me)
+    if not any(home.iterdir()):
+        only_here = me.shown() - world.servers.shown(TOP)
+        ended = {version.place for version in world.truth.versions if version.end}
+        world.truth.contested.update(path for _, path in ended & only_here)
     me.home = home
     world.sync(me)
+
+
+def _forget_unsent_changes(world: World, me: Person, prefix: str = "") -> None:
+    """Let files return that a user deleted, replaced or renamed before the server learned it."""
+    shown = world.servers.shown(TOP)
+    for version in world.truth.versions:
+        is_unsent = version.end.endswith(f"by {me.name}") and version.place in shown
+        if is_unsent and version.place[1].startswith(prefix):
+            world.truth.contested.add(version.place[1])
 
 
 @kind
@@ -421,7 +431,9 @@ def backup_by_hard_links(world: World, me: Person) -> Iterator[None]:
         other.write(paths[1], world.text(other))
     world.sync(other)
     me.sync()
-    if changed := [path for path, was in tree(links).items() if was != before[path]]:
+    # The ledger is a database that is written in place, like that of any other program.
+    synced = {path: now for path, now in tree(links).items() if me.has(path)}
+    if changed := [path for path, now in synced.items() if now != before[path]]:
         world.wrong.append(f"changed in {me.name}'s backup: {', '.join(changed)}")
     world.sync(me)
 
@@ -518,7 +530,7 @@ def placeholders(world: World, me: Person) -> Iterator[None]:
     yield
     for path, stand_in in names.items():
         if me.at(stand_in).exists():
-            me.at(stand_in).unlink()
+            me.lose(stand_in)
             (world.base / stand_in.rpartition("/")[2]).rename(me.at(path))
     world.sync(me)  # who deletes one before a pass has seen it deletes no more than its stand-in
 
