@@ -138,7 +138,9 @@ class _Push:
         )
         self._resend_whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
-        self._read_lock = asyncio.Lock()
+        # Held while small files are read or a commit is recorded. Both make many short system
+        # calls, and two such threads would mostly pass the GIL back and forth.
+        self._short_calls_lock = asyncio.Lock()
         self._send_turns = asyncio.Semaphore(MAX_CONCURRENT_PIECES)
         self._may_send_ahead = self._has_more_batches = True
         self._started_batches: deque[CommitBatch] = deque()
@@ -278,10 +280,8 @@ class _Push:
             upload for upload in batch.uploads if upload.is_unread or _may_be_key(upload, batch)
         ]
         results = ReadResults()
-        # Threads that read small files only contend with each other, so let one read at a time.
-        read_lock = (
-            self._read_lock if batch.size < len(unread) * _SMALL_FILE_SIZE else nullcontext()
-        )
+        has_small_files = batch.size < len(unread) * _SMALL_FILE_SIZE
+        read_lock = self._short_calls_lock if has_small_files else nullcontext()
         if unread:
             async with read_lock:
                 results, keys = await blocking.run(self._read_and_detect_keys, unread)
@@ -484,8 +484,9 @@ class _Push:
         since: str | None,
     ) -> None:
         # `PassContext.mark_if_racy` still marks as racy what was saved just before the pass.
-        await blocking.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
-        self._report_committed(batch)
+        async with self._short_calls_lock:
+            await blocking.run(self._context.record_commit, op, rows, reply, since, is_racy=False)
+            self._report_committed(batch)
 
     async def _wait_until_recorded(self) -> None:
         """Wait until the last commit is recorded."""
