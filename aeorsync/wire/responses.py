@@ -25,7 +25,7 @@ class TrashEntry(msgspec.Struct, frozen=True, kw_only=True):
     """A deleted entry in the trash, which can be restored.
 
     Attributes:
-        reason: ``trash``, or ``moved`` if the entry is only the old name of a moved entry.
+        reason: ``deleted``, or ``moved`` if the entry is only the old name of a moved entry.
         size: The size in bytes; 0 for a folder.
         moved_to: The new path; None if the entry was deleted.
     """
@@ -64,7 +64,7 @@ class Difference(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         path: The changed path.
-        change_type: ``added``, ``modified`` or ``trash``.
+        change_type: ``added``, ``modified`` or ``deleted``.
         entry_type: The type of the current or deleted entry: 2 file, 3 folder, 8 symlink.
         content_type: The media type of a file, if known.
         size: The size in bytes.
