@@ -100,3 +100,15 @@ def test_indexing_is_not_idle(tmp_path: Path) -> None:
         assert [hit["entry"]["path"] for hit in node.get("/search", q="walrus")["items"]] == [
             "/zoo.txt"
         ]
+
+
+def test_a_purge_is_not_idle_before_all_nodes_have_completed_it(
+    relayed: tuple[Pair, Relay],
+) -> None:
+    (a, b), _ = relayed
+    a.put("/purged")
+    await_idle(a, b)
+    a.post("/system/purges", path="/purged")
+    await_idle(a, b)
+    (purge,) = b.get("/system/purges")["items"]
+    assert [node["done"] for node in purge["nodes"]] == [True, True]

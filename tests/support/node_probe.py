@@ -5,11 +5,12 @@ Standard input is a socket. For each byte that arrives, the probe replies with o
 The probe looks at where each task of the event loop is suspended. A task is busy unless it waits
 at a place that is listed here, so new background work counts as busy until it is added.
 Work that only a periodic timer starts counts from the moment when it begins. This applies to
-purges, rebalancing, fetching snapshot trees, the scan for exposed keys and device reports.
+rebalancing, fetching snapshot trees, the scan for exposed keys and device reports.
 
-The probe changes one thing: it restarts the sync interval of waiting peer connections. With a
-short interval on a busy machine, some pull would otherwise always be running. A periodic pull
-could also hide a lost notification.
+The probe changes two timers. It restarts the sync interval of waiting peer connections: with a
+short interval on a busy machine, some pull would otherwise always be running, and a periodic pull
+could hide a lost notification. It also keeps the pause between the steps of a purge at its
+minimum, because a busy machine would stretch it to a minute.
 """
 
 import asyncio
@@ -32,6 +33,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.connections import loops
 from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.members import version_cleanup
 from aeorsync.core.replication.topology import Topology
 from aeorsync.remote.peer import PeerClient
 from aeorsync.server import merging
@@ -76,7 +78,6 @@ _WAITING_PLACES: Final = {
     "_wait_for_stop_or_restart",
     "exchange_with_peers",
     "exposed_keys_loop.<locals>.loop",
-    "process_purges_periodically",
     "rewrite_future_versions_once",
     "scheduler_loop.<locals>.loop",
     "task_group",
@@ -118,6 +119,10 @@ def _is_joining_mesh(mesh: Any, **_: object) -> bool:
     return own is not None and own.topology is Topology.JOINING and has_synced
 
 
+def _has_purge_step_ahead(repository: Any, purging: Any, head: Any, **_: object) -> bool:
+    return repository.head.seq != head.seq and bool(purging._open.current())
+
+
 _HAS_DELAYED_WORK: Final[dict[str, Callable[..., object]]] = {
     "ConflictMerger.run": _has_conflicts_to_merge,
     "CycleReporter.run": lambda reporter, **_: reporter._has_some.is_set(),
@@ -132,6 +137,7 @@ _HAS_DELAYED_WORK: Final[dict[str, Callable[..., object]]] = {
     "RepairLoop._wait_until_due": lambda repairs, **_: (
         repairs._peer_asks and not repairs._ineffective_runs
     ),
+    "process_purges_periodically": _has_purge_step_ahead,
 }
 """The waiting places that also delay queued work. Each check receives the local variables."""
 
@@ -162,7 +168,8 @@ def _describe_work(task: "asyncio.Task[Any]") -> str | None:
             return None
         if check := _HAS_DELAYED_WORK.get(names[-1]):
             variables = dict(frames[-1].f_locals)
-            if not check(variables.pop("self"), **variables):
+            owner = [variables.pop("self")] if "self" in variables else []
+            if not check(*owner, **variables):
                 return None
     return " > ".join(names) or repr(task)
 
@@ -223,6 +230,7 @@ class _Probe:
                 finally:
                     del self._incoming[events]
 
+        version_cleanup._IDLE_FACTOR = 0  # type: ignore[misc]
         StartupGate.open = open_and_record  # type: ignore[assignment,method-assign]
         peer_events._generate_peer_events = count_sent  # type: ignore[assignment]
         PeerClient.stream_events = count_received  # type: ignore[assignment,method-assign]
