@@ -48,6 +48,7 @@ def run(folder: FolderProcess, *flags: str) -> Run:
     with told.open("wb") as log:
         command = folder.command("--json", *flags)
         process = subprocess.Popen(command, stdout=log, env=folder.environment)
+    peak = measuring.peak_mib_until_exit(process.pid)
     _, status, usage = os.wait4(process.pid, 0)
     took = time.perf_counter() - began
     process.returncode = os.waitstatus_to_exitcode(status)
@@ -57,7 +58,7 @@ def run(folder: FolderProcess, *flags: str) -> Run:
     outcome = json.loads(lines[-1])["outcome"]
     sent, received = outcome["bytes_sent"], outcome["bytes_received"]
     used = usage.ru_utime + usage.ru_stime
-    return Run(took, outcome["seconds"], usage.ru_maxrss / 1024, sent, received, used)
+    return Run(took, outcome["seconds"], peak, sent, received, used)
 
 
 def make_small(root: Path, count: int, seed: int = 11) -> None:

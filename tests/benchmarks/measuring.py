@@ -5,8 +5,10 @@ import http.client
 import os
 import random
 import re
+import select
 import sys
 import time
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -113,6 +115,19 @@ def process_peak_mib(pid: int) -> float:
     status = Path(f"/proc/{pid}/status").read_text()
     line = next(line for line in status.splitlines() if line.startswith("VmHWM"))
     return int(line.split()[1]) / 1024
+
+
+def peak_mib_until_exit(pid: int) -> float:
+    """Wait until a child exits, without reaping it, and return its peak resident memory.
+
+    The ``ru_maxrss`` of a child is never below the peak of the process that started it.
+    """
+    peak = 0.0
+    with os.fdopen(os.pidfd_open(pid), "rb") as exited:
+        while not select.select([exited], [], [], 0.02)[0]:
+            with suppress(StopIteration):  # it has just released its memory
+                peak = process_peak_mib(pid)
+    return peak
 
 
 def cpu_seconds(node: NodeProcess) -> float:

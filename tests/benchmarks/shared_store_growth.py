@@ -26,6 +26,7 @@ from tests.benchmarks.measuring import (
     WrongError,
     cpu_seconds,
     peak_mib,
+    peak_mib_until_exit,
     process_seconds,
     scaled,
 )
@@ -47,12 +48,11 @@ def move(folder: Path, flags: Sequence[str], note: "Note") -> str:
         process = subprocess.Popen(
             [*command, "--json", *flags], stdout=output, env={**os.environ, **KEYS}
         )
-    _, status, used = os.wait4(process.pid, 0)
-    process.returncode = os.waitstatus_to_exitcode(status)
-    if process.returncode:
+    peak = peak_mib_until_exit(process.pid)
+    if process.wait():
         raise WrongError(f"the move ended with {process.returncode}")
     note("move", time.perf_counter() - began, "s")
-    note("move: peak memory", used.ru_maxrss / 1024, "MiB", 300)
+    note("move: peak memory", peak, "MiB", 300)
     return str(json.loads(told.read_bytes())["root_key"])
 
 
