@@ -46,7 +46,7 @@ def coalesce(pieces: Iterable[bytes | memoryview]) -> Iterator[bytes | memoryvie
         yield b"".join(small)
 
 
-async def iterate_async(pieces: Sequence[bytes | memoryview]) -> AsyncIterator[bytes | memoryview]:
+async def iterate_async(pieces: Iterable[bytes | memoryview]) -> AsyncIterator[bytes | memoryview]:
     """Yield the pieces asynchronously."""
     for piece in pieces:
         yield piece

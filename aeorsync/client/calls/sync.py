@@ -487,7 +487,7 @@ class SyncCalls(BaseCalls):
         else:
             # Joining the pieces would copy each byte once more, into new memory.
             fields["Content-Length"] = str(size)
-            body = partial(iterate_async, list(coalesce((*pieces, END_FRAME))))
+            body = lambda: iterate_async(coalesce((*pieces, END_FRAME)))  # noqa: E731
         return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_TIMEOUT_S)
 
 

@@ -17,17 +17,18 @@ def read_wanted_chunks(
 ) -> tuple[list[Chunk], dict[str, AeorError]]:
     """Read the wanted chunks of some files, each chunk once. Blocking.
 
-    The chunks of the ``in_memory`` files are already in memory. Also returns the errors by path.
+    The chunks of the ``in_memory`` files are removed from there, so that they are not held both
+    plain and compressed. Also returns the errors by path.
     """
     chunks, failed, left = list[Chunk](), dict[str, AeorError](), set(wanted)
     with ParentDirectoryCache(root) as parents:
         for source in sources:
             packed = source.content.chunks if source.content else b""
-            if source.path in in_memory.data:
+            if in_memory.data.pop(source.path, None) is not None:
                 for name in local.chunk_ids(packed):
                     if name in left:
                         left.remove(name)
-                        chunks.append(compress_chunk(name, in_memory.chunks[name]))
+                        chunks.append(compress_chunk(name, in_memory.chunks.pop(name)))
             elif ranges := [
                 chunk_range for chunk_range in local.chunk_ranges(packed) if chunk_range.id in left
             ]:
