@@ -48,6 +48,7 @@ from tests.support.cycles import random_bytes
 from tests.support.folders import AheadClock
 from tests.support.loops import run
 from tests.support.memory_store import MemoryStore
+from tests.support.restricted.systems import is_marker
 from tests.support.synced_folders import Tree, _comparable_tree, tree
 from tests.tools.crashes.stories import Looks, Moment
 from tests.tools.disk.disk import RecordedDisk
@@ -274,21 +275,26 @@ class FolderStory:
         with as_before(moment.looks):
             self.make_up(server, base)
 
-    def make_up(self, server: Server, base: Path) -> None:
+    def make_up(self, server: Server, base: Path, *, may_have_markers: bool = False) -> None:
         """Make more passes, and see that all is as if the first had not been cut off.
+
+        ``may_have_markers`` allows the files that replace extended attributes of the folder.
 
         Raises:
             AssertionError: It is not.
         """
         folder, expected = base / "folder", self.expected
         self._settle(server, base)
-        _require_same(
-            dict(_comparable_tree(tree(folder))), dict(_comparable_tree(expected.folder))
-        )
+        entries = {
+            path: state
+            for path, state in tree(folder).items()
+            if not (may_have_markers and is_marker(path))
+        }
+        _require_same(dict(_comparable_tree(entries)), dict(_comparable_tree(expected.folder)))
         _require_same(server.tree(), expected.server)
         dots = server.dots()
         _require_same({path: dots.get(path) for path in expected.dots}, expected.dots)
-        litter = [path for path in folder.rglob("*") if temp_names.is_temp(path.name)]
+        litter = [path for path in entries if temp_names.is_temp(path.rpartition("/")[2])]
         assert not litter, litter
 
     def _settle(self, server: Server, base: Path) -> None:

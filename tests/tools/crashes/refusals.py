@@ -183,7 +183,7 @@ def refuse_pass(story: FolderStory, folder: Path, at: int, how: Refusal) -> set[
             again.server.sync(folder, uses_threads=True)
         refuser.is_mended = True
         again.require_old_or_new(folder / "folder")
-        again.make_up(again.server, folder)
+        again.make_up(again.server, folder, may_have_markers="setxattr" in refuser.was)
     return refuser.was
 
 
