@@ -119,8 +119,9 @@ def _is_joining_mesh(mesh: Any, **_: object) -> bool:
     return own is not None and own.topology is Topology.JOINING and has_synced
 
 
-def _has_purge_step_ahead(repository: Any, purging: Any, head: Any, **_: object) -> bool:
-    return repository.head.seq != head.seq and bool(purging._open.current())
+def _has_purge_step_ahead(repository: Any, purging: Any, head: Any, **names: object) -> bool:
+    has_new_commits = repository.head.seq != head.seq
+    return has_new_commits and not names["failures"] and bool(purging._open.current())
 
 
 _HAS_DELAYED_WORK: Final[dict[str, Callable[..., object]]] = {
