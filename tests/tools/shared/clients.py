@@ -84,6 +84,11 @@ class State:
         with self._lock:
             self._since = [self.now, *self._since[-1:]] if self._is_begun else [self.now]
 
+    def inherit(self, source: "State") -> None:
+        """Accept what a failover may have restored at the source of a move to this path."""
+        with self._lock:
+            self._since += source._since
+
     def found(self, content: Content) -> bool:
         """Somebody read it after a failover; returns whether it may be so."""
         with self._lock:
@@ -185,7 +190,7 @@ class Client(threading.Thread):
     @property
     def is_sure(self) -> bool:
         """Whether no failover has taken anything back since the present work began."""
-        return self._began == self.stage.failovers
+        return self._began == self.stage.failovers and self._began % 2 == 0
 
     def read(self, path: str, door: int | None = None) -> Content:
         """What a file has; whatever comes as a whole is right."""
@@ -299,6 +304,8 @@ class Writer(Client):
         self.states[path].begin(None)
         self.states[to].begin(content)
         self.write("PATCH", f"/files{path}", 200, json={"to": to})
+        if not self.is_sure:
+            self.states[to].inherit(self.states[path])
         self.states[path].end(None)
         self.states[to].end(content)
         return {path: None, to: content}
