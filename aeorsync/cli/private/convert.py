@@ -214,10 +214,12 @@ def _make_purge_callbacks(where: ServerPath, purges: "list[JsonOf[PurgedReply]]"
 
 def _remaining_plaintext(where: ServerPath, purges: "list[JsonOf[PurgedReply]]") -> Iterator[str]:
     """Wait for the nodes, then yield a line for everything that still holds plaintext."""
-    if purges:
-        purge.wait_for_purge(where.node, str(purges[-1]["id"]))
-    states = purge.fetch_purges(where.node)["items"]
-    nodes = (node for one in states if one["path"] == where.path for node in one["nodes"])
+    states = [
+        purge.wait_for_purge(where.node, state["id"])
+        for state in purge.fetch_purges(where.node)["items"]
+        if state["path"] == where.path and not all(node["done"] for node in state["nodes"])
+    ]
+    nodes = (node for state in states for node in state["nodes"])
     if pending := dict.fromkeys(
         purge.describe_pending_node(node) for node in nodes if not node["done"]
     ):

@@ -5,6 +5,7 @@ import shlex
 import pytest
 
 from aeorsync import Client
+from aeorsync.cli.files import purge as purge_command
 from aeorsync.client.private.conversion import Conversion
 from aeorsync.config.settings import Exit
 from aeorsync.errors import ConflictError
@@ -92,6 +93,23 @@ def test_an_interrupted_conversion_continues(run, client, docs, monkeypatch, ste
     run("private", "convert", "docs", docs, "--yes", code=Exit.LOCKED, AEORSYNC_PASSPHRASE="no")
     run("private", "convert", "docs", docs, "--yes")
     assert converted(client, docs).keys() == {"empty", "nothing", "run", "link", "late"}
+
+
+def test_a_repeated_conversion_waits_for_the_earlier_purge_too(run, docs, monkeypatch):
+    run("private", "convert", "docs", docs, "--yes")
+    fetch_purges, late_replies = purge_command.fetch_purges, iter(range(3))
+
+    def with_late_status(node):
+        """A node reports the newest of its completed purges first."""
+        reply = fetch_purges(node)
+        newest, *earlier = (state for state in reply["items"] if state["path"] == docs)
+        if earlier and (not newest["nodes"][0]["done"] or next(late_replies, None) is not None):
+            earlier[0]["nodes"][0].update(done=False, left="the content is being removed")
+        return reply
+
+    monkeypatch.setattr(purge_command, "fetch_purges", with_late_status)
+    assert told(run("private", "convert", "docs", docs, "--yes", "--json"))["remaining"] == []
+    assert list(late_replies) == []
 
 
 def test_a_file_written_just_before_the_purge_is_not_lost(run, client, docs, monkeypatch):
