@@ -1,5 +1,6 @@
 """A git repository that two machines sync, with alternating commits and git open on both."""
 
+import asyncio
 import os
 import shutil
 from pathlib import Path
@@ -8,7 +9,16 @@ import pytest
 
 from aeorsync.folder.model.events import Noted
 from aeorsync.folder.model.options import Options
-from tests.folder.scenarios import PULL, Person, PersonFactory, create_and_sync, sync
+from aeorsync.folder.plan import growing_directories
+from tests.folder.scenarios import (
+    PULL,
+    Person,
+    PersonFactory,
+    create_and_sync,
+    idle,
+    sync,
+    watching_all,
+)
 from tests.support.git import commit, commit_subjects, git
 from tests.support.synced_folders import tree
 
@@ -53,6 +63,21 @@ def b(a: Person, person: PersonFactory) -> Person:
     b = person("b", a.options)
     b.sync()
     return b
+
+
+@pytest.mark.parametrize("packs", [False, True])
+async def test_a_watched_repository_is_intact_as_soon_as_a_commit_or_git_gc_has_arrived(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, packs: bool
+) -> None:
+    # The objects and the first pack are in new directories, unlike the references.
+    monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 600.0)
+    async with watching_all(a):
+        await asyncio.to_thread(commit, a, "two")
+        if packs:
+            await asyncio.to_thread(git, a.path, "gc -q")
+        await idle(a)
+    await b.sync_async()
+    assert is_intact(b, "two", "one")
 
 
 @pytest.mark.parametrize("is_first", [True, False])

@@ -8,7 +8,9 @@ ignore file that covers it. A directory is *new* if nothing in it was ever synce
     while a file in it is written    at most `MAX_WRITING_S` after the last entry was added
 
 A renamed directory, or one with synced entries that were moved into it, is no copy and does not
-wait: the server learns of a move only if both of its halves arrive together.
+wait: the server learns of a move only if both of its halves arrive together. Nor does a new
+directory inside a synced ``.git``: the references and the deletions of ``git gc`` must not arrive
+before the objects.
 
 A single run waits only for a directory that changes during the run. A mount does not wait
 while its disk is full, because only uploads can free it.
@@ -28,6 +30,7 @@ from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.waits import Wait
+from aeorsync.folder.scan.program_files import GIT
 from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import files
@@ -132,7 +135,7 @@ def _group_by_new_directory(
                 tops[ancestor] = tops[local.parent(ancestor)] or (
                     "" if ledger.has_entries(ancestor) else ancestor
                 )
-        if top := tops[folder]:
+        if (top := tops[folder]) and GIT not in top.split("/")[:-1]:
             directories[top][path] = change.fingerprint
     return directories
 
