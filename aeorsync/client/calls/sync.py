@@ -6,7 +6,7 @@
 A chunk's ID is `core.hashing.chunk_id`. The receiver of a chunk verifies it.
 """
 
-from collections.abc import AsyncGenerator, Mapping, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping, Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
@@ -481,13 +481,16 @@ class SyncCalls(BaseCalls):
         self, path: str, *pieces: bytes | memoryview, may_repeat: bool = True
     ) -> Request:
         fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
-        body: bytes | Stream
+
+        def stream() -> AsyncIterator[bytes | memoryview]:
+            return iterate_async(coalesce((*pieces, END_FRAME)))
+
+        body: bytes | Stream = stream
         if (size := sum(map(len, pieces)) + len(END_FRAME)) < _MIN_STREAMED_SIZE:
             body = b"".join((*pieces, END_FRAME))
         else:
             # Joining the pieces would copy each byte once more, into new memory.
             fields["Content-Length"] = str(size)
-            body = lambda: iterate_async(coalesce((*pieces, END_FRAME)))  # noqa: E731
         return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_TIMEOUT_S)
 
 
