@@ -1,13 +1,15 @@
 """A synced copy is never readable by users who cannot read the original."""
 
 import os
+import threading
 from collections.abc import Iterable, Iterator
 from unittest.mock import patch
 
 import pytest
 
-from aeorsync.folder.disk.file_content import read_modes
+from aeorsync.folder.disk.file_content import ReadResults, read_files, read_modes
 from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.model.local import Fingerprint
 from tests.folder.scenarios import Person, create_and_sync, sync
 
 
@@ -90,3 +92,41 @@ def test_an_executable_that_is_recreated_during_upload_stays_executable(
         a.sync()
     sync(a, b)
     assert modes(b) == {"other": 0o644, "tool": 0o750}
+
+
+@pytest.mark.parametrize("changes_per_commit", [1, 100])
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_a_new_directory_that_is_deleted_during_its_upload_returns_neither_empty_nor_open(
+    a: Person, b: Person, changes_per_commit: int, *, is_recreated: bool
+) -> None:
+    def unpack() -> None:
+        a.write("keys/deep/one", "secret")
+        (a.path / "keys").chmod(0o700)
+
+    def delete_once_read(root: SafeRoot, paths: Iterable[str]) -> dict[str, int] | None:
+        if "keys" not in paths:
+            return read_modes(root, paths)
+        assert is_file_read.wait(30)
+        a.delete("keys")
+        remaining_modes = read_modes(root, paths)
+        if is_recreated:
+            unpack()
+        return remaining_modes
+
+    def note_read(root: SafeRoot, files: dict[str, Fingerprint]) -> ReadResults:
+        results = read_files(root, files)
+        is_file_read.set()
+        return results
+
+    is_file_read = threading.Event()
+    unpack()
+    with patch.multiple(
+        "aeorsync.folder.upload.push",
+        read_modes=delete_once_read,
+        read_files=note_read,
+        MAX_CHANGES_PER_COMMIT=changes_per_commit,
+    ):
+        a.sync()
+    sync(b, a, b)
+    expected = {"keys": 0o700, "deep": 0o755, "one": 0o644} if is_recreated else {}
+    assert (modes(a), modes(b)) == (expected, expected)

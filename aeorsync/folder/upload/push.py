@@ -138,6 +138,7 @@ class _Push:
         )
         self._resend_whole: set[str] = set()
         self._modes: dict[str, int] = {}  # of the files that were read, until they are committed
+        self._vanished: set[str] = set()  # uploads that were gone when their mode was read
         # Held while small files are read or a commit is recorded. Both make many short system
         # calls, and two such threads would mostly pass the GIL back and forth.
         self._short_calls_lock = asyncio.Lock()
@@ -444,6 +445,8 @@ class _Push:
         """Read the permission bits that are not known yet, and leave out what is gone by now.
 
         Without them the commit cannot say who may read or run a file that may be created again.
+        What was read in a directory that is gone is left out too. The server would create that
+        directory with default permissions, and the next pass would download it.
         """
         known, paths = self._modes, [upload.path for upload in batch.uploads]
         read = {path: known.pop(path) for path in paths if path in known}
@@ -452,7 +455,12 @@ class _Push:
         if modes is None:
             uploads = [one.with_mode(None, self._sources.get(one.path)) for one in batch.uploads]
             return msgspec.structs.replace(batch, uploads=uploads), None
-        gone = dict.fromkeys(set(paths) - modes.keys(), StaleError("it no longer exists"))
+        self._vanished |= set(paths) - modes.keys()
+        gone = {
+            upload.path: StaleError("it no longer exists")
+            for upload in (batch.uploads if self._vanished else ())
+            if not self._vanished.isdisjoint(path_and_ancestors(upload.path))
+        }
         modes |= read
         closed = [upload for upload in batch.uploads if upload.was_restricted]
         replaced = await blocking.run(self._find_replaced_paths, closed) if closed else set()
