@@ -16,8 +16,10 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.events import Conflicted, Settled
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.pair import ScanScope
+from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.stages import execute
+from aeorsync.folder.stages.execute import execute_steps
+from aeorsync.folder.upload import push
 from tests.folder.scenarios import (
     Person,
     PersonFactory,
@@ -186,6 +188,29 @@ def test_only_the_deleted_versions_of_a_conflict_are_discarded(
 def test_a_folder_with_a_conflict_can_be_renamed(a: Person, b: Person, c: Person) -> None:
     create_conflict(a, b, c, path="d/f.txt")
     b.move("d", "e")
+    sync(b, *(a, b, c) * 2)
+    for who in (a, b, c):
+        assert [name for name in who.names if name.startswith("d")] == []
+        assert set(who.all_contents) == {"by a", "by b", "by c"}
+
+
+def test_an_interrupted_rename_of_a_folder_with_a_conflict_leaves_nothing_behind(
+    a: Person, b: Person, c: Person
+) -> None:
+    async def execute_as_watcher(pair: SyncPair, context: PassContext, plan: Plan) -> None:
+        context.urgent_changes.is_set = True
+        await execute_steps(pair, context, plan)
+        context.remaining.has_remote_changes = False  # deferred paths may come first
+
+    create_conflict(a, b, c, path="d/f.txt")
+    b.move("d", "e")
+    renamed = ScanScope("local", frozenset({"d", "e"}), remote=False)
+    with (
+        patch.object(execute, "execute_steps", execute_as_watcher),
+        patch.object(push, "MAX_CHANGES_PER_COMMIT", 1),
+    ):
+        b.sync_scope(renamed)
+    b.sync_scope(renamed)
     sync(b, *(a, b, c) * 2)
     for who in (a, b, c):
         assert [name for name in who.names if name.startswith("d")] == []

@@ -27,10 +27,15 @@ async def execute_steps(pair: SyncPair, context: PassContext, plan: Plan) -> Non
         if not pair.is_watching:
             await merge_new_conflicts(context)
     # An edited copy is committed together with the conflict's winning version. `push` may
-    # replace that version, so it runs first.
+    # replace or delete that version, so it runs first. If it defers that step, the copy follows.
     if plan.copy_edits:
+        deferred = set(context.remaining.deferred)
+        edits = [edit for edit in plan.copy_edits if edit.path not in deferred]
+        context.remaining.deferred += [
+            edit.change.path for edit in plan.copy_edits if edit.path in deferred
+        ]
         deletes = pair.may_upload and pair.options.delete_remote
-        await push_copy_edits(context, plan.copy_edits, pushes=pair.may_upload, deletes=deletes)
+        await push_copy_edits(context, edits, pushes=pair.may_upload, deletes=deletes)
     if plan.conflict_updates:
         await update_conflict_copies(
             context,
