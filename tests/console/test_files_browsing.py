@@ -109,23 +109,34 @@ def test_keyboard_position_is_kept_if_a_preview_opens_before_the_next_frame(
     expect(last_row).to_be_focused()
 
 
-def test_only_visible_rows_are_rendered_and_scrolling_is_fast(large_folder: Page) -> None:
+def test_scrolling_renders_only_the_rows_that_come_into_view(large_folder: Page) -> None:
+    """This counts the work, because its CPU time varies by a factor of two between runs."""
     session = large_folder.context.new_cdp_session(large_folder)
     session.send("Performance.enable")
 
-    def spent() -> float:
-        """Return the page's CPU time in seconds. Frame time would depend on the machine."""
+    def count_layouts() -> float:
         metrics = session.send("Performance.getMetrics")["metrics"]
-        return next(one["value"] for one in metrics if one["name"] == "ThreadTime")
+        return next(metric["value"] for metric in metrics if metric["name"] == "LayoutCount")
 
-    box = large_folder.get_by_role("grid").bounding_box()
+    grid, steps, step_px = large_folder.get_by_role("grid"), 15, 600
+    rendered_rows = grid.evaluate_handle("""grid => {
+        const rows = new Set();
+        new MutationObserver(() => {
+            grid.querySelectorAll("[role=row]").forEach((row) => rows.add(row));
+        }).observe(grid, {childList: true, subtree: true});
+        return rows;
+    }""")
+    box = grid.bounding_box()
     assert box
     large_folder.mouse.move(box["x"] + 200, box["y"] + 200)
-    before, frames = spent(), 15
-    for _ in range(frames):
-        large_folder.mouse.wheel(0, 600)
+    layouts_before = count_layouts()
+    for _ in range(steps):
+        large_folder.mouse.wheel(0, step_px)
         large_folder.evaluate("new Promise(requestAnimationFrame)")
-    assert (spent() - before) / frames < 0.05
+    scrolled_rows = steps * step_px // ROW_HEIGHT
+    expect(large_folder.get_by_role("link", name=f"scan-{scrolled_rows:04}.txt")).to_be_visible()
+    assert count_layouts() - layouts_before <= 2 * steps
+    assert 0 < rendered_rows.evaluate("rows => rows.size") < 2 * scrolled_rows
     assert large_folder.get_by_role("row").count() < 60
     session.detach()
 
