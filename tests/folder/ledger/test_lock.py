@@ -8,8 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.errors import BusyError
+from aeorsync.errors import AeorError, BusyError
 from aeorsync.folder.ledger.lock import FolderLock
+from tests.folder.scenarios import Person
 
 HOLD_LOCK_SCRIPT = """
 import os, sys
@@ -63,3 +64,11 @@ def test_locking_succeeds_on_systems_without_ofd_locks(
     monkeypatch.delattr(fcntl, "F_OFD_SETLK")
     for _ in range(2):
         FolderLock(tmp_path, "cluster /docs")
+
+
+@pytest.mark.starts_process
+def test_the_library_raises_its_own_error_if_the_lock_file_cannot_be_created(a: Person) -> None:
+    a.write("f.txt", "text")
+    a.ledger = a.ledger.parent / "missing" / a.ledger.name
+    with pytest.raises(AeorError, match=r"missing.ledger\.sqlite3\.lock"):
+        a.sync()
