@@ -483,13 +483,13 @@ class SyncCalls(BaseCalls):
         fields = {"Content-Type": FRAMES_TYPE, "Accept": "application/json"}
 
         def stream() -> AsyncIterator[bytes | memoryview]:
+            # Joining the pieces would copy each byte once more, into new memory.
             return iterate_async(coalesce((*pieces, END_FRAME)))
 
         body: bytes | Stream = stream
         if (size := sum(map(len, pieces)) + len(END_FRAME)) < _MIN_STREAMED_SIZE:
             body = b"".join((*pieces, END_FRAME))
         else:
-            # Joining the pieces would copy each byte once more, into new memory.
             fields["Content-Length"] = str(size)
         return Request("POST", path, body, fields, may_repeat=may_repeat, idle_s=LONG_TIMEOUT_S)
 
