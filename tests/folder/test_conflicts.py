@@ -185,13 +185,18 @@ def test_only_the_deleted_versions_of_a_conflict_are_discarded(
     assert is_resolved(wanted, a, b)
 
 
+def assert_conflict_has_left_d(*people: Person) -> None:
+    sync(*people * 2)
+    for who in people:
+        assert [name for name in who.names if name.startswith("d")] == []
+        assert set(who.all_contents) == {"by a", "by b", "by c"}
+
+
 def test_a_folder_with_a_conflict_can_be_renamed(a: Person, b: Person, c: Person) -> None:
     create_conflict(a, b, c, path="d/f.txt")
     b.move("d", "e")
-    sync(b, *(a, b, c) * 2)
-    for who in (a, b, c):
-        assert [name for name in who.names if name.startswith("d")] == []
-        assert set(who.all_contents) == {"by a", "by b", "by c"}
+    sync(b)
+    assert_conflict_has_left_d(a, b, c)
 
 
 def test_an_interrupted_rename_of_a_folder_with_a_conflict_leaves_nothing_behind(
@@ -211,10 +216,24 @@ def test_an_interrupted_rename_of_a_folder_with_a_conflict_leaves_nothing_behind
     ):
         b.sync_scope(renamed)
     b.sync_scope(renamed)
-    sync(b, *(a, b, c) * 2)
-    for who in (a, b, c):
-        assert [name for name in who.names if name.startswith("d")] == []
-        assert set(who.all_contents) == {"by a", "by b", "by c"}
+    sync(b)
+    assert_conflict_has_left_d(a, b, c)
+
+
+def test_a_folder_with_a_conflict_that_is_renamed_again_during_its_upload_leaves_nothing_behind(
+    a: Person, b: Person, c: Person
+) -> None:
+    async def rename_and_execute(pair: SyncPair, context: PassContext, plan: Plan) -> None:
+        if "e/f.txt" in b.names:
+            b.move("e", "g")
+        await execute_steps(pair, context, plan)
+
+    create_conflict(a, b, c, path="d/f.txt")
+    b.move("d", "e")
+    with patch.object(execute, "execute_steps", rename_and_execute):
+        sync(b)
+    sync(b)
+    assert_conflict_has_left_d(a, b, c)
 
 
 def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(

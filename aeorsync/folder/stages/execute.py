@@ -8,7 +8,7 @@ from aeorsync.folder.conflicts import merge_new_conflicts, push_copy_edits, upda
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.download.local_writer import LocalWriter
 from aeorsync.folder.download.pull import pull
-from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.steps import ConflictCopyEdit, Plan
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan import deleted_directories
 from aeorsync.folder.upload.push import push
@@ -27,13 +27,9 @@ async def execute_steps(pair: SyncPair, context: PassContext, plan: Plan) -> Non
         if not pair.is_watching:
             await merge_new_conflicts(context)
     # An edited copy is committed together with the conflict's winning version. `push` may
-    # replace or delete that version, so it runs first. If it defers that step, the copy follows.
+    # replace or delete that version, so it runs first.
     if plan.copy_edits:
-        deferred = set(context.remaining.deferred)
-        edits = [edit for edit in plan.copy_edits if edit.path not in deferred]
-        context.remaining.deferred += [
-            edit.change.path for edit in plan.copy_edits if edit.path in deferred
-        ]
+        edits = _postpone_copies_with_their_files(context, plan)
         deletes = pair.may_upload and pair.options.delete_remote
         await push_copy_edits(context, edits, pushes=pair.may_upload, deletes=deletes)
     if plan.conflict_updates:
@@ -45,3 +41,24 @@ async def execute_steps(pair: SyncPair, context: PassContext, plan: Plan) -> Non
         )
     if last.downloads or last.local_deletes:
         await pull(context, last, pair.clock)
+
+
+def _postpone_copies_with_their_files(context: PassContext, plan: Plan) -> list[ConflictCopyEdit]:
+    """Leave a copy to the pass that will send its file. Return the edits to send now.
+
+    Sending the copy first would give the file a new version, which would survive its deletion. A
+    retried upload does not delay its copies, because a file can keep changing for hours.
+    """
+    remaining = context.remaining
+    deferred = set(remaining.deferred)
+    unsent = {delete.path for delete in plan.remote_deletes} - context.stats.synced_paths
+    retried = remaining.retry_paths & unsent
+    edits = []
+    for edit in plan.copy_edits:
+        if edit.path in deferred:
+            remaining.deferred.append(edit.change.path)
+        elif edit.path in retried:
+            remaining.retry_paths.add(edit.change.path)
+        else:
+            edits.append(edit)
+    return edits

@@ -131,6 +131,13 @@ class _Push:
         self._paths = {upload.path for upload in plan.uploads} | {
             delete.path for delete in plan.remote_deletes
         }
+        # They are not empty on the server until the copies have followed, later in this pass.
+        self._folders_of_leaving_conflicts = {
+            folder
+            for edit in plan.copy_edits
+            if edit.path in self._paths
+            for folder in path_and_ancestors(edit.path)
+        }
         self._moves = plan.find_moves()
         self._sources = plan.move_sources(self._moves)
         self._progress = ProgressCounter(
@@ -456,7 +463,7 @@ class _Push:
             uploads = [one.with_mode(None, self._sources.get(one.path)) for one in batch.uploads]
             return msgspec.structs.replace(batch, uploads=uploads), None
         self._vanished |= set(paths) - modes.keys()
-        gone = {
+        left_out = {
             upload.path: StaleError("it no longer exists")
             for upload in (batch.uploads if self._vanished else ())
             if not self._vanished.isdisjoint(path_and_ancestors(upload.path))
@@ -470,7 +477,8 @@ class _Push:
             )
             for one in batch.uploads
         ]
-        return self._without_failed(msgspec.structs.replace(batch, uploads=uploads), gone), modes
+        batch = msgspec.structs.replace(batch, uploads=uploads)
+        return self._without_failed(batch, left_out), modes
 
     def _find_replaced_paths(self, uploads: list[Upload]) -> set[str]:
         """Return the paths where another file has replaced the synced one. Blocking."""
@@ -572,7 +580,7 @@ class _Push:
         if delete and delete.kind is Kind.DIRECTORY and isinstance(error, BadRequestError):
             # The remote directory is not empty. If a retry changes nothing, it stays.
             self._context.remaining.retry_paths.add(path)
-            if path in self._context.tries:
+            if path in self._context.tries and path not in self._folders_of_leaving_conflicts:
                 self._denied.add(path)
                 self._context.report(Noted(path, _NOT_EMPTY_REMOTELY_MESSAGE))
             return
