@@ -159,7 +159,7 @@ class FolderSync:
             RootGoneError: The folder does not exist or was replaced by another one.
             BusyError: Another process is syncing this folder.
             CorruptError: The ledger is damaged.
-            StartupError: The lock file beside the ledger cannot be created.
+            LockFileError: The lock file beside the ledger cannot be created.
         """
         try:
             await blocking.run(self._open)
@@ -522,11 +522,7 @@ class FolderSync:
                 if not (ledger.exists() or folder.exists()):
                     folder = ledger.with_name("empty")
                     folder.mkdir()
-            try:
-                held.callback(PairLock(lock_path(ledger)).release)
-            except OSError as error:
-                text = f"cannot create {lock_path(ledger)}: {error.strerror}. Nothing was changed"
-                raise StartupError(text, 1) from error
+            held.callback(PairLock(lock_path(ledger)).release)
             self._pair = self._make_pair(folder, held.enter_context(Ledger(ledger)))
             held.enter_context(self._pair.root)
             self._resources = held.pop_all()

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.core.hashing import content_hash
-from aeorsync.errors import BusyError
+from aeorsync.errors import AeorError, BusyError
 from aeorsync.runtime.system import locks
 from aeorsync.runtime.system.interface.locks import DirectoryClaimedError, DirectoryLock
 
@@ -46,12 +46,20 @@ def lock_path(ledger: Path) -> Path:
     return ledger.with_name(f"{ledger.name}.lock")
 
 
+class LockFileError(AeorError, OSError):
+    """A lock file cannot be created. A watching client retries, as after other disk errors."""
+
+
 class PairLock:
     """Held from `__init__` to `release`, or until the process ends in any way."""
 
     def __init__(self, path: Path) -> None:
         """Take the lock on a file, which is created; `BusyError` if another process has it."""
-        self._handle = locks.open_lock_file(path)
+        try:
+            self._handle = locks.open_lock_file(path)
+        except OSError as error:
+            text = f"cannot create {path}: {error.strerror}. Nothing was changed"
+            raise LockFileError(text) from error
         try:
             is_acquired = locks.try_lock(self._handle)
         except OSError as error:

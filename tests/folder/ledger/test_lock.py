@@ -8,8 +8,12 @@ from pathlib import Path
 
 import pytest
 
+from aeorsync.cli.sync.failures import exit_code, is_permanent
 from aeorsync.errors import AeorError, BusyError
 from aeorsync.folder.ledger.lock import FolderLock
+from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.folder.model.events import Cause
+from aeorsync.folder.watch.retry import cause_of
 from tests.folder.scenarios import Person
 
 HOLD_LOCK_SCRIPT = """
@@ -70,5 +74,8 @@ def test_locking_succeeds_on_systems_without_ofd_locks(
 def test_the_library_raises_its_own_error_if_the_lock_file_cannot_be_created(a: Person) -> None:
     a.write("f.txt", "text")
     a.ledger = a.ledger.parent / "missing" / a.ledger.name
-    with pytest.raises(AeorError, match=r"missing.ledger\.sqlite3\.lock"):
+    with pytest.raises(AeorError, match=r"missing.ledger\.sqlite3\.lock") as raised:
         a.sync()
+    # A watching client waits for the disk, and a single run fails.
+    assert not is_permanent(raised.value, FolderRecord(a.ledger.parent))
+    assert (cause_of(raised.value), exit_code(raised.value)) == (Cause.DISK, 1)
