@@ -11,6 +11,7 @@
     a deletion              -                         count it, since it has no content
     no longer exists        unchanged                 delete the copy: the conflict is resolved
     no longer exists        edited                    `push_copy_edits` uploads it as a version
+    the server never saw it any                       the same: the server has lost that version
 
 A conflict copy is never uploaded as a separate file, and each version has at most one copy.
 
@@ -58,6 +59,7 @@ from aeorsync.folder.upload.large_files import report_rejected, upload_missing_c
 from aeorsync.runtime import blocking
 from aeorsync.runtime.system import files
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
+from aeorsync.wire.sync import ClientVersion
 
 _REJECTION_ERRORS: Final = (
     BadRequestError,
@@ -157,12 +159,34 @@ class _ConflictCopyUpdater:
             or await self._write_copy(loser)
             for loser in filter(needs_copy, self._losers)
         ]
-        is_done = await blocking.run(self._delete_obsolete_copies, obsolete) and all(names)
+        unseen = [path for path, copy in obsolete.items() if await self._keep_unseen(path, copy)]
+        superseded = {path: copy for path, copy in obsolete.items() if path not in unseen}
+        is_done = await blocking.run(self._delete_obsolete_copies, superseded)
+        is_done = is_done and all(names) and not unseen
         was_conflicted = await blocking.run(self._record_conflict, is_done=is_done)
         if self._losers:
             self._context.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
         elif was_conflicted:
             self._context.report(Settled(self._path))
+
+    async def _keep_unseen(self, path: str, copy: ConflictCopy) -> bool:
+        """Whether the server has yet to see the version of a copy that it does not list.
+
+        If the server has lost the version, the copy counts as edited, and is uploaded again.
+        """
+        if not copy.version:
+            return False
+        context, remote_path = self._context, self._context.scope.absolute(self._path)
+        status = await context.server.version_status(
+            {remote_path: ClientVersion(copy.version, copy.etag)}
+        )
+        if status.past or status.stands or status.hidden:
+            return False
+        if not status.late:
+            edited = replace(copy, content=b"", fingerprint=copy.fingerprint._replace(ctime_ns=0))
+            await blocking.run(context.ledger.add_copy, path, edited)
+            context.remaining.retry_paths.add(path)
+        return True
 
     def _record_conflict(self, *, is_done: bool) -> bool:
         """Record whether the path is in conflict. Return whether it was in conflict before."""

@@ -478,3 +478,16 @@ def test_a_directory_that_a_change_on_a_lagging_node_brought_back_can_be_deleted
     loop.run(pull(late, host))
     sync(a, b, a)
     assert a.names == b.names == ["other"]
+
+
+def test_a_conflict_copy_that_the_server_lost_is_uploaded_again(
+    a: InProcessPerson, b: Person
+) -> None:
+    create_and_sync(a, b, "x")
+    a.loop.run(a.host.back_up())
+    a.write("x", "from a")
+    b.write("x", "from b")
+    sync(a, b, a)
+    a.loop.run(a.host.restore_backup())
+    sync(a, a, b, a, b)
+    assert a.all_contents == b.all_contents == ["from a", "from b"]
