@@ -204,6 +204,12 @@ class OverloadedError(AeorError):
         self.details["retryable"] = True
 
 
+class ItemMovedError(ConflictError):
+    """A path no longer holds the file or folder that the client expects there."""
+
+    code = "ITEM_MOVED"
+
+
 class StaleError(AeorError):
     """The head changed between reading and committing, or is behind. Read again and retry."""
 

@@ -29,7 +29,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from aeorsync.api import blobs, commits, conflicts, events
+from aeorsync.api import blobs, commits, conflicts, events, items
 from aeorsync.api.accounts import (
     device_revocation,
     devices,
@@ -37,6 +37,7 @@ from aeorsync.api.accounts import (
     keys,
     logins,
     people,
+    suspensions,
     users,
 )
 from aeorsync.api.cluster import (
@@ -127,11 +128,11 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
             timelines,
             changes_since,
         ),
-        *(diff, seen_versions, chunks, push, comparisons, peers, cycles, status),
+        *(diff, seen_versions, items, chunks, push, comparisons, peers, cycles, status),
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
-        *(addresses, port_mapping),
+        *(addresses, port_mapping, suspensions),
         *(
             metrics,
             stats,

@@ -123,6 +123,7 @@ async def get_chunking_config(call: Call) -> Json[ConfigReply]:
             origins=True,
             confirmations=True,
             merges=True,
+            items=True,
         )
     )
 

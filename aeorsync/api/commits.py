@@ -60,7 +60,7 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import blocking
-from aeorsync.storage.changes import origins
+from aeorsync.storage.changes import expectations, origins
 from aeorsync.storage.changes.batch import (
     Batch,
     DeleteChange,
@@ -76,6 +76,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Head, StoredChunk
+from aeorsync.storage.tree.items import Reference
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire import limits
 from aeorsync.wire.blobs import (
@@ -97,6 +98,7 @@ _PARSED_HEADER_FACTOR = 4
 _ARRAY_HEADER_SIZES = {b"\xdc": 3, b"\xdd": 5}
 """The first byte of a msgpack array, and the offset at which its length field ends."""
 _decode: Callable[[bytes], CommitRequest] = msgspec.msgpack.Decoder(CommitRequest).decode
+_EXPECTATIONS_PER_CHANGE = 4
 _SNIFF_BATCH_SIZE = 64
 """Number of chunks that are read at a time to detect media types."""
 
@@ -222,6 +224,7 @@ class CommitChunks:
             raise BadRequestError("there is nothing to commit")
         _check_change_count(count)
         _check_change_count(len(request.origins))
+        _check_change_count(len(request.expects) // _EXPECTATIONS_PER_CHANGE)
         for file in request.files:
             try:
                 plan, kind = _file_plan(file), _declared_media_type(file)
@@ -580,12 +583,29 @@ class _CommitOperation:
 
     def run(self, draft: Draft) -> Outcome:
         """Make the changes in the writer thread; see `storage.changes.origins`."""
+        access, links = self.changes.access, self.node.accounts.public_links
+        stated = {paths.parse(text): created for text, created in self.request.expects.items()}
+        references = [Reference(path, one) for path, one in stated.items() if one is not None]
+        files = (put.path for put in self.changes.puts)
         outcome = origins.apply_batch_with_origins(
-            draft, self.node.accounts.public_links, self.changes, self.origins
+            draft,
+            self.changes,
+            self.origins,
+            expectations.check(draft, references, files, access) if references else {},
+            lambda directory: links.suspend_inside(draft, directory, access),
         )
         covers_all = all(done.is_alone for done in outcome.puts)
         self.draft = draft if covers_all and self._is_client_at_head(draft) else None
         self.reply = _commit_reply(self.node, outcome, len(self.request.files))
+        if stated:
+            directories = [*stated, *(done.path for done in outcome.folders)]
+            created = {
+                path: visible.winner.created
+                for path in directories
+                if access.may_list(path) and (visible := draft.live(path))
+            }
+            created |= {one.path: one.version.created for one in outcome.puts[::-1] if one.version}
+            self.reply = msgspec.structs.replace(self.reply, created=created)
         self.response = json_response(self.reply)
         return outcome
 

@@ -112,8 +112,8 @@ class ReaderFilter(msgspec.Struct, frozen=True):
         if step.key is None or not move_records.is_record(step.key) or step.entry is None:
             return False
         filters = self.wanted, self.peer_scope.filter
-        others = (version.target for version in step.entry.versions)
-        return not all(one.passes(path) for path in others for one in filters)
+        named = (move_records.named_paths(step.key, version) for version in step.entry.versions)
+        return not all(one.passes(path) for paths in named for path in paths for one in filters)
 
 
 def key_matches_filter(wanted: Filter, key: bytes) -> bool:

@@ -7,9 +7,10 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.core.versions import Kind
+from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Outcome, Phase, Problem, ProblemReason, Progress, Report
@@ -258,9 +259,21 @@ class PassContext(msgspec.Struct):
             expected = self._expected_changes(sent, reply, states) if cursor is None else {}
             journal.unreported_changes.update({path: expected.get(path) for path in states})
             self.record_scanned_as_synced(states)
+            self._record_identities(states, reply)
             journal.unconfirmed_commits.remove([op])
             if cursor is not None:
                 journal.cursor = cursor
+
+    def _record_identities(self, sent: Iterable[str], reply: CommitReply) -> None:
+        if reply.created is msgspec.UNSET:
+            self.ledger.items.remove(sent)  # the server reports them with its next changes
+            return
+        identities = {
+            path: Identities(created, created)
+            for remote_path, created in reply.created.items()
+            if (path := self.scope.relative(remote_path)) is not None and 0 <= created < MAX_SIZE
+        }
+        self.ledger.items.store(identities)
 
     def _expected_changes(
         self,
@@ -324,6 +337,9 @@ class PassContext(msgspec.Struct):
             ]
             self.ledger.journal.tombstones.add(deleted_states, self.began_ns)
             self.ledger.forget(gone)
+            self.ledger.items.remove(gone)
+            directories = {path for path, synced in states.items() if is_folder(synced)}
+            self.ledger.items.adopt_synced(states.keys() - directories, directories)
             if self.save_bases is not None:
                 self.save_bases.record_replacements(states)
             self.ledger.record_synced(

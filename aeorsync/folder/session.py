@@ -82,6 +82,7 @@ _MODULES_FOR_CHANGES: Final = (
     "aeorsync.client.calls.inline",
     "aeorsync.folder.plan.git_merge",
     "aeorsync.folder.stages.execute",
+    "aeorsync.folder.stages.follow",
 )
 """The modules that a pass imports only when it finds changes."""
 _MAX_STORED_PROBLEMS: Final = 1000
@@ -100,12 +101,14 @@ class Status(msgspec.Struct, frozen=True):
         waiting: Number of remote changes that are not applied yet, excluding ignored paths.
         last_pass: End of the last full pass that reached the server, in milliseconds since the
             Unix epoch, or 0 if there was none.
+        moved_to: The server's path of the folder, if it was moved away from the configured one.
     """
 
     conflicts: tuple[Conflicted, ...] = ()
     problems: tuple[Problem, ...] = ()
     waiting: int = 0
     last_pass: int = 0
+    moved_to: str | None = None
 
 
 class FolderSync:
@@ -210,8 +213,8 @@ class FolderSync:
         from aeorsync.folder.watch.confirmations import poll_confirmations  # noqa: PLC0415
         from aeorsync.folder.watch.triggers import (  # noqa: PLC0415
             PassTriggers,
+            listen_to_current_path,
             listen_to_folder,
-            listen_to_server,
         )
 
         # Loaded now: the first change must not wait for them, and an upgrade may replace them.
@@ -227,7 +230,7 @@ class FolderSync:
             meter = ProgressMeter(pair.transfers, report, triggers, watch.paths_being_written)
             await task_group(
                 listen_to_folder(watch, pair.root, pair.ledger, triggers),
-                listen_to_server(self.client, pair.scope, triggers),
+                listen_to_current_path(pair, triggers),
                 self._rescan_after_releases(triggers),
                 poll_confirmations(pair, triggers),
                 self._sync_continuously(triggers, meter, retry or Retry(report)),
@@ -261,6 +264,7 @@ class FolderSync:
                 ),
                 ledger.count_pending() if waiting is None else waiting,
                 ledger.journal.last_full_pass_ms or 0,
+                ledger.journal.moved_to,
             )
 
     # A single run
@@ -551,7 +555,7 @@ class FolderSync:
             tag = ledger.journal.tag = content_hash(name.encode()).hex()[:8]
         chunking = PLAIN if self._private is None else self._private.key
         root = SafeRoot(folder, tag, identity.stored_id(ledger), chunking)
-        scope = RemoteScope.from_path(self.remote_path)
+        scope = RemoteScope.from_path(ledger.journal.moved_to or self.remote_path)
         transfers = TransferManager(self._clock, self._max_rate)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.
         clock = self._clock if self.options.dry_run else DiskClock(root, self._clock)

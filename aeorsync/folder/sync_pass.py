@@ -4,6 +4,7 @@ Each side is compared with the *synced state*, which the ledger stores for every
 run in this order, and each takes the result of those before it:
 
     collect    scans the folder and reads the remote changes (`stages.collect`)
+    follow     renames moved items as a whole, and then collects again (`stages.follow`)
     verify     corrects changes that are stale, lost or hidden from this user (`stages.verify`)
     plan       chooses the steps, and postpones those that wait (`stages.planning`)
     guard      holds mass deletions until the user decides (`plan.deletion_guard`)
@@ -25,6 +26,7 @@ plan needs and keeps only their hashes. The upload reads the files again.
 
 from collections.abc import Container, Iterable
 from contextlib import nullcontext
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -45,6 +47,9 @@ from aeorsync.folder.stages import planning
 from aeorsync.folder.stages.collect import ChangeCollector, Changes
 from aeorsync.folder.stages.verify import VerifiedChanges, verify_changes
 from aeorsync.runtime import blocking
+
+_MAX_MOVE_ROUNDS: Final = 20
+"""Moves that depend on each other need one round each. Further ones wait for the next pass."""
 
 
 class SyncPass:
@@ -120,11 +125,10 @@ class SyncPass:
 
     async def _run_stages(self) -> bool:
         """Run the stages, and return whether a full pass has to follow."""
-        pair, scan_scope, context = self._pair, self._scan_scope, self._context
-        collector = ChangeCollector(pair, scan_scope, context)
-        changes = await collector.run()
+        collector, changes = await self._collect_and_follow()
         if changes is None:  # the ignore rules or exclusions changed, so the scan is incomplete
             return True
+        pair, scan_scope, context = self._pair, self._scan_scope, self._context
         verified = await verify_changes(pair, scan_scope, context, changes, collector.scan)
         planned = await blocking.run(self._plan, changes, verified)
         if planned is None:
@@ -158,6 +162,24 @@ class SyncPass:
         if pair.mount is not None:
             await pair.mount.finish_pass(context, plan, is_full=scan_scope.paths is None)
         return plan.needs_full_pass or may_end_hold
+
+    async def _collect_and_follow(self) -> tuple[ChangeCollector, Changes | None]:
+        """Collect the changes until no item moves. They are None if a full pass must follow."""
+        pair, context, attempted = self._pair, self._context, set[tuple[str, str]]()
+        collector = ChangeCollector(pair, self._scan_scope, context)
+        for _ in range(_MAX_MOVE_ROUNDS):
+            changes = await collector.run()
+            if changes is None or not changes.may_have_moves:
+                return collector, changes
+            from aeorsync.folder.stages.follow import follow_moves  # noqa: PLC0415  # slow to load
+
+            scan_scope = await follow_moves(
+                pair, self._scan_scope, context, changes, collector.read_remote, attempted
+            )
+            if scan_scope is None:
+                return collector, changes
+            self._scan_scope, collector = scan_scope, ChangeCollector(pair, scan_scope, context)
+        return collector, None
 
     def _plan(self, changes: Changes, verified: VerifiedChanges) -> planning.PlanResult | None:
         """Return the plan, or None if applying renames has made it out of date. Blocking."""

@@ -21,6 +21,7 @@ from aeorsync.errors import AeorError, DeniedError, NotFoundError, ReadOnlyError
 from aeorsync.folder.disk import names, temp_names
 from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.model import local
+from aeorsync.folder.moves import mounted
 from aeorsync.folder.on_demand.rewrites import (
     NewDirectory,
     Rewrite,
@@ -127,11 +128,7 @@ class Namespace:
             self._nodes.move(parent, name, new_parent, new_name)
 
         async def rename_remotely() -> None:
-            path, new_path, online = check()
-            moves = {one: new_path + one[len(path) :] for one in online}
-            await self._move_on_server(path, new_path, moves)
-            async with self._overlay.changing(holds_gate=True):
-                rename_locally(path, new_path)
+            await self._rename_on_both_sides(*check(), rename_locally)
 
         for _ in range(_STALE_TRIES):
             async with self._overlay.changing():
@@ -149,6 +146,24 @@ class Namespace:
             else:
                 return await self._on_server(rename_remotely)
         raise os_error(errno.EBUSY)
+
+    async def _rename_on_both_sides(
+        self,
+        path: str,
+        new_path: str,
+        online: list[str],
+        rename_locally: Callable[[str, str], None],
+    ) -> None:
+        moves = {file: new_path + file[len(path) :] for file in online}
+        context = await self._on_demand.new_context()
+        is_whole = path not in moves and await mounted.send_rename(context, path, new_path)
+        if not is_whole:
+            await self._move_on_server(path, new_path, moves)
+        async with self._overlay.changing(holds_gate=True):
+            rename_locally(path, new_path)
+        if is_whole:
+            await mounted.record_rename(context, path, new_path)
+            self._update_readers({target: target for target in moves.values()})
 
     def _online_files_at(self, path: str, entry: Entry) -> list[str]:
         if not isinstance(entry, os.stat_result):
@@ -311,7 +326,10 @@ class Namespace:
             # A full pass finds out what was committed, and creates the new directories.
             self._on_demand.report_changes([(FileChange.EVERYTHING, "")])
             raise
-        targets = {one.source: one.target for one in rewrites}
+        self._update_readers({one.source: one.target for one in rewrites})
+
+    def _update_readers(self, targets: Mapping[str, str]) -> None:
+        """Let open online-only files read their versions at the ``targets`` of their paths."""
         for handle in self._nodes.handles.values():
             target = targets.get(handle.node.find_path() or "")
             if target and handle.reader and handle.online:

@@ -57,6 +57,7 @@ class PlainRepository:
         self.dry_run = self._writer.dry_run
         self.run_detached = self._writer.run_detached
         self.add_commit_listener = self._writer.add_commit_listener
+        self.add_closing_step = self._writer.add_closing_step
         self.watch_records = self._writer.watch_records
         self.watch_private_folders = self._writer.watch_private_folders
 

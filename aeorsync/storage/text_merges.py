@@ -123,7 +123,8 @@ def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = Fals
     order = lineage.merge_order(sides)
     if order is None and is_note(path) and lineage.are_new_files(sides):
         return MergePlan(path, entry, sides, [], [])
-    if order is None:
+    # A file that took the name of another one continues its versions, but not its text.
+    if order is None or len({side.created for side in sides}) > 1:
         raise refusal_error(path, Refusal.NO_ANCESTOR)
     if any(one.content.size > MAX_MERGE_SIZE for one in order.ancestors):
         raise refusal_error(path, Refusal.TOO_LARGE)

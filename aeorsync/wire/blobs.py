@@ -45,6 +45,8 @@ class ConfigReply(msgspec.Struct, frozen=True):
         exact_modes: Whether the files of a commit may have ``exact_mode``.
         confirmations: Whether the deletions of a commit may have ``confirmed``.
         merges: Whether the files of a commit may have ``merged``.
+        items: Whether a commit may have ``expects``, items can be located and moved by their
+            identity, and rules can ``follow`` them.
     """
 
     hash_algorithm: str
@@ -59,6 +61,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
     exact_modes: bool = False
     confirmations: bool = False
     merges: bool = False
+    items: bool = False
 
 
 class CheckRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -256,6 +259,9 @@ class CommitRequest(
         since_root_hash: The ``root_hash`` up to which the sender has followed the changes.
         origins: The entries that were moved, or are new under an old name. Any other write is an
             edit.
+        expects: By path, the identities of the files that the commit edits and of the folders that
+            it writes into; null if the sender does not know it. If one has moved or was replaced,
+            the commit is refused with 409.
     """
 
     deletes: list[CommitDelete] = []
@@ -266,6 +272,7 @@ class CommitRequest(
     op: Annotated[str, msgspec.Meta(max_length=MAX_OP_ID_LENGTH)] = ""
     since_root_hash: str | None = None
     origins: list[CommitOrigin] = []
+    expects: dict[str, int | None] = {}
 
 
 @schema_name("Committed")
@@ -297,6 +304,8 @@ class CommitReply(msgspec.Struct, frozen=True, kw_only=True):
             request the changes: without ``since_root_hash``, after changes by others, or after a
             conflict.
         above: The parent folders that were created implicitly; sent only with ``root_hash``.
+        created: The identities of the written and expected paths; sent only if the request had
+            ``expects``.
     """
 
     committed: int
@@ -306,6 +315,7 @@ class CommitReply(msgspec.Struct, frozen=True, kw_only=True):
     links: list[CommittedPath] = []
     root_hash: str = ""
     above: tuple[str, ...] = ()
+    created: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
 
 
 add_released_names(__name__)

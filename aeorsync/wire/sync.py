@@ -183,6 +183,7 @@ class FileAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
             ``etag``.
         losers: The conflicting versions.
         merged: Whether this version is the merge of concurrent edits.
+        created: Its identity at this path, for `POST /sync/locate`.
     """
 
     path: str
@@ -203,6 +204,7 @@ class FileAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     mode: str = "644"
     reopened: bool = False
     merged: bool = False
+    created: int | None = None
 
 
 class LinkAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -220,6 +222,7 @@ class LinkAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         base: The ETag of only this version. It is sent only in a conflict, where it differs from
             ``etag``.
         losers: The conflicting versions.
+        created: Its identity at this path, for `POST /sync/locate`.
     """
 
     path: str
@@ -232,6 +235,7 @@ class LinkAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     mtime_ns: int | None = None
     base: str | None = None
     losers: list[Loser] = []
+    created: int | None = None
 
 
 class PathOnly(msgspec.Struct, frozen=True):
@@ -249,12 +253,14 @@ class FolderAdded(PathOnly, frozen=True, kw_only=True, omit_defaults=True):
         base: The ETag of only this version; sent only in a conflict.
         losers: The conflicting versions.
         mode: The permission bits for a local copy, as three octal digits; absent for 755.
+        created: Its identity at this path, for `POST /sync/locate`.
     """
 
     mtime_ns: int | None = None
     base: str | None = None
     losers: list[Loser] = []
     mode: str = "755"
+    created: int | None = None
 
 
 class Changes(msgspec.Struct, frozen=True, kw_only=True):
@@ -303,6 +309,7 @@ class DiffReply(msgspec.Struct, frozen=True, kw_only=True):
             it changes or disappears, list everything again to receive their ``losers``.
         inline: The chunks of the files on this page that `X-AeorSync-Inline` asked for. Any of
             them may be missing.
+        items: Whether the entries have ``created``.
     """
 
     root_hash: str
@@ -314,6 +321,7 @@ class DiffReply(msgspec.Struct, frozen=True, kw_only=True):
     cluster: str = ""
     policies: str = ""
     inline: list[InlineChunk] | msgspec.UnsetType = msgspec.UNSET
+    items: bool = False
 
 
 # POST /sync/seen

@@ -19,6 +19,7 @@ from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemRea
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.session import FolderSync
+from tests.support.api.public_links import CURL
 from tests.support.client_activity import folder_activity
 from tests.support.clock import FastForwardClock
 from tests.support.hosts import Hook, HookedTransport, Host
@@ -249,3 +250,20 @@ def has_event(who: Person, kind: type) -> bool:
 async def wait_for_content(who: Person, path: str, text: str) -> None:
     """Wait until a file contains the given text."""
     await until(lambda: (who.path / path).is_file() and who.read(path) == text)
+
+
+Visit = Callable[..., str | None]
+
+
+def create_public_link(who: Person, path: str) -> Visit:
+    """Create a public link. Return a function that reads through it (None for a 404)."""
+    made = who.root_request(
+        "POST", "/auth/keys", json={"public_link": {"path": f"{who.remote}/{path}"}}
+    )
+    home = f"{who.node.url}/s/{made.json()['url'].rpartition('/')[2]}"
+
+    def visit(below: str = "") -> str | None:
+        reply = httpx.get(f"{home}/{below}".rstrip("/"), headers=CURL, trust_env=False)
+        return None if reply.status_code == 404 else reply.raise_for_status().text
+
+    return visit

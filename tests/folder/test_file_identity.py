@@ -1,11 +1,9 @@
 """File identity in a synced folder: renames and saves keep it, and new files get their own."""
 
 import os
-from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-import httpx
 import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
@@ -13,26 +11,15 @@ from aeorsync.errors import InvalidFieldError
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.upload import push
-from tests.folder.scenarios import NO_DELETE_LIMIT, Person, create_and_sync, sync
-from tests.support.api.public_links import CURL
+from tests.folder.scenarios import (
+    NO_DELETE_LIMIT,
+    Person,
+    create_and_sync,
+    create_public_link,
+    sync,
+)
 from tests.support.idle import await_idle
 from tests.support.nodes import pair, pause
-
-Visit = Callable[..., str | None]
-
-
-def create_public_link(who: Person, path: str) -> Visit:
-    """Create a public link. Return a function that reads through it (None for a 404)."""
-    made = who.root_request(
-        "POST", "/auth/keys", json={"public_link": {"path": f"{who.remote}/{path}"}}
-    )
-    home = f"{who.node.url}/s/{made.json()['url'].rpartition('/')[2]}"
-
-    def visit(below: str = "") -> str | None:
-        reply = httpx.get(f"{home}/{below}".rstrip("/"), headers=CURL, trust_env=False)
-        return None if reply.status_code == 404 else reply.raise_for_status().text
-
-    return visit
 
 
 def save(who: Person, path: str, text: str) -> None:

@@ -19,6 +19,7 @@ from uuid import UUID
 
 import msgspec
 
+from aeorsync.api.accounts.bound_paths import bind_rules
 from aeorsync.api.accounts.key_visibility import may_write, visible_keys
 from aeorsync.api.accounts.keys import new_key_owner, parent_key_id
 from aeorsync.api.accounts.people import owner_for_person
@@ -84,6 +85,8 @@ class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
             callers, the name becomes part of the key's label.
         expires_in_days: How long the access lasts after the code is used, from 1 to 3650 days.
             Defaults to the maximum.
+        with_history: Whether the key sees the folder's deleted files and past versions from before
+            the invitation.
     """
 
     path: str = "/"
@@ -93,6 +96,7 @@ class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     address: str | None = None
     person: str | None = None
     expires_in_days: Annotated[int, msgspec.Meta(ge=1, le=delegation.MAX_DAYS)] | None = None
+    with_history: bool = False
 
 
 class InvitationMade(msgspec.Struct, frozen=True):
@@ -160,9 +164,10 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
             )
     else:
         permissions.require_folder_access(call, path)
-    parent_id = caller.key_id
+    parent_id, rules = caller.key_id, devices.folder_rules(path, may_write=request.may_write)
+    # Bound now, because the folder may be renamed before the code is used.
+    rules = await blocking.run(bind_rules, node, rules, {path}, with_history=request.with_history)
     if not caller.is_root:
-        rules = devices.folder_rules(path, may_write=request.may_write)
         parent_id = await blocking.run(parent_key_id, node, caller, rules)
     url = await _reachable_url(call, request.address)
     outside = await find_outside_url(node) if request.address is None else None
@@ -171,6 +176,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
     terms = InvitationTerms(
         path=path,
         may_write=request.may_write,
+        rules=rules,
         user_id=user_id,
         is_for_node=request.is_for_node,
         inviter_key_id=caller.key_id,
@@ -389,7 +395,7 @@ def _guest_key_record(node: Node, terms: InvitationTerms, label: str) -> KeyReco
         created_at=now,
         expires_at=delegation.expiry_ms(now, terms.days or delegation.MAX_DAYS),
         label=label,
-        rules=devices.folder_rules(terms.path, may_write=terms.may_write),
+        rules=terms.rules,
     )
 
 

@@ -20,6 +20,7 @@ from uuid import UUID
 import msgspec
 from msgspec import UNSET
 
+from aeorsync.api.accounts.bound_paths import followed_paths, read_bound_rules
 from aeorsync.api.accounts.key_visibility import usernames, visible_folders, visible_keys
 from aeorsync.api.accounts.link_warnings import link_warnings
 from aeorsync.api.accounts.public_links import (
@@ -59,7 +60,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth import delegation, devices
 from aeorsync.core.auth.access import NOTHING, Op
 from aeorsync.core.auth.access import Access as KeyAccess
-from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, read_rules
+from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, without_items
 from aeorsync.core.auth.public_links import DEFAULT_DAYS
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.errors import (
@@ -70,6 +71,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import key_not_found_error, new_key
+from aeorsync.storage.records.bound_rules import keep_bindings
 from aeorsync.wire.limits import MAX_JSON
 
 T = TypeVar("T")
@@ -107,7 +109,7 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
         key=text,
         label=record.label,
         expires_at=record.expires_at,
-        rules=record.rules,
+        rules=without_items(record.rules),
         user_id=record.user_id,
         created_at=record.created_at,
         warnings=delegation.rule_warnings(record.rules) or UNSET,
@@ -201,7 +203,7 @@ def _admin_key_reply(text: str, record: KeyRecord) -> AdminKeyMade:
         created_at=created.isoformat(timespec="milliseconds").replace("+00:00", "Z"),
         label=record.label,
         expires_at=record.expires_at,
-        rules=record.rules,
+        rules=without_items(record.rules),
         warnings=delegation.rule_warnings(record.rules) or UNSET,
     )
 
@@ -299,7 +301,7 @@ async def issue_key(
             created_at=now,
             expires_at=delegation.expiry_ms(now, days, minutes),
             label=delegation.check_label(request.label),
-            rules=read_rules(request.rules or ()),
+            rules=await read_bound_rules(node, request.rules or (), request.follow),
         )
     )
     if link is not None:
@@ -365,8 +367,9 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
     changes: dict[str, object] = {}
     if patch.label is not UNSET:
         changes["label"] = delegation.check_label(patch.label)
+    rules = await read_bound_rules(call.node, patch.rules or (), patch.follow)
     if patch.rules is not UNSET:
-        changes["rules"] = read_rules(patch.rules)
+        changes["rules"] = rules
     if patch.expires_in_days is not UNSET:
         now = call.node.wall.now_ms()
         changes["expires_at"] = delegation.expiry_ms(now, patch.expires_in_days)
@@ -387,13 +390,14 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
         if "user_id" in changes:
             # Paths that were hidden from the link's creator stay hidden.
             user = call.node.accounts.users.get(old.user_id)
-            limits = () if user is None else user.rule_lists
+            limits = () if user is None else call.node.accounts.bindings.current(user).rule_lists
             if access_of(old, limits).is_nobody:
                 text = "the link's creator has no permissions now; create a new link"
                 raise ConflictError(text)
             bounds = tuple(dict.fromkeys((*old.bounds, *filter(None, limits))))
             return msgspec.structs.replace(old, **changes, bounds=bounds)
-        return msgspec.structs.replace(old, **changes)
+        new = msgspec.structs.replace(old, **changes)
+        return msgspec.structs.replace(new, rules=keep_bindings(new.rules, old.rules))
 
     if not changes:
         raise BadRequestError("specify what to change: label, rules or expires_in_days")
@@ -443,7 +447,8 @@ def key_items(
             rules=_device_rules(node, caller, record.key_id)
             if record.is_device
             else _displayed_rules(caller, record),
-            bounds=record.bounds if shows_bounds else (),
+            bounds=tuple(map(without_items, record.bounds)) if shows_bounds else (),
+            follow=followed_paths(record.rules) or UNSET,
             made_by=record.made_by and holders.get(record.made_by, record.made_by),
             is_current=record.key_id == caller.key_id,
             public_link=UNSET
@@ -457,7 +462,11 @@ def key_items(
 
 def _displayed_rules(caller: Caller, record: KeyRecord) -> tuple[KeyRule, ...]:
     """Return a key's rules for display, hiding them if they reveal a hidden link path."""
-    return devices.NO_RIGHTS if is_link_path_hidden(record, caller.access) else record.rules
+    return (
+        devices.NO_RIGHTS
+        if is_link_path_hidden(record, caller.access)
+        else without_items(record.rules)
+    )
 
 
 def _device_rules(node: Node, caller: Caller, key_id: UUID) -> tuple[KeyRule, ...]:

@@ -33,7 +33,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth import devices
 from aeorsync.core.auth.access import Access as KeyAccess
 from aeorsync.core.auth.access import Op
-from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.api_keys import KeyRecord, without_items
 from aeorsync.core.auth.users import UserRecord, normalize_username
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.paths import TreePath
@@ -133,7 +133,10 @@ def _given_folder(record: KeyRecord, folder: TreePath) -> TreePath | None:
         granted = devices.folder_of(record)
         return folder if to_nfc(granted) == to_nfc(folder) else granted
     for path in (folder, *paths.ancestors(folder), paths.ROOT):
-        if any(record.rules == devices.folder_rules(path, may_write=w) for w in (False, True)):
+        if any(
+            without_items(record.rules) == devices.folder_rules(path, may_write=w)
+            for w in (False, True)
+        ):
             return path
     return None
 

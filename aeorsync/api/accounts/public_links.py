@@ -26,7 +26,9 @@ from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
 from aeorsync.runtime import blocking, passwords
 from aeorsync.storage.commit import path_state
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUsage, is_shared_item
+from aeorsync.storage.records.bound_rules import is_shared_item, merged_identities
+from aeorsync.storage.records.public_links import LinkUsage
+from aeorsync.storage.tree.items import IMPLICIT
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
@@ -125,7 +127,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     if not node.sharing.is_enabled:
         raise DeniedError("public links are turned off on this node")
     _validate_link_request(request)
-    created = await blocking.run(
+    created, merged = await blocking.run(
         _check_shared_entry, node, call.caller.access, path, hand_in=request.hand_in
     )
     title = delegation.check_label((request.title or "").strip()) or public_links.default_title(
@@ -138,6 +140,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
         ),
         path=path,
         thing_created=created,
+        merged=merged,
         title=title,
         hand_in=request.hand_in,
         password_hash=await blocking.run(passwords.hash_password, password) if password else None,
@@ -146,7 +149,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
     )
     record = msgspec.structs.replace(record, label=record.label or title).with_public_link(link)
     may_write = request.hand_in or call.caller.access.may(path, Op.CREATE)
-    if created == 0 and path != ROOT and may_write:
+    if created == IMPLICIT and path != ROOT and may_write:
         by = msgspec.structs.replace(call.intent, observer=None)
         with suppress(ReadOnlyError):
             await blocking.await_result(
@@ -174,8 +177,10 @@ def _validate_link_request(request: PublicLinkRequest) -> None:
         raise BadRequestError(f"a password must have 1 to {MAX_PASSWORD_LENGTH} characters")
 
 
-def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: bool) -> int:
-    """Check the entry to be shared and return its creation time. Blocking."""
+def _check_shared_entry(
+    node: Node, access: Access, path: TreePath, *, hand_in: bool
+) -> tuple[int, tuple[int, ...]]:
+    """Check the entry to be shared; return its identity and `PublicLink.merged`. Blocking."""
     with node.repository.view() as view:
         visible = view.visible_at(path)
         if visible is not None:
@@ -185,6 +190,8 @@ def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: 
         else:
             is_folder = has_visible_entry(access, view, path)
         is_private = is_private_part(view, path, None if visible is None else visible.winner)
+        created = IMPLICIT if visible is None else visible.winner.created
+        merged = merged_identities(view, path, created)
     if hand_in:
         is_known = access.may_list(path) or access.may(path, Op.CREATE)
         if not (is_folder and is_known and access.may_inside_or_above(path, Op.CREATE)):
@@ -198,7 +205,7 @@ def _check_shared_entry(node: Node, access: Access, path: TreePath, *, hand_in: 
             f"{path} belongs to a private folder, which a public link cannot show; no link "
             "was created. To share that folder: aeorsync private invite"
         )
-    return 0 if visible is None else visible.winner.created
+    return created, merged
 
 
 def new_link_reply(base: str, seal: bytes, record: KeyRecord, link: PublicLink) -> PublicLinkMade:
@@ -262,7 +269,4 @@ def link_state(
         or not node.accounts.has_active_user(record)
     ):
         return "ended"
-    path = TreePath(link.path)
-    visible = view.visible_at(path)
-    exists = visible is not None or view.is_folder(path)
-    return "open" if exists and is_shared_item(link, visible) else "resting"
+    return "open" if is_shared_item(link, view) else "resting"

@@ -25,6 +25,8 @@ class KeyRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
         user_id: The user that the key will belong to. Only root may name another user.
         public_link: Creates a public link instead, valid for 30 days by default. A link has no key
             text, and can be used only through its URL.
+        follow: Paths whose rules follow the file or folder when it is renamed or moved. Other
+            rules apply to whatever has their path.
     """
 
     label: str | None = None
@@ -33,6 +35,7 @@ class KeyRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     rules: list[dict[str, str]] | None = None
     user_id: UUID | None = None
     public_link: PublicLinkRequest | None = None
+    follow: tuple[str, ...] = ()
 
 
 class KeyPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -43,12 +46,15 @@ class KeyPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
         rules: New rules, in the same format as for a new key. Only root may set this.
         user_id: The new owner of a public link, so that it keeps working without its creator. Only
             root may set this.
+        follow: Paths whose rules follow the file or folder when it is renamed or moved. Other
+            rules apply to whatever has their path.
     """
 
     label: str | UnsetType | None = UNSET
     expires_in_days: int | UnsetType = UNSET
     rules: list[dict[str, str]] | UnsetType = UNSET
     user_id: UUID | UnsetType = UNSET
+    follow: tuple[str, ...] = ()
 
 
 class KeyMade(msgspec.Struct, frozen=True, kw_only=True):
@@ -118,6 +124,7 @@ class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
         public_link: Details of the public link. Absent for ordinary keys.
         is_device: True for the key of a device, and absent otherwise. Its ``rules`` summarize the
             folders that the caller may see.
+        follow: The paths whose rules follow a file or folder. Absent if there are none.
     """
 
     key_id: UUID
@@ -133,6 +140,7 @@ class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
     is_current: bool
     public_link: PublicLinkItem | UnsetType = UNSET
     is_device: bool | UnsetType = UNSET
+    follow: tuple[str, ...] | UnsetType = UNSET
 
 
 class KeysReply(ListReply, frozen=True):
@@ -186,6 +194,8 @@ class UserRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
         tags: Free-form tags for people and programs.
         rules: Rules that limit all of the user's keys; see `KeyRequest`.
         is_active: Whether the user's keys are accepted.
+        follow: Paths whose rules follow the file or folder when it is renamed or moved. Other
+            rules apply to whatever has their path.
     """
 
     username: str
@@ -193,6 +203,7 @@ class UserRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     tags: list[str] | None = None
     rules: list[dict[str, str]] | None = None
     is_active: bool = True
+    follow: tuple[str, ...] = ()
 
 
 class UserPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -201,6 +212,8 @@ class UserPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     Attributes:
         rules: Rules that limit all of the user's keys.
         is_active: Whether the user's keys are accepted.
+        follow: Paths whose rules follow the file or folder when it is renamed or moved. Other
+            rules apply to whatever has their path.
     """
 
     username: str | UnsetType = UNSET
@@ -208,6 +221,7 @@ class UserPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     tags: list[str] | UnsetType = UNSET
     rules: list[dict[str, str]] | UnsetType = UNSET
     is_active: bool | UnsetType = UNSET
+    follow: tuple[str, ...] = ()
 
 
 class UserReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -226,6 +240,7 @@ class UserReply(msgspec.Struct, frozen=True, kw_only=True):
         updated_at: When the user was last changed.
         is_duplicate: Whether an older user has the same name, because two nodes assigned it
             concurrently.
+        follow: The paths whose rules follow a file or folder. Absent if there are none.
     """
 
     user_id: UUID
@@ -238,6 +253,7 @@ class UserReply(msgspec.Struct, frozen=True, kw_only=True):
     created_at: int
     updated_at: int
     is_duplicate: bool
+    follow: tuple[str, ...] | UnsetType = UNSET
 
 
 class UsersReply(ListReply, frozen=True):

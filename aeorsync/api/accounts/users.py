@@ -4,9 +4,13 @@ Root itself is not a user. A user's `rules` limit all of the user's keys. If a u
 or deleted, every node rejects those keys from the next request on.
 """
 
+from collections.abc import Container
+from uuid import UUID
+
 import msgspec
 from msgspec import UNSET
 
+from aeorsync.api.accounts.bound_paths import followed_paths, read_bound_rules
 from aeorsync.api.accounts.keys import uuid_path_parameter
 from aeorsync.api.accounts.replies import (
     UserDeleted,
@@ -18,7 +22,7 @@ from aeorsync.api.accounts.replies import (
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
-from aeorsync.core.auth.api_keys import read_rules
+from aeorsync.core.auth.api_keys import KeyRule, without_items
 from aeorsync.core.auth.users import (
     UserRecord,
     check_email,
@@ -33,6 +37,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.records.accounts import user_not_found_error
+from aeorsync.storage.records.bound_rules import keep_bindings
 
 routes = Routes()
 
@@ -56,7 +61,7 @@ async def create_user(call: Call) -> Json[UserReply]:
         updated_at=now,
         email=None if request.email is None else check_email(request.email),
         tags=check_tags(request.tags or ()),
-        rules=read_rules(request.rules or ()),
+        rules=await read_bound_rules(call.node, request.rules or (), request.follow),
         is_active=request.is_active,
     )
     return await call.commit(
@@ -91,12 +96,20 @@ async def show_user(call: Call) -> Json[UserReply]:
 )
 async def update_user(call: Call) -> Json[UserReply]:
     """Update a user's name, email address, tags, rules or active state."""
-    changes = _patched_fields(await call.body(UserPatch))
+    patch = await call.body(UserPatch)
+    rules = await read_bound_rules(call.node, patch.rules or (), patch.follow)
+    changes = _patched_fields(patch, rules)
     user_id = uuid_path_parameter(call, "user_id")
     users = call.node.accounts.users
     others = [user for user in await blocking.run(users.all) if user.user_id != user_id]
+
+    def apply_changes(stored: UserRecord) -> UserRecord:
+        old = call.node.accounts.bindings.current(stored)
+        new = msgspec.structs.replace(old, **changes)
+        return msgspec.structs.replace(new, rules=keep_bindings(new.rules, old.rules))
+
     return await call.commit(
-        lambda by: users.update(user_id, lambda old: msgspec.structs.replace(old, **changes), by),
+        lambda by: users.update(user_id, apply_changes, by),
         lambda changed: json_response(_user_reply(changed, others)),
     )
 
@@ -113,7 +126,7 @@ async def delete_user(call: Call) -> Json[UserDeleted]:
     )
 
 
-def _patched_fields(patch: UserPatch) -> dict[str, object]:
+def _patched_fields(patch: UserPatch, rules: tuple[KeyRule, ...]) -> dict[str, object]:
     """Return the fields that a patch changes."""
     changes: dict[str, object] = {}
     if patch.username is not UNSET:
@@ -123,7 +136,7 @@ def _patched_fields(patch: UserPatch) -> dict[str, object]:
     if patch.tags is not UNSET:
         changes["tags"] = check_tags(patch.tags)
     if patch.rules is not UNSET:
-        changes["rules"] = read_rules(patch.rules)
+        changes["rules"] = rules
         changes["bounds"] = ()
     if patch.is_active is not UNSET:
         changes["is_active"] = patch.is_active
@@ -133,14 +146,19 @@ def _patched_fields(patch: UserPatch) -> dict[str, object]:
 
 
 def _user_reply(user: UserRecord, others: list[UserRecord]) -> UserReply:
-    is_duplicate = user.user_id in duplicate_user_ids([user, *others])
-    return UserReply(**msgspec.structs.asdict(user), is_duplicate=is_duplicate)
+    return _describe_user(user, duplicate_user_ids([user, *others]))
+
+
+def _describe_user(user: UserRecord, duplicate_ids: Container[UUID]) -> UserReply:
+    rules, *bounds = map(without_items, user.rule_lists)
+    return UserReply(
+        **msgspec.structs.asdict(user) | {"rules": rules, "bounds": tuple(bounds)},
+        is_duplicate=user.user_id in duplicate_ids,
+        follow=followed_paths(user.rules) or UNSET,
+    )
 
 
 def _all_user_replies(node: Node) -> list[UserReply]:
     users = node.accounts.users.all()
     duplicate_ids = duplicate_user_ids(users)
-    return [
-        UserReply(**msgspec.structs.asdict(user), is_duplicate=user.user_id in duplicate_ids)
-        for user in users
-    ]
+    return [_describe_user(node.accounts.bindings.current(user), duplicate_ids) for user in users]

@@ -32,9 +32,10 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.runtime import blocking
-from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
+from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.records.purges import read_purges
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots.history import is_version_hidden, readable_past
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
@@ -104,7 +105,9 @@ class _DeletedPathFinder:
         if tombstone := next(self._tombstones(path), None):
             at, last = tombstone
             is_directory = last.kind == Kind.DIRECTORY and not last.is_purge
-            kept = () if last.kind == Kind.DIRECTORY else past_versions(self._view, at)
+            kept = (
+                () if last.kind == Kind.DIRECTORY else readable_past(self._view, at, self._access)
+            )
             latest = sorted(kept, key=lambda one: one.until, reverse=True)[:_VERSIONS_PER_PATH]
             item = DeletedPath(text, at, is_directory, last.is_purge or is_history_purged)
             if self._view.live_entry(path) is None:
@@ -138,7 +141,9 @@ class _DeletedPathFinder:
             self._has_tombstones[directory] = any(self._view.tombstones(directory))
         entry = self._view.entry(to_key(path)) if self._has_tombstones[directory] else None
         last = None if entry is None else visible_versions(entry).winner
-        return last if last is not None and last.deleted else None
+        if last is None or not last.deleted:
+            return None
+        return last if self._access.history_includes(path, last.updated) else None
 
     def _earlier_paths(self, directory: TreePath) -> dict[TreePath, int]:
         unknown, above = [], directory
@@ -193,6 +198,7 @@ def _find_versions(
             for text, version_id in versions.items()
             if (path := _readable_path(text, access))
             and (version := find_past_version(view, path, version_id))
+            and not is_version_hidden(repository, path, version_id, access)
         }
 
 

@@ -170,7 +170,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         since, reader_filter = outcome.since, outcome.reader_filter
     root = call.node.repository.head.root.hex()
     if since == root and reader_filter.effective_access.is_unrestricted:
-        reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster)
+        reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster, items=True)
         return json_response(
             msgspec.structs.replace(reply, policies=_policies_digest(call.node, reader_filter))
         )

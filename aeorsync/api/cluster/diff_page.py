@@ -165,6 +165,7 @@ class DiffPage:
             more=more,
             full=full,
             begins=begins,
+            items=True,
         )
 
     def _count_change(self, path: TreePath) -> None:
@@ -228,6 +229,7 @@ class DiffPage:
             base=self._winner_etag(path, entry, visible),
             losers=self._describe_losers(path, entry, visible),
             merged=is_merge_result(self._repository, path, version),
+            created=version.created,
         )
 
     def _describe_symlink(
@@ -245,6 +247,7 @@ class DiffPage:
             mtime_ns=version.mtime,
             base=self._winner_etag(path, entry, visible),
             losers=self._describe_losers(path, entry, visible),
+            created=version.created,
         )
 
     def _describe_folder(
@@ -254,6 +257,7 @@ class DiffPage:
             path=path,
             mtime_ns=visible.winner.mtime,
             mode=f"{visible.winner.mode:o}",
+            created=visible.winner.created,
             base=self._winner_etag(path, entry, visible),
             losers=self._describe_losers(path, entry, visible),
         )

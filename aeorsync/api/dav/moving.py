@@ -242,8 +242,7 @@ class _MoveOrCopy:
     ) -> None:
         access, seen = self.call.caller.access, client.base_vector_for_write(self.to)
         if self.is_move:
-            links = self.call.node.accounts.public_links
-            moves.move(draft, links, self.path, self.to, access=access, replaces=True, seen=seen)
+            moves.move(draft, self.path, self.to, access=access, replaces=True, seen=seen)
         elif conflict_copy is None:
             operations.copy_as(
                 draft,

@@ -202,17 +202,17 @@ async def prepare_move(
     permissions.require(call, path, Op.UPDATE)
     permissions.require(call, to, Op.CREATE)
 
-    def operation(draft: Draft) -> tuple[Kind, int]:
+    is_current = call.node.is_current_tree  # no link or rule follows a move in a fork
+
+    def operation(draft: Draft) -> Kind:
         _require_folder_if_slash(draft, path, is_folder=is_folder)
-        access, links = call.caller.access, call.node.accounts.public_links
-        if call.node.is_current_tree:
-            return moves.move(draft, links, path, to, conditions, access=access, replaces=replaces)
-        # Public links never expose a fork.
-        return operations.rename(draft, path, to, conditions, access=access, replaces=replaces), 0
+        move = moves.move if is_current else operations.rename
+        return move(draft, path, to, conditions, access=call.caller.access, replaces=replaces)
 
     if replaces:
         await snapshot_before_delete(call, to)
-    return await prepare_if_large(call, path, operation)
+    ready, bindings = await prepare_if_large(call, path, operation), call.node.accounts.bindings
+    return lambda draft: (ready(draft), bindings.store_moves(draft) if is_current else 0)
 
 
 @routes.add(

@@ -56,7 +56,7 @@ from aeorsync.core.versions import Entry, Kind, Version
 from aeorsync.errors import BadRangeError, BadRequestError, NotFoundError, PreconditionError
 from aeorsync.runtime import blocking
 from aeorsync.storage.content.files import LostChunkError
-from aeorsync.storage.snapshots.history import find_earlier_version
+from aeorsync.storage.snapshots.history import find_earlier_version, is_version_hidden
 from aeorsync.storage.snapshots.revisions import PastRevision
 from aeorsync.storage.snapshots.snapshots import find_version
 from aeorsync.storage.tree.views import View
@@ -384,6 +384,8 @@ def _find_requested_version(
     if version is not None and version.deleted:
         version = None  # a tombstone holds the deleted file, which the history may list
     if version is None and node.is_current_tree:
+        if is_version_hidden(node.repository, path, version_id, request.access):
+            raise not_found
         version, snapshot = find_version(node.repository, path, version_id) or (None, None)
         version = version or find_earlier_version(view, path, version_id, request.access)
         if snapshot is not None:

@@ -172,7 +172,7 @@ def _list_deleted(
     def count_and_yield(view: View) -> Iterator[tuple[int, TreePath, Version]]:
         nonlocal total
         for at, version in _tombstones(view, path, name):
-            if not access.may(at, Op.READ):
+            if not _is_readable(access, at, version):
                 continue
             total += 1
             yield version.updated, at, version
@@ -184,12 +184,16 @@ def _list_deleted(
     return DeletedListing(items=items, total=total)
 
 
+def _is_readable(access: rules.Access, path: TreePath, deletion: Version) -> bool:
+    return access.may(path, Op.READ) and access.history_includes(path, deletion.updated)
+
+
 def _deleted_page(
     node: Node, path: TreePath, name: str, paging: Paging, access: rules.Access
 ) -> DeletedListing:
     with node.repository.view() as view:
         found = _tombstones(view, path, name, paging.key)
-        rows = (row for row in found if access.may(row[0], Op.READ))
+        rows = (row for row in found if _is_readable(access, *row))
         page, last = paging.take_page(rows, lambda row: row[0])
         return DeletedListing(items=[_deleted_item(view, access, *row) for row in page], next=last)
 
@@ -305,7 +309,9 @@ def _find_deleted(
         if path == ROOT or (visible is not None and visible.winner.kind != Kind.DIRECTORY):
             raise _path_exists_error(path)
         reject_private_restore(view, path)
-        return list_deleted_together(view, path), visible is not None and access.may_list(path)
+        deleted = list_deleted_together(view, path)
+        recent = [(at, last) for at, last in deleted if access.history_includes(at, last.updated)]
+        return recent, visible is not None and access.may_list(path)
 
 
 def _path_exists_error(path: TreePath) -> ConflictError:

@@ -55,7 +55,8 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.public_links import LinkUsage, check_link_limits, is_shared_item
+from aeorsync.storage.records.bound_rules import is_shared_item
+from aeorsync.storage.records.public_links import LinkUsage, check_link_limits
 from aeorsync.storage.tree.private_folders import private_root, private_root_at
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.headers import parse_mtime
@@ -178,7 +179,7 @@ class _AddFileOperation:
     def __call__(self, draft: Draft) -> int:
         """Store the file and return its size."""
         link_visit, path = self._visit, TreePath(self._visit.link.path)
-        if not is_shared_item(link_visit.link, draft.live(path)):
+        if not is_shared_item(link_visit.link, draft):
             raise not_found_error(path)  # do not recreate a deleted folder
         _reject_private_folder(draft.view, link_visit)
         names = link_visit.path[len(path) :].strip("/").split("/")

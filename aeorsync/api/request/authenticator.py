@@ -104,7 +104,8 @@ class Authenticator:
     """Authenticates callers, and caches verified tokens and key records.
 
     *The cache is never stale*: token expiry is checked on each request, and a key record is
-    reloaded after any change in the system namespace, and when one of its grants expires.
+    reloaded after any change in the system namespace or to an item that a rule follows, and when
+    one of its grants expires.
     """
 
     def __init__(self, node: Node, *, has_console: bool = True) -> None:
@@ -116,6 +117,7 @@ class Authenticator:
         node.repository.watch_private_folders(
             self._invalidate_cache
         )  # rules also grant their stores
+        node.accounts.bindings.watch(lambda: self._invalidate_cache([]))
 
     async def authorize(self, scope: Scope, access: Access) -> Caller:
         """Return the caller of a request, after checking that the caller may make it.

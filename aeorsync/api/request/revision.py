@@ -11,6 +11,7 @@ the fork.
 """
 
 import re
+import sys
 from dataclasses import replace
 
 import msgspec
@@ -52,14 +53,32 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
     _check_revision_supported(endpoint.revisions, query, root)
     if fork:
         found = await blocking.run(find_fork, call.node, fork)
+        call = await _limited_to_history(call, found.trees[0])
         return msgspec.structs.replace(call, node=node_in_fork(call.node, found))
     if snapshot or root:
         trees = await blocking.run(
             _find_past_trees, call.node, snapshot, root, permissions.feed_positions_for(call)
         )
+        call = await _limited_to_history(call, trees[0])
         past = PastRevision(call.node.repository, trees)
         return msgspec.structs.replace(call, node=replace(call.node, tree=past))
     return call
+
+
+async def _limited_to_history(call: Call, root: bytes) -> Call:
+    """Return the call without the shares whose history begins after a tree was current."""
+    access, repository = call.caller.access, call.node.repository
+    if not any(part.shares for part in access.alternatives):
+        return call
+
+    def find_time() -> int:
+        if root == repository.head.root:
+            return sys.maxsize
+        saved = (one.created_at for one in snapshots(repository) if one.trees[0] == root)
+        return max(saved, default=0)
+
+    caller = replace(call.caller, access=access.as_of(await blocking.run(find_time)))
+    return msgspec.structs.replace(call, caller=caller)
 
 
 def _check_revision_supported(served: Revisions, query: Query, root: str | None) -> None:

@@ -24,17 +24,22 @@ from aeorsync.api.request.paging import tree_key_of
 from aeorsync.api.web.endpoint import Call, Json, json_response
 from aeorsync.core import hlc
 from aeorsync.core.auth.access import EVERYTHING, Op
+from aeorsync.core.auth.access import Access as KeyAccess
 from aeorsync.core.paths import TreePath, is_inside, to_key
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.core.thinning import HOUR_MS
 from aeorsync.core.versions import Kind, Version
-from aeorsync.errors import BadRequestError
+from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, check_preconditions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import find_past_version
 from aeorsync.storage.snapshots import restore
-from aeorsync.storage.snapshots.history import find_earlier_version, losing_versions
+from aeorsync.storage.snapshots.history import (
+    find_earlier_version,
+    is_version_hidden,
+    losing_versions,
+)
 from aeorsync.storage.snapshots.history_start import earliest_restore_time
 from aeorsync.storage.snapshots.point_in_time import (
     PathDifference,
@@ -170,12 +175,25 @@ async def restore_past_version(
 
 def _find_version(call: Call, path: TreePath, version_id: str) -> Version | None:
     node = call.node
+    if is_version_hidden(node.repository, path, version_id, call.caller.access):
+        return None
     with node.repository.view() as view:
         lost = {
             one.version.id: one.version for one in losing_versions(node.repository, view, path)
         }
         found = find_past_version(view, path, version_id) or lost.get(version_id)
         return found or find_earlier_version(view, path, version_id, call.caller.access)
+
+
+def _access_at_time(access: KeyAccess, path: TreePath, when_ms: int) -> KeyAccess:
+    """Return the caller's access to the tree of a past time, which must include a path."""
+    earlier = access.as_of(when_ms)
+    if not (earlier.may_list(path) or earlier.may(path, Op.READ)):
+        raise NotFoundError(
+            f"your history of {path} begins later, when it was shared with you or got that path;"
+            " nothing was changed"
+        )
+    return earlier
 
 
 async def restore_subtree_at_time(
@@ -202,6 +220,8 @@ async def restore_subtree_at_time(
         )
     if not access.may_list(path):
         permissions.require(call, path, Op.READ)
+
+    access = _access_at_time(access, path, when_ms)
 
     def find_differences() -> tuple[list[Snapshot], list[PathDifference], list[TreePath]]:
         around = snapshots_around(node.repository, when_ms)

@@ -15,9 +15,10 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode, random_code_words
+from aeorsync.core.auth.devices import NO_RIGHTS
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
 from aeorsync.runtime import blocking, randomness
@@ -43,6 +44,7 @@ class InvitationTerms(msgspec.Struct, frozen=True):
     grant_id: UUID | None = None  # the grant that bounds the new key, if a device invited
     days: int | None = None  # how long the access lasts; None for the maximum
     guest_name: str | None = None  # the invited person, if the key will belong to someone else
+    rules: tuple[KeyRule, ...] = NO_RIGHTS  # the rules for `path`, bound to that folder
 
     @property
     def parent_key_id(self) -> UUID | None:

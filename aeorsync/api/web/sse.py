@@ -19,6 +19,7 @@ from math import inf
 from sse_starlette import EventSourceResponse, ServerSentEvent
 from sse_starlette.sse import AppStatus
 
+from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Parameter
 from aeorsync.errors import AeorError, OverloadedError
 from aeorsync.runtime.concurrency.bus import Batch, Listener
@@ -132,7 +133,7 @@ class StreamWatcher:
             return None
         # Schedule checks by the clock, so that a steady flow of commits cannot delay them.
         now = self._clock()
-        if now >= self._next_check or _may_affect_permissions(batch):
+        if now >= self._next_check or _may_affect_permissions(batch, self._call.node):
             self._next_check = self._round_to_slot(now + ACCESS_CHECK_INTERVAL_S)
             if not await self._is_still_authorized():
                 return None
@@ -171,7 +172,8 @@ class StreamWatcher:
         return Heartbeat(ClockReadings(now_ms - int(late_s * 1000), now_ms, node.member.node_id))
 
 
-def _may_affect_permissions(batch: Batch[Committed]) -> bool:
+def _may_affect_permissions(batch: Batch[Committed], node: Node) -> bool:
     """Whether a batch may affect permissions. Revoking a key ends its streams immediately."""
     changes = (change for committed in batch.events for change in committed.changes)
-    return batch.lagged or any(is_system_key(change.key) for change in changes)
+    is_bound = node.accounts.bindings.depends_on
+    return batch.lagged or any(is_system_key(one.key) or is_bound(one.key) for one in changes)

@@ -50,6 +50,14 @@ from aeorsync.wire import blobs, framing
 from aeorsync.wire.deltas import Delta, DeltaBases, RecipesReply, encode_recipe, parse_parts
 from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.headers import REMAINING_BYTES_HEADER, REQUEST_ID_HEADER
+from aeorsync.wire.items import (
+    MAX_LOCATED,
+    ItemLocation,
+    LocateReply,
+    LocateRequest,
+    MoveItemReply,
+    MoveItemRequest,
+)
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
@@ -143,6 +151,25 @@ class SyncCalls(BaseCalls):
             deadline_s=LONG_TIMEOUT_S,
         )
         return await self._request_json(call, DiffReply)
+
+    async def locate(self, items: Mapping[str, int]) -> dict[str, ItemLocation]:
+        """Return where files and directories are now.
+
+        Args:
+            items: By a path that it had, the ``created`` that `diff` reported for each item.
+        """
+        locations: dict[str, ItemLocation] = {}
+        wanted = list(items.items())
+        for at in range(0, len(wanted), MAX_LOCATED):
+            outgoing = LocateRequest(dict(wanted[at : at + MAX_LOCATED]))
+            call = Call(method="POST", path="/sync/locate", body=outgoing, may_repeat=True)
+            locations |= (await self._request_json(call, LocateReply)).items
+        return locations
+
+    async def move_item(self, path: str, created: int, to: str) -> None:
+        """Move a file or directory. Raises `ItemMovedError` if another one has taken its path."""
+        call = Call(method="POST", path="/sync/move", body=MoveItemRequest(path, created, to))
+        await self._request_json(call, MoveItemReply)
 
     async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Ask the server for the current status of some versions.
@@ -340,30 +367,34 @@ class SyncCalls(BaseCalls):
                 names it. The commit can be retried without that path. For other errors,
                 `commit_result` reports the outcome.
         """
+
+        async def send(newer: blobs.CommitRequest) -> blobs.CommitReply | None:
+            try:
+                return await self._commit(newer, chunks, along, consistency)
+            except InvalidFieldError:
+                self._config = None  # an older node responded this time
+                return None
+
         files = list(map(blobs.without_sizes, request.files))
         request = msgspec.structs.replace(request, files=files)
         if any(file.merged for file in files):
-            if (await self._cached_config()).merges:
-                try:
-                    return await self._commit(request, chunks, along, consistency)
-                except InvalidFieldError:
-                    self._config = None  # an older node responded this time
+            if (await self._cached_config()).merges and (reply := await send(request)):
+                return reply
             files = [msgspec.structs.replace(file, merged=False) for file in files]
             request = msgspec.structs.replace(request, files=files)
+        if request.expects:
+            if (await self._cached_config()).items and (reply := await send(request)):
+                return reply
+            request = msgspec.structs.replace(request, expects={})
         if any(one.confirmed for one in request.deletes):
-            if (await self._cached_config()).confirmations:
-                try:
-                    return await self._commit(request, chunks, along, consistency)
-                except InvalidFieldError:
-                    self._config = None  # an older node responded this time
+            if (await self._cached_config()).confirmations and (reply := await send(request)):
+                return reply
             deletes = [msgspec.structs.replace(one, confirmed=False) for one in request.deletes]
             request = msgspec.structs.replace(request, deletes=deletes)
         has_exact_modes = any(file.exact_mode for file in request.files)
-        if (request.origins or has_exact_modes) and await self._supports_newer_fields():
-            try:
-                return await self._commit(request, chunks, along, consistency)
-            except InvalidFieldError:
-                self._config = None  # an older node responded this time
+        is_newer = request.origins or has_exact_modes
+        if is_newer and await self._supports_newer_fields() and (reply := await send(request)):
+            return reply
         if has_exact_modes:
             files = [msgspec.structs.replace(file, exact_mode=False) for file in request.files]
             request = msgspec.structs.replace(request, files=files)

@@ -78,6 +78,7 @@ from aeorsync.wire.blobs import (
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import parse_closed
+from aeorsync.wire.items import ItemLocation
 from aeorsync.wire.sync import (
     Changes,
     ClientVersion,
@@ -218,7 +219,7 @@ class PrivateServer:
         if page.full or self.root in reported:
             self._is_marker_verified = False
         changes = await self._decrypt_changes(page.changes, read_inline_chunks(page))
-        return replace(page, changes=changes)
+        return replace(page, changes=changes, items=False)
 
     async def look_up(
         self, paths: Iterable[str]
@@ -311,6 +312,14 @@ class PrivateServer:
             ):
                 self._foreign_paths.add(one.path)
         return found
+
+    async def locate(self, items: Mapping[str, int]) -> dict[str, ItemLocation]:
+        """See `Server.locate`. A private folder has no identities, so no item is found."""
+        return dict.fromkeys(items, ItemLocation("gone"))
+
+    async def move_item(self, path: str, created: int, to: str) -> None:  # noqa: ARG002
+        """See `Server.move_item`. A private folder has no identities, so no item is found."""
+        raise NotFoundError(f"not found: {path}")
 
     async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Return the current status of some versions, as reported by the node."""

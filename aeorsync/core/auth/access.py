@@ -38,6 +38,7 @@ from aeorsync.core.equivalent_paths import (
 )
 from aeorsync.core.globs import Glob, escape, is_literal_path, literal_prefix
 from aeorsync.core.paths import ROOT, TreePath, is_inside
+from aeorsync.core.temporary_names import is_temporary
 from aeorsync.errors import BadRequestError, NotFoundError
 
 LETTERS = "crudlify"
@@ -270,6 +271,11 @@ class Access:
     # Rule lists that must all allow an operation. Without any list, everything is allowed.
     layers: tuple[Rules, ...] = ()
     is_nobody: bool = False  # whether nothing is allowed, because the user was granted nothing
+    # The shared items that the rules follow, each with the time at which its history starts for
+    # the caller, in milliseconds since the Unix epoch.
+    shares: tuple[tuple[TreePath, int], ...] = ()
+    # Whether a denied file may have had a temporary name that the rules no longer list.
+    hides_temporary_history: bool = False
 
     @classmethod
     def from_rule_lists(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> "Access":
@@ -304,7 +310,20 @@ class Access:
 
     def with_cache(self) -> "Access":
         """Return a copy for one request that evaluates the rules only once for each path."""
-        return Access(tuple(replace(one, known={}) for one in self.layers), self.is_nobody)
+        return replace(self, layers=tuple(replace(one, known={}) for one in self.layers))
+
+    def history_includes(self, path: TreePath, until_ms: int) -> bool:
+        """Whether the caller's history of a path includes a state that ended at ``until_ms``.
+
+        The rules must allow the path too.
+        """
+        if self.hides_temporary_history and is_temporary(path):
+            return False
+        return all(until_ms > start for share, start in self.shares if is_inside(path, share))
+
+    def as_of(self, when_ms: int) -> "Access":
+        """Return the access to the whole tree of an earlier time, which a later share lacks."""
+        return self if all(not start or when_ms > start for _, start in self.shares) else NOTHING
 
     def with_private_folders(self, has_store: Callable[[TreePath], bool]) -> "Access":
         """Return this access, in which a grant for a private folder also opens its store.
@@ -378,6 +397,9 @@ class Access:
                     hasher.update(b"\2")
             for root in sorted(rules.private_roots):
                 hasher.update(f"\3{root}\0".encode())
+        for share, start in self.shares:
+            if start:
+                hasher.update(f"\6{share}\0{start}\0".encode())
         return hasher.digest()
 
     def permission_flags(self, path: str) -> str:

@@ -48,6 +48,13 @@ class _AccessUnion(Access):
     def may(self, path: str, op: Op) -> bool:
         return any(one.may(path, op) for one in self.grants)
 
+    def history_includes(self, path: TreePath, until_ms: int) -> bool:
+        covering = (one for one in self.grants if any(one.may(path, op) for op in Op))
+        return any(one.history_includes(path, until_ms) for one in covering)
+
+    def as_of(self, when_ms: int) -> Access:
+        return unite(one.as_of(when_ms) for one in self.grants)
+
     def may_write_somewhere(self) -> bool:
         return any(one.may_write_somewhere() for one in self.grants)
 

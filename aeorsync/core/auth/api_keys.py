@@ -18,9 +18,10 @@ A glob that cannot match any path is rejected, because its rule would only appea
 path.
 """
 
+import dataclasses
 import hmac
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, TypeVar
 from uuid import UUID
 
@@ -32,9 +33,11 @@ from aeorsync.core.auth.access import MAX_RULES, NOTHING, Access, parse_flags
 from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.globs import Glob, check_match_cost, parse_user_glob
+from aeorsync.core.paths import TreePath
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, UnauthorizedError
 
 PREFIX = "aeor_k_"
+NO_FLAGS = "--------"
 SECRET_SIZE = 32  # bytes
 MAX_RECORD = 1 << 20  # bytes of JSON
 
@@ -89,16 +92,41 @@ def invalid_key_error() -> UnauthorizedError:
     return UnauthorizedError("Invalid API key")
 
 
+class BoundItem(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The file or folder that a stored rule follows.
+
+    Attributes:
+        path: Its last known path, which the rule's glob names.
+        created: Its identity at that path. Null until something is there.
+        bound_at: When the rule was made. 0 for a denial that was added because its item moved.
+        history_since: The time before which the rule shows no past versions.
+        merged: The identities of the folders that already shared its name at that time.
+    """
+
+    path: str
+    created: int | None = None
+    bound_at: int = 0
+    history_since: int = 0
+    merged: tuple[int, ...] = ()
+
+
 class KeyRule(msgspec.Struct, frozen=True):
     """One rule of a key or a user.
 
     Attributes:
         glob: Paths the rule is about.
         permitted: Eight characters, one for each flag: its letter, of ``crudlify``, or ``-``.
+        item: The item that the rule follows. Only nodes store it; responses omit it.
     """
 
     glob: str
     permitted: str
+    item: BoundItem | UnsetType = UNSET
+
+    @property
+    def is_denial(self) -> bool:
+        """Whether the rule allows nothing."""
+        return self.permitted == NO_FLAGS
 
 
 class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -181,6 +209,14 @@ def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Acce
     access = Access.from_rule_lists(
         [(rule.glob, rule.permitted) for rule in rules] for rules in lists
     )
+    bound = [(rule, rule.item) for rules in lists for rule in rules if rule.item]
+    if bound:
+        grants = (item for rule, item in bound if not rule.is_denial)
+        access = dataclasses.replace(
+            access,
+            shares=tuple({(TreePath(item.path), item.history_since): None for item in grants}),
+            hides_temporary_history=any(rule.is_denial for rule, _ in bound),
+        )
     if record.user_id == ROOT:
         return access
     needs_user = record.leans_on_user or not record.is_limited
@@ -213,7 +249,7 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
         for rules in (() if one.public_link else one.rules, *one.bounds)
         if rules
     ]
-    all_bounds = (*winner.bounds, *(rules for rules in others if rules != winner.rules))
+    rules, *bounds = merge_rule_lists([winner.rules, *winner.bounds, *others])
     revoked = [one for one in versions if one.is_revoked]
     of_device = next((one for one in versions if one.device), winner)  # older nodes drop the field
     return msgspec.structs.replace(
@@ -223,9 +259,42 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
         keeps_made=(bool(revoked) and all(one.keeps_made for one in revoked)) or UNSET,
         is_revoked=any(one.is_revoked for one in versions),
         expires_at=min(one.expires_at for one in versions),
-        bounds=tuple(dict.fromkeys(all_bounds)),
+        rules=rules,
+        bounds=tuple(bounds),
         leans_on_user=any(one.leans_on_user for one in versions),
     )
+
+
+def merge_rule_lists(lists: Iterable[tuple[KeyRule, ...]]) -> list[tuple[KeyRule, ...]]:
+    """Return rule lists without duplicates.
+
+    Lists that differ only because their items moved are duplicates. The first one is kept, and
+    gets the denials of the others.
+    """
+    merged: dict[object, tuple[KeyRule, ...]] = {}
+    for rules in lists:
+        original = tuple(
+            (rule.item.bound_at, rule.permitted) if rule.item else rule
+            for rule in rules
+            if not rule.item or rule.item.bound_at
+        )
+        kept = merged.setdefault(original, rules)
+        denied = {rule.glob for rule in kept if rule.is_denial}
+        missing = (rule for rule in rules if rule.item and rule.is_denial)
+        added = [as_added_denial(rule) for rule in missing if rule.glob not in denied]
+        merged[original] = (*added, *kept)
+    return list(merged.values())
+
+
+def as_added_denial(rule: KeyRule) -> KeyRule:
+    """Return a bound denial as one that a move has added."""
+    item = rule.item and msgspec.structs.replace(rule.item, bound_at=0)
+    return msgspec.structs.replace(rule, item=item)
+
+
+def without_items(rules: Iterable[KeyRule]) -> tuple[KeyRule, ...]:
+    """Return rules as responses show them."""
+    return tuple(KeyRule(rule.glob, rule.permitted) for rule in rules)
 
 
 _LISTED_FORM_KEYS = frozenset({"glob", "permitted"})

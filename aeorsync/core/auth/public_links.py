@@ -10,8 +10,8 @@ digest comes from random bytes that nobody has, so the page is the only way in. 
 the field and grant no access.
 
 *A link follows the file or directory, not the name.* The record holds the path and the identity of
-the shared item (`storage.changes.file_identity`). The link is suspended while the path is missing
-or holds a different item.
+the shared item (`storage.records.bound_rules`). The link is suspended while the path is missing or
+holds a different item.
 """
 
 import re
@@ -53,6 +53,8 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     # Creation time of the item at the path, in ms since the Unix epoch, or `NO_ITEM`. The value is
     # 0 for a folder without its own entry, such as the root.
     thing_created: int
+    # See `BoundItem.merged`. Absent in the links of older nodes, which accept any merged folder.
+    merged: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
     title: str
     hand_in: bool = False  # whether this is an upload link, which shows no files
     # Hash of the password (`runtime.passwords`); None if there is none.

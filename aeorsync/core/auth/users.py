@@ -10,7 +10,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth.api_keys import KeyRule, read_record
+from aeorsync.core.auth.api_keys import KeyRule, merge_rule_lists, read_record
 from aeorsync.errors import BadRequestError
 
 ROOT_NAME = "root"
@@ -78,11 +78,12 @@ def merge_records(versions: Sequence[UserRecord]) -> UserRecord:
     # then do nothing, and the others stay bound by the rules of the other versions.
     granted = winner.rules if all(one.rules for one in versions) else ()
     lists = [rules for one in versions for rules in (one.rules, *one.bounds) if rules]
+    granted, *bounds = merge_rule_lists([granted, *lists])
     return msgspec.structs.replace(
         winner,
         is_active=all(one.is_active for one in versions),
         rules=granted,
-        bounds=tuple(dict.fromkeys(rules for rules in lists if rules != granted)),
+        bounds=tuple(bounds),
     )
 
 

@@ -91,7 +91,7 @@ CREATE TABLE notes (
     value TEXT NOT NULL
 ) WITHOUT ROWID;
 """
-_CREATE_RECENT_TABLES: Final = """
+_CREATE_LATER_TABLES: Final = """
 BEGIN IMMEDIATE;
 CREATE TABLE IF NOT EXISTS recent_additions (
     path  TEXT PRIMARY KEY,
@@ -108,9 +108,23 @@ CREATE TABLE IF NOT EXISTS recent_deletions (
     young   INTEGER NOT NULL,
     side    TEXT NOT NULL
 ) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS items (
+    path     TEXT PRIMARY KEY,
+    created  INTEGER,
+    reported INTEGER
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS displaced_items ON items (path) WHERE created IS NOT reported;
+CREATE TABLE IF NOT EXISTS moves (
+    target  TEXT NOT NULL,
+    source  TEXT NOT NULL,
+    created INTEGER NOT NULL,
+    day     INTEGER NOT NULL,
+    PRIMARY KEY (target, source, created)
+) WITHOUT ROWID;
+CREATE INDEX IF NOT EXISTS moves_by_day ON moves (day);
 COMMIT;
 """
-"""The tables of `recent`, which are added to a ledger that lacks them."""
+"""The tables of `recent` and `items`, which are added to a ledger that lacks them."""
 _MOUNT_SCHEMA: Final = (
     "CREATE TABLE pins (path TEXT PRIMARY KEY) WITHOUT ROWID",
     "CREATE TABLE unlinked (path TEXT PRIMARY KEY) WITHOUT ROWID",
@@ -159,9 +173,9 @@ class LedgerFile:
         try:
             self._db = _open(path, read_only=read_only)
             permissions.add_table(self._db, read_only=read_only)
-            text = "SELECT 1 FROM sqlite_master WHERE name = 'recent_deletions'"
+            text = "SELECT 1 FROM sqlite_master WHERE name = 'moves'"
             if not (read_only or self.select(text)):
-                self._db.executescript(_CREATE_RECENT_TABLES)
+                self._db.executescript(_CREATE_LATER_TABLES)
             self._data_version = self.select("PRAGMA data_version")
             self._inode = _file_id(path) if path.exists() else 0  # it may be in memory
         except sqlite3.OperationalError as error:

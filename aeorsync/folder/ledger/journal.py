@@ -340,6 +340,12 @@ class Journal:
     such a server are pending (`observe.changes`), or until the user releases them."""
     remote_root_gone = NamedRecord("remote-gone", FLAG_CODEC)
     """Whether the synced path itself is gone from the server (`plan.deletion_guard`)."""
+    knows_items = NamedRecord("items", FLAG_CODEC)
+    """Whether the server reports identities, and their listing has begun (`ledger.items`)."""
+    moved_to = NamedRecord("moved-to", TEXT_CODEC)
+    """The server's path of the folder, if it was moved away from the configured one."""
+    moved_from = NamedRecord("moved-from", TEXT_CODEC)
+    """The path before that move, until the synced versions are those of the new path."""
 
     # The folder
 
@@ -424,6 +430,10 @@ class Journal:
         """The texts of the ignore files at the last full pass, by folder (`plan.withheld`)."""
         self.withheld = PathRecords(texts, "withheld", NUMBER_CODEC)
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
+        self.left_behind = PathRecords(texts, "left-behind", FLAG_CODEC)
+        """The `withheld` paths whose directory was replaced by a shared one (`moves.unsent`)."""
+        self.deselected = PathRecords(texts, "deselected", TEXT_CODEC)
+        """The later paths of deselected directories, each with the pattern that excludes it."""
         self.stale_copies = PathRecords(texts, "stale", json_codec(tuple[str, str]))
         """Stale copies that are not deleted yet, with the server's path and version of each."""
         self.open_versions = PathRecords(texts, "open", json_codec(OpenVersion))

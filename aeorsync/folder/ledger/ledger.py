@@ -13,6 +13,7 @@ a crash leaves the state from before or after it, and a pass can be repeated.
     partials     interrupted download                  `add_partial_download`,
                                                        `remove_partial_download`
     recent_*     file added or deleted in the last day `recent`
+    items, moves identity of a path; recent move       `items`
     notes        named value: cursor, folder ID, ...   `journal`
 
 The column ``listing_digest`` speeds up scans. It is the digest of a directory's listing at a time
@@ -34,6 +35,7 @@ import msgspec
 
 from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.database import LedgerFile
+from aeorsync.folder.ledger.items import ItemRecords
 from aeorsync.folder.ledger.journal import Journal
 from aeorsync.folder.ledger.online import OnlineFiles
 from aeorsync.folder.ledger.recent import RecentChanges
@@ -78,6 +80,7 @@ class Ledger(LedgerFile):
         self.journal = Journal(self)
         self.online = OnlineFiles(self, self.journal)
         self.recent = RecentChanges(self)
+        self.items = ItemRecords(self)
         self._directory_ids: OrderedDict[str, int] = OrderedDict()
         self._copies: dict[str, ConflictCopy] | None = None
         self._cached_epoch = self.cache_epoch

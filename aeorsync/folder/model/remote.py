@@ -31,6 +31,7 @@ from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
+from aeorsync.wire.items import ItemLocation
 from aeorsync.wire.sync import ClientVersion, DiffReply, VersionStatusReply
 from aeorsync.wire.trash import TrashReply, TrashRequest
 
@@ -63,6 +64,12 @@ class Server(Protocol):
 
     async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Return the current status of the given versions, by server path."""
+
+    async def locate(self, items: Mapping[str, int]) -> dict[str, ItemLocation]:
+        """Return where some items are now, given their former paths and identities."""
+
+    async def move_item(self, path: str, created: int, to: str) -> None:
+        """Move a file or directory, unless another one has taken its path."""
 
     async def deletion_times(
         self, versions: Mapping[str, ClientVersion], *, confirm: bool = False
@@ -280,6 +287,25 @@ def read_page(page: sync.DiffReply, scope: RemoteScope) -> dict[str, RemoteState
     if top is not None and top.kind != Kind.DIRECTORY:
         raise BadRequestError(f"{scope.absolute('')} is not a folder on the server")
     return found
+
+
+def read_identities(
+    page: sync.DiffReply, scope: RemoteScope, *, with_files: bool
+) -> dict[str, int | None]:
+    """Return the identities in a diff page, the scope's own included. None for a deleted path."""
+    changes = page.changes
+    gone = (*changes.files_deleted, *changes.symlinks_deleted, *changes.directories_deleted)
+    identities: dict[str, int | None] = dict.fromkeys(entry.path for entry in gone)
+    identities |= {entry.path: entry.created for entry in changes.directories_added}
+    if with_files:
+        identities |= {e.path: e.created for e in (*changes.files_added, *changes.files_modified)}
+        links = (*changes.symlinks_added, *changes.symlinks_modified)
+        identities |= {entry.path: entry.created for entry in links}
+    return {
+        path: created and _check_range(created)
+        for remote_path, created in identities.items()
+        if (path := scope.relative(remote_path)) is not None
+    }
 
 
 def is_folder(entry: RemoteState | SyncedState | Fingerprint | None) -> bool:

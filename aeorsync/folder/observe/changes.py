@@ -200,10 +200,21 @@ class RemoteChangeReader:
         return changed
 
     async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
-        """Whether a full listing is needed, because the cluster or its policies changed."""
+        """Whether a full listing is needed, because the cluster or what it reports changed."""
         if page.cluster != self._cluster and await self._check_cluster(page.cluster, cursor):
             return True
-        return await blocking.run(self._has_new_policies, page.policies) and cursor is not None
+        return await blocking.run(self._has_new_terms, page) and cursor is not None
+
+    def _has_new_terms(self, page: DiffReply) -> bool:
+        """Whether the server has begun to report identities, or has other policies."""
+        has_new_items = page.items and not self._journal.knows_items
+        if has_new_items or (self._journal.knows_items and not page.items):
+            with self._ledger.transaction():
+                self._ledger.items.clear()
+                self._journal.knows_items = page.items
+                if has_new_items:
+                    self._journal.request_listing()
+        return self._has_new_policies(page.policies) or has_new_items
 
     def _has_new_policies(self, policies: str) -> bool:
         """Record the server's policies.
@@ -276,6 +287,7 @@ class RemoteChangeReader:
             self._record_root_state(page)
             if self._online is not None and page.full:
                 self._online.forget_ignored(found)
+            replaced = self._store_identities(page, is_new=is_new) if page.items else ()
             for path, state in found.items():
                 self._former_etags.record_new_etag(path, state)
                 self._match_unconfirmed(path, state)
@@ -289,7 +301,7 @@ class RemoteChangeReader:
                     self._ledger.forget([path])
                     self._report.recreated.add(path)
                     synced = None
-                if self._is_unchanged(path, synced, state):
+                if path not in replaced and self._is_unchanged(path, synced, state):
                     unchanged.append(path)
                     self._backfill_permissions(path, synced, state)
                 elif synced is None and state is not None:
@@ -308,6 +320,16 @@ class RemoteChangeReader:
             if resumes:
                 self._journal.cursor = page.root_hash
         return list(found), list(new_changes)
+
+    def _store_identities(self, page: DiffReply, *, is_new: bool) -> set[str]:
+        """Store the identities of a page. Return the directories that others have replaced."""
+        scope = self._context.scope
+        # A mount does not follow the moves of single files, of which it may have millions.
+        identities = remote.read_identities(page, scope, with_files=self._online is None)
+        listed = (scope.relative(entry.path) for entry in page.changes.directories_added)
+        known = {} if is_new else self._ledger.items.at(filter(None, listed))
+        self._ledger.items.report(identities)
+        return {path for path, both in known.items() if both.created != identities[path]}
 
     def _store_or_encode(
         self, new: Mapping[str, RemoteState], page: DiffReply
@@ -405,6 +427,8 @@ class RemoteChangeReader:
                 gone.append(path)
         self._journal.unreported_changes.remove(unreported.keys() - self._report.unreported_edits)
         self._ledger.add_pending(dict.fromkeys(gone, b""))
+        if gone:
+            self._ledger.items.report(dict.fromkeys(gone))
         return gone
 
     def _record_unlisted_as_deleted(self, listed: set[str]) -> list[str]:
@@ -417,6 +441,10 @@ class RemoteChangeReader:
             self._journal.remote_root_gone = True
         self._journal.unreported_changes.clear()
         self._ledger.clear_pending(stale)
+        unlisted = (
+            {*self._ledger.items.paths()} - listed - ({""} if self._has_remote_root else set())
+        )
+        self._ledger.items.report(dict.fromkeys(unlisted))
         self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
 

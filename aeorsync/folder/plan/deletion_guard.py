@@ -359,7 +359,10 @@ class DeletionGuard:
                 upload.content.hash: upload.path for upload in plan.uploads if upload.content
             }
         changing = self._plan.paths().union(*(other.held.paths for other in self._sides))
-        return routine_deletions.find_moves(self._ledger, state.deleted, arriving, changing)
+        moves = routine_deletions.find_moves(self._ledger, state.deleted, arriving, changing)
+        return moves | {
+            old: new for new, old in plan.repeated_moves.items() if old in state.deleted
+        }
 
     def _count_synced_files(self) -> int:
         """Return the number of synced files, including those that this pass first finds equal."""

@@ -20,7 +20,6 @@ parent directory is deleted.
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from pathlib import Path
 from typing import Final, TypeAlias
 
 from aeorsync.folder.context import PassContext
@@ -42,6 +41,12 @@ IgnoreFileTexts: TypeAlias = Mapping[str, Sequence[str]]
 _MESSAGE: Final = (
     "it was ignored until its rule in {file} was removed, so it is not uploaded. Ignore it again,"
     " move it or delete it. To upload it: {command}"
+)
+
+
+_LEFT_BEHIND_MESSAGE: Final = (
+    "its folder was replaced on the server by another one, which is shared, so it is not uploaded."
+    " Move it to where it belongs. To upload it to the new folder: {command}"
 )
 
 
@@ -141,9 +146,9 @@ class WithheldFinder:
             self._journal.withheld.update({path: recorded[path] for path in added})
             if is_full and "" not in self._unread:
                 self._accept_current_rules(accepted)
-                self._journal.withheld.remove(
-                    self._find_obsolete_records(recorded, {*withheld.values()})
-                )
+                obsolete = self._find_obsolete_records(recorded, {*withheld.values()})
+                self._journal.withheld.remove(obsolete)
+                self._journal.left_behind.remove(obsolete)
         return withheld
 
     def _no_longer_ignored(self, accepted: IgnoreFileTexts, *, is_full: bool) -> set[str]:
@@ -238,15 +243,18 @@ class WithheldFinder:
         return not self._unread.isdisjoint(local.path_and_ancestors(path))
 
 
-def withhold_uploads(root: Path, withheld: Mapping[str, str], plan: Plan) -> Iterator[Wait]:
+def withhold_uploads(
+    context: PassContext, withheld: Mapping[str, str], plan: Plan
+) -> Iterator[Wait]:
     """Yield the waits of the uploads that are ``withheld``, as `WithheldFinder.find` says."""
     uploads: defaultdict[str, list[str]] = defaultdict(list)
     for upload in plan.uploads if withheld else ():
         if upload.path in withheld:
             uploads[withheld[upload.path]].append(upload.path)
     for path in sorted(uploads):
-        command = command_lines.release_withheld_command(root, path)
-        text = _MESSAGE.format(file=IGNORE_FILE_NAME, command=local.printable(command))
+        command = command_lines.release_withheld_command(context.root.path, path)
+        message = _LEFT_BEHIND_MESSAGE if path in context.ledger.journal.left_behind else _MESSAGE
+        text = message.format(file=IGNORE_FILE_NAME, command=local.printable(command))
         yield Wait(waits.WITHHELD, path, text, uploads[path])
 
 
@@ -257,6 +265,7 @@ def release_withheld(ledger: Ledger, path: str) -> list[str]:
         paths = [one for one in ledger.journal.withheld.all() if local.is_inside(one, path)]
         if paths:
             ledger.journal.withheld.remove(paths)
+            ledger.journal.left_behind.remove(paths)
             ledger.journal.needs_rescan = True
     return paths
 

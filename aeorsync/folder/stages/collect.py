@@ -20,6 +20,9 @@ from aeorsync.folder.local_checks import exclusions, new_patterns, placeholders,
 from aeorsync.folder.local_checks.state_reset import RelativeAge
 from aeorsync.folder.model.events import Noted, Problem
 from aeorsync.folder.model.local import LocalChange, SyncedState
+from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.model.steps import SentChange
+from aeorsync.folder.moves import selection
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.changes import RemoteChangeReader, RemoteReport
 from aeorsync.folder.observe.unseen import (
@@ -58,6 +61,7 @@ class Changes(msgspec.Struct, frozen=True):
         exclusions: The automatically excluded paths, with their kinds.
         conflicted: The paths that were in conflict when the pass began.
         problems: The paths that the scan skipped. Reading an ignore file later may add more.
+        may_have_moves: Whether either side may have moved an item (`stages.follow`).
     """
 
     local: LocalScan
@@ -66,6 +70,7 @@ class Changes(msgspec.Struct, frozen=True):
     exclusions: Mapping[str, str]
     conflicted: set[str]
     problems: list[Problem]
+    may_have_moves: bool = False
 
 
 class ChangeCollector:
@@ -99,10 +104,32 @@ class ChangeCollector:
             scanned = await blocking.run(self._adopt_remote_names, scanned)
         if self._pair.private is None:
             await exclusions.require_not_made_private(self._context)
-        if await blocking.run(self._selection_changed, scanned, report):
+        return await blocking.run(self._finish, scanned, report)
+
+    async def read_remote(self) -> RemoteReport:
+        """Store the server's latest changes in the ledger."""
+        return await self._new_reader({}).run(())
+
+    def _finish(self, scanned: LocalScan, report: RemoteReport) -> Changes | None:
+        if self._selection_changed(scanned, report):
             return None
+        journal = self._ledger.journal
+        may_have_moves = bool(journal.knows_items) and (
+            self._ledger.items.has_displaced()
+            or journal.moved_from is not None
+            or (
+                not self._ledger.is_empty()
+                and any(map(_is_of_directory, scanned.changes.values()))
+            )
+        )
         return Changes(
-            scanned, report, self._rules, self._exclusions, self._conflicted, self._problems
+            scanned,
+            report,
+            self._rules,
+            self._exclusions,
+            self._conflicted,
+            self._problems,
+            may_have_moves,
         )
 
     def scan(self) -> LocalScan:
@@ -140,7 +167,16 @@ class ChangeCollector:
         # The scan drops newly ignored paths. Only then does a listing store them as pending.
         scans_first = self._needs_listing and not await blocking.run(self._ledger.is_empty)
         scanned = await blocking.run(self.scan) if scans_first else None
-        reader = RemoteChangeReader(
+        reading = asyncio.create_task(self._new_reader(unconfirmed).run(self._inline_contents))
+        try:
+            if scanned is None:
+                scanned = await blocking.run(self.scan)
+            return scanned, await reading
+        finally:
+            await cancel_and_wait([reading])
+
+    def _new_reader(self, unconfirmed: Mapping[str, list[SentChange]]) -> RemoteChangeReader:
+        return RemoteChangeReader(
             self._context,
             self._conflicted,
             unconfirmed,
@@ -148,13 +184,6 @@ class ChangeCollector:
             may_upload=self._pair.may_upload,
             online=mount.new_listing(self._context) if (mount := self._pair.mount) else None,
         )
-        reading = asyncio.create_task(reader.run(self._inline_contents))
-        try:
-            if scanned is None:
-                scanned = await blocking.run(self.scan)
-            return scanned, await reading
-        finally:
-            await cancel_and_wait([reading])
 
     def _adopt_remote_names(self, scanned: LocalScan) -> LocalScan:
         """Scan again if the server has new local entries in another Unicode form."""
@@ -173,7 +202,8 @@ class ChangeCollector:
             self._pair.root, self._ledger, private_folders.is_private
         )
         rules = replace(self._rules, is_private=private_folders.is_private)
-        self._rules = rules.with_exclusions(self._exclusions)
+        deselected = selection.later_paths(self._ledger.journal, self._options.exclude)
+        self._rules = rules.with_exclusions([*self._exclusions, *deselected])
         if not self._pair.ledger_checked:
             self._discard_unreliable_state()
             self._pair.ledger_checked = True
@@ -267,3 +297,7 @@ class ChangeCollector:
     def _new_scan(self) -> Scan:
         pair = self._pair
         return Scan(pair.root, self._ledger, self._rules, pair.clock, self._problems.append)
+
+
+def _is_of_directory(change: LocalChange) -> bool:
+    return is_folder(change.fingerprint) or is_folder(change.synced)

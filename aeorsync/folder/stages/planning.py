@@ -21,6 +21,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Content, LocalChange, SyncedState
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Step, Wait, waiting_paths
+from aeorsync.folder.moves.repeats import find_repeated_moves
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     reread_for_upload,
@@ -118,12 +119,14 @@ class _PlanBuilder:
         unfinished = self._find_still_written(withheld_paths) if waits_briefly else []
         plan = planner.finish(
             lambda steps: [
-                *withheld.withhold_uploads(pair.root.path, withheld_paths, steps),
+                *withheld.withhold_uploads(self._context, withheld_paths, steps),
                 *unfinished,
             ]
         )
         plan.postpone(status.waits)
         self._restrict_plan(plan)
+        if status.never_seen:
+            plan.repeated_moves = find_repeated_moves(self._ledger, plan)
         plan.postpone(self._find_exclusions(own_data))
         if waits_briefly:
             if plan.downloads:

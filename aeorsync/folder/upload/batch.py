@@ -1,7 +1,8 @@
 """The changes of one commit, and the request that sends them to the server."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from functools import cache
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -10,9 +11,9 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     StaleError,
 )
-from aeorsync.folder.model.local import Content, chunk_ids, chunk_ranges
+from aeorsync.folder.model.local import Content, chunk_ids, chunk_ranges, path_and_ancestors
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
-from aeorsync.folder.model.steps import DeleteRemote, SentChange, Upload
+from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
 from aeorsync.wire.blobs import (
     CommitDelete,
     CommitFile,
@@ -22,6 +23,9 @@ from aeorsync.wire.blobs import (
     CommitRequest,
 )
 from aeorsync.wire.headers import format_mode
+
+if TYPE_CHECKING:
+    from aeorsync.folder.upload.large_files import LargeUploadTracker
 
 
 class CommitBatch(msgspec.Struct):
@@ -216,3 +220,46 @@ def _make_commit_delete(path: str, delete: DeleteRemote) -> CommitDelete:
         # Folders have no version to name: the server deletes one if it is still an empty folder.
         return CommitDelete(path=path, folder=True)
     return CommitDelete(path=path, base=delete.base, confirmed=delete.is_confirmed)
+
+
+def group_changes(
+    plan: Plan, moves: Mapping[str, DeleteRemote], large: "LargeUploadTracker"
+) -> Iterator[tuple[DeleteRemote | None, Upload | None, int]]:
+    """Yield what belongs into the same commit, with the bytes to send.
+
+    That is a deletion, an upload, or both for a moved file.
+    """
+    blocking, deletes = _ordered_deletes(plan)
+    yield from ((delete, None, 0) for delete in blocking)
+    gone = {delete.path for delete in blocking}
+    for upload in plan.uploads:
+        was = moves.get(upload.path)
+        if was is not None:
+            yield None if was.path in gone else was, upload, 0
+            continue
+        # If only times or the executable bit changed, there are no bytes to send.
+        is_sent = upload.is_unread or upload.content is not None
+        size = upload.fingerprint.size if upload.fingerprint.kind is Kind.FILE and is_sent else 0
+        if not (size and large.is_large(upload.path, size)):
+            yield None, upload, size
+        elif (there := large.collect_or_start(upload)) is not None:
+            yield None, there, 0
+    gone.update(was.path for was in moves.values())
+    yield from ((delete, None, 0) for delete in deletes if delete.path not in gone)
+
+
+def _ordered_deletes(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
+    """Return the deletions, deepest first: those that are in the way, and all of them."""
+    deletes, changed_kind = list(plan.remote_deletes), set[str]()
+    for upload in plan.uploads:
+        was = upload.synced
+        if was and (was.kind is Kind.DIRECTORY) != (upload.fingerprint.kind is Kind.DIRECTORY):
+            deletes.append(DeleteRemote(upload.path, was, was.base))
+            changed_kind.add(upload.path)
+    deletes.sort(key=lambda delete: delete.path.split("/"), reverse=True)
+    blocking = [
+        delete
+        for delete in deletes
+        if changed_kind and not changed_kind.isdisjoint(path_and_ancestors(delete.path))
+    ]
+    return blocking, deletes

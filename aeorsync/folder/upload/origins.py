@@ -8,6 +8,7 @@
     the same, and that is a temporary or backup name         nothing: a save is an edit
     a file was replaced, and the old one is gone             nothing: editors save like that
 
+Most renamed directories are not among these, because `folder.moves` has moved them as a whole.
 The server decides the consequences for public links and history (`storage.changes.origins`).
 """
 
@@ -16,14 +17,16 @@ from typing import Final, NamedTuple
 
 from aeorsync.core import temporary_names
 from aeorsync.core.versions import Kind
+from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.directory_ids import UNKNOWN, is_comparable, stored_directory_id
 from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.ledger.items import Identities, RememberedMove
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint, SyncedState
-from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
+from aeorsync.folder.model.remote import RemoteScope, is_folder
+from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.runtime.system import files
 from aeorsync.wire.blobs import CommitOrigin
 
@@ -66,11 +69,18 @@ class UploadOrigins:
             found.append(CommitOrigin(path=scope.absolute(path), source=was_at, base=base))
         return found
 
-    def mark_committed(self, paths: Collection[str]) -> dict[str, int]:
-        """Forget origins that were committed; return the directory ids to store for them."""
-        for path in paths:
-            del self._sources[path]
-        return {path: self._ids[path] for path in paths if path in self._ids}
+    def record_committed(self, context: PassContext, paths: Collection[str]) -> None:
+        """Record that the server has the origins of some paths. Blocking."""
+        sources = {path: source.path for path in paths if (source := self._sources.pop(path))}
+        if ids := {path: self._ids[path] for path in paths if path in self._ids}:
+            directory_ids.store_ids(context.ledger, ids)
+        known = context.ledger.items.at(sources.values())
+        moves = [
+            RememberedMove(path, source, created)
+            for path, source in sources.items()
+            if (created := known.get(source, Identities()).created) is not None
+        ]
+        context.ledger.items.remember_moves(moves, context.began_ns)
 
 
 def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> UploadOrigins:
@@ -99,14 +109,21 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> UploadOrigins:
             # The server would take a move from a temporary name for a save of the old file.
             if source is None or temporary_names.is_temporary_for(source.path, upload.path):
                 sources[upload.path] = None
+    if plan.repeated_moves:
+        bases = {upload.path: upload.base for upload in plan.uploads}
+        bases |= {delete.path: delete.base for delete in plan.remote_deletes}
+        used = {source.path for source in sources.values() if source}
+        for path, source_path in plan.repeated_moves.items():
+            if source_path not in used:
+                lost = SyncedState(local.UNKNOWN_FINGERPRINT)
+                sources[path] = MoveSource(source_path, lost, bases.get(source_path))
     return UploadOrigins(sources, ids)
 
 
 def _moved_files(root: SafeRoot, plan: Plan, non_folders: list[Upload]) -> dict[str, MoveSource]:
     """Return where files and symlinks were moved from, by their new paths."""
     left = {
-        source.synced.fingerprint.inode: source
-        for source in _vacated_paths(plan.remote_deletes, non_folders)
+        source.synced.fingerprint.inode: source for source in _vacated_paths(plan, non_folders)
     }
     moved: dict[str, MoveSource] = {}
     if not left:
@@ -129,13 +146,14 @@ def _moved_files(root: SafeRoot, plan: Plan, non_folders: list[Upload]) -> dict[
     return moved
 
 
-def _vacated_paths(
-    deletes: Iterable[DeleteRemote], non_folders: Iterable[Upload]
-) -> Iterator[MoveSource]:
+def _vacated_paths(plan: Plan, non_folders: Iterable[Upload]) -> Iterator[MoveSource]:
     """Yield the synced files and symlinks that are no longer at their paths."""
-    for delete in deletes:
+    for delete in plan.remote_deletes:
         if delete.kind is not Kind.DIRECTORY:
             yield MoveSource(delete.path, delete.synced, delete.base)
+    for download in plan.downloads:  # someone else has edited it, so both names stay
+        if download.fingerprint is None and download.synced and not is_folder(download.synced):
+            yield MoveSource(download.path, download.synced)
     for upload in non_folders:
         before = upload.synced
         if (
@@ -207,7 +225,7 @@ def _find_directory_origins(
     left += [MoveSource(path, synced[path]) for path in replaced]
     if by_id := _index_by_directory_id(left):
         new = (upload.path for upload in plan.uploads if upload.fingerprint.kind is Kind.DIRECTORY)
-        ids = directory_ids.read_ids(root, new)
+        ids = directory_ids.read_ids(root, new) | replaced
         sources |= {path: by_id.pop(one) for path, one in ids.items() if one in by_id}
     return sources, replaced
 

@@ -41,6 +41,7 @@ from aeorsync.errors import (
     BadRequestError,
     DeniedError,
     DiskFullError,
+    ItemMovedError,
     NotFoundError,
     ReadOnlyError,
     StaleError,
@@ -49,8 +50,8 @@ from aeorsync.errors import (
     UnconfirmedError,
 )
 from aeorsync.folder.context import PassContext, ProgressCounter
-from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.file_content import ReadResults, read_files, read_modes
+from aeorsync.folder.ledger.items import IN_DOUBT
 from aeorsync.folder.local_checks import exclusions
 from aeorsync.folder.model.events import (
     Deleted,
@@ -62,12 +63,13 @@ from aeorsync.folder.model.events import (
     Side,
     Uploaded,
 )
-from aeorsync.folder.model.local import ancestor_folders, chunk_ids, path_and_ancestors
-from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload
+from aeorsync.folder.model.local import ancestor_folders, chunk_ids, is_inside, path_and_ancestors
+from aeorsync.folder.model.steps import Plan, SentChange, Upload
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.transfers import MAX_CONCURRENT_PIECES
-from aeorsync.folder.upload.batch import CommitBatch, build_request, sent_changes
+from aeorsync.folder.upload.batch import CommitBatch, build_request, group_changes, sent_changes
 from aeorsync.folder.upload.chunk_reads import read_wanted_chunks
+from aeorsync.folder.upload.expectations import Expectations
 from aeorsync.folder.upload.large_files import LargeUploadTracker, read_all_chunks, report_rejected
 from aeorsync.folder.upload.origins import UploadOrigins, find_origins
 from aeorsync.folder.upload.recipes import RecipeSender, find_missing_chunks
@@ -156,6 +158,7 @@ class _Push:
         self._cursor: str | None = None
         self._recording: asyncio.Task[None] | None = None
         self._origins = UploadOrigins.empty()
+        self._expectations = Expectations(context)
 
     async def run(self) -> None:
         await blocking.run(self._load_cursor_and_origins)
@@ -196,7 +199,7 @@ class _Push:
     def _split_into_batches(self) -> Iterator[CommitBatch]:
         """Yield the changes of the plan, commit by commit."""
         batch, max_bytes = CommitBatch(), self._context.request_sizer.request_bytes
-        for delete, upload, size in _group_changes(self._plan, self._moves, self._large):
+        for delete, upload, size in group_changes(self._plan, self._moves, self._large):
             is_too_large = size > 0 and batch.size + size > max_bytes
             if (is_too_large and batch.count) or batch.count >= MAX_CHANGES_PER_COMMIT:
                 yield batch
@@ -267,6 +270,7 @@ class _Push:
         context = self._context
         self._cursor = self._known_cursor()
         self._origins = find_origins(context.root, context.ledger, self._plan)
+        self._expectations.load(self._plan.uploads)
         if context.ledger.is_empty():
             # The first commit may create the top folder, which must not interrupt this pass.
             context.urgent_changes.own_paths.add("")
@@ -367,11 +371,12 @@ class _Push:
             whole = [upload for upload in batch.uploads if upload.path in self._resend_whole]
             stated = self._origins.paths_for_commit(paths, (step.path for step in batch.uploads))
             origins = self._origins.for_request(stated, self._context.scope)
+            expects = self._expectations.for_request(batch.uploads)
             try:
                 began = self._context.request_sizer.start_time()
                 request = build_request(batch, self._context.scope, op, self._cursor, modes)
                 reply = await self._context.server.commit(
-                    msgspec.structs.replace(request, origins=origins),
+                    msgspec.structs.replace(request, origins=origins, expects=expects),
                     chunks,
                     partial(read_all_chunks, self._context, whole) if whole else None,
                 )
@@ -381,6 +386,8 @@ class _Push:
                 await blocking.run(self._context.ledger.journal.unconfirmed_commits.remove, [op])
                 if isinstance(error, DiskFullError):
                     batch, chunks = self._without_new_content(batch, error), []
+                elif isinstance(error, ItemMovedError):
+                    batch = await self._without_moved_item(batch, error)
                 elif sent_ahead and isinstance(error, BadRequestError):
                     # The server may have lost them, or another node may have received them.
                     chunks, sent_ahead, self._may_send_ahead = chunks + sent_ahead, [], False
@@ -392,11 +399,22 @@ class _Push:
                 self._context.stats.bytes_sent += size
                 self._update_cursor(reply)
                 await self._wait_until_recorded()
-                if ids := self._origins.mark_committed(stated):
-                    await blocking.run(directory_ids.store_ids, self._context.ledger, ids)
+                self._expectations.update(reply)
+                if stated:
+                    await blocking.run(self._origins.record_committed, self._context, stated)
                 recording = self._record_and_report(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
                 return
+
+    async def _without_moved_item(self, batch: CommitBatch, error: ItemMovedError) -> CommitBatch:
+        """Leave the uploads to a moved item to the next pass, which locates it."""
+        path = self._context.scope.relative(error.path or "")
+        inside = [up.path for up in batch.uploads if path is not None and is_inside(up.path, path)]
+        if path is None or not inside:
+            raise error
+        await blocking.run(self._context.ledger.items.report, {path: IN_DOUBT})
+        self._context.remaining.has_remote_changes = True
+        return self._without_failed(batch, dict.fromkeys(inside, StaleError(error.message)))
 
     def _without_rejected(self, batch: CommitBatch, error: AeorError) -> CommitBatch:
         """Report the path that the server refused, and return the rest; raise if none is named."""
@@ -605,49 +623,6 @@ class _Push:
             *(delete.path for delete in batch.deletes),
         ):
             self._context.report_problem(path, ProblemReason.REFUSED, text)
-
-
-def _group_changes(
-    plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploadTracker
-) -> Iterator[tuple[DeleteRemote | None, Upload | None, int]]:
-    """Yield what belongs into the same commit, with the bytes to send.
-
-    That is a deletion, an upload, or both for a moved file.
-    """
-    blocking, deletes = _ordered_deletes(plan)
-    yield from ((delete, None, 0) for delete in blocking)
-    gone = {delete.path for delete in blocking}
-    for upload in plan.uploads:
-        was = moves.get(upload.path)
-        if was is not None:
-            yield None if was.path in gone else was, upload, 0
-            continue
-        # If only times or the executable bit changed, there are no bytes to send.
-        is_sent = upload.is_unread or upload.content is not None
-        size = upload.fingerprint.size if upload.fingerprint.kind is Kind.FILE and is_sent else 0
-        if not (size and large.is_large(upload.path, size)):
-            yield None, upload, size
-        elif (there := large.collect_or_start(upload)) is not None:
-            yield None, there, 0
-    gone.update(was.path for was in moves.values())
-    yield from ((delete, None, 0) for delete in deletes if delete.path not in gone)
-
-
-def _ordered_deletes(plan: Plan) -> tuple[list[DeleteRemote], list[DeleteRemote]]:
-    """Return the deletions, deepest first: those that are in the way, and all of them."""
-    deletes, changed_kind = list(plan.remote_deletes), set[str]()
-    for upload in plan.uploads:
-        was = upload.synced
-        if was and (was.kind is Kind.DIRECTORY) != (upload.fingerprint.kind is Kind.DIRECTORY):
-            deletes.append(DeleteRemote(upload.path, was, was.base))
-            changed_kind.add(upload.path)
-    deletes.sort(key=lambda delete: delete.path.split("/"), reverse=True)
-    blocking = [
-        delete
-        for delete in deletes
-        if changed_kind and not changed_kind.isdisjoint(path_and_ancestors(delete.path))
-    ]
-    return blocking, deletes
 
 
 def _may_be_key(upload: Upload, batch: CommitBatch) -> bool:

@@ -39,7 +39,7 @@ from aeorsync.folder.model.events import Problem, ProblemReason, Report
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.folder.on_demand.state import MountBridge
-from aeorsync.folder.pair import AnnouncedFile, ScanScope
+from aeorsync.folder.pair import AnnouncedFile, ScanScope, SyncPair
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import PRIVATE_EXCLUSION
 from aeorsync.folder.watch.events import IgnorePredicate
@@ -47,6 +47,7 @@ from aeorsync.folder.watch.reported import ReportedChanges
 from aeorsync.folder.watch.watch import FolderWatcher, WatchTiming
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.wire.sync import MAX_INLINE_BYTES, MAX_INLINE_FILES
 
 MAX_PATHS_PER_PASS: Final = 2000
@@ -300,6 +301,20 @@ class PassTriggers:
         for path in paths:
             self._paths.pop(path, None)
             self._paths[path] = None
+
+
+async def listen_to_current_path(pair: SyncPair, triggers: PassTriggers) -> None:
+    """Call `listen_to_server`, again whenever the folder has followed a move of its path."""
+    while True:
+        pair.has_new_scope.clear()
+        listening = asyncio.create_task(listen_to_server(pair.server, pair.scope, triggers))
+        moving = asyncio.create_task(pair.has_new_scope.wait())
+        try:
+            await asyncio.wait([listening, moving], return_when=asyncio.FIRST_COMPLETED)
+            if listening.done():
+                return listening.result()
+        finally:
+            await cancel_and_wait([listening, moving])
 
 
 async def listen_to_server(server: Server, scope: RemoteScope, triggers: PassTriggers) -> None:

@@ -10,7 +10,9 @@ millisecond.
     a temporary file is moved over it                         unchanged (a save)
     it is deleted; an earlier temporary file is moved in      unchanged (a save)
     it is moved to a temporary name; a file takes its place   unchanged (a save)
-    another entry is moved there                              that of the moved entry
+    another entry is moved to a path that was never used      that of the moved entry
+    another entry is moved to a path that was used before     new
+    an older version is edited                                that of the older version
     an entry is created there                                 new
 
 The steps count as a save only if one API key performs them within `SAVE_WINDOW_MS`. All of this is
@@ -18,17 +20,19 @@ read from the tree, so it also works across nodes and restarts. `core.temporary_
 temporary names.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from aeorsync.core import temporary_names
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.core.versions import Content, Kind, Version
+from aeorsync.core.versions import Content, Kind, Vector, Version
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import PathState
-from aeorsync.storage.tree import move_records
+from aeorsync.storage.commit.path_state import PathState, state_of
+from aeorsync.storage.commit.replaced_versions import past_versions
+from aeorsync.storage.tree import items, move_records
+from aeorsync.storage.tree.items import Fate, Reference
 from aeorsync.storage.tree.move_records import Move
 
 SAVE_WINDOW_MS: Final = 60_000
@@ -77,39 +81,96 @@ def plan_move(
     is_file, created = version.kind == Kind.FILE, version.created
     saved = find_saved_file(draft, source, version, target) if may_save else None
     if saved is not None:
-        return Move(source, target, created, saved.created, is_file, is_save=True)
-    last = _winning_version(draft, target)
-    # All files of one commit have the same time, but must remain distinguishable.
-    is_taken = last is not None and last.created == created
-    if is_taken and source not in move_records.later_paths(draft, target):
-        created += 1
-    return Move(source, target, version.created, created, is_file)
+        created = saved.created
+    elif draft.entry(to_key(target)) is not None:
+        # All files of one commit have the same time, so an earlier item here may have had it too.
+        created = new_identity(draft, target)
+    content = version.content.hash if is_file else b""
+    return Move(source, target, version.created, created, is_file, saved is not None, content)
+
+
+def identity_of_edit(draft: Draft, path: TreePath, winner: Version, base: Vector) -> int:
+    """Return the identity of an edit whose writer had not seen the ``winner`` of its path."""
+    earlier = [past.version for past in past_versions(draft.view, path)]
+    earlier += entry.versions if (entry := draft.entry(to_key(path))) else ()
+    edited = next((version for version in earlier if version.dot in base), None)
+    if edited is not None and edited.created != winner.created:
+        location = items.locate(draft, Reference(path, edited.created))
+        return winner.created if location.reference == (path, winner.created) else edited.created
+    if edited is None:  # it is not retained, so any other item that had this path may be meant
+        key = move_records.record_key(path, move_records.TO)
+        earlier += record.versions if key and (record := draft.entry(key)) else ()
+        if any(version.created != winner.created for version in earlier):
+            return new_identity(draft, path)
+    return winner.created
 
 
 def record_moves(draft: Draft, moves: Sequence[Move]) -> None:
     """Write the records of moves that the draft has made; see `storage.tree.move_records`."""
     directories = {move.source: move.target for move in moves if not move.is_file}
     for move in moves:
+        forward(draft, move, is_copy=move.is_save)
         above, _, name = move.source.rpartition("/")
         is_carried = move.target == f"{directories.get(TreePath(above))}/{name}"
         if is_carried and move.source_created == move.target_created:
             continue
-        _write_record(draft, move, move.source, move_records.TO, move.target)
+        key = move_records.record_key(move.source, move_records.TO)
+        _write_record(draft, key, _record_state(move, move.target))
         if not move.is_save:
-            _write_record(draft, move, move.target, move_records.FROM, move.source)
+            key = move_records.record_key(move.target, move_records.FROM)
+            _write_record(draft, key, _record_state(move, move.source))
 
 
-def _write_record(draft: Draft, move: Move, path: TreePath, name: bytes, other: str) -> None:
-    key, text = move_records.record_key(path, name), other.encode()
+def forward(draft: Draft, move: Move, *, is_copy: bool = False) -> None:
+    """Write the forwarding record of a move; see `storage.tree.items`."""
+    key = items.forwarding_key(Reference(move.source, move.source_created))
+    _write_record(draft, key, _record_state(move, move.target, move.content, is_copy=is_copy))
+
+
+def forward_restored(draft: Draft, restored: Iterable[tuple[TreePath, TreePath]]) -> None:
+    """Lead the references of moved items back to the paths at which the draft has restored them.
+
+    ``restored`` has each restored path, and the path from whose history its state was taken.
+    """
+    for path, source in restored:
+        winner = _winning_version(draft, path)
+        if winner is None or winner.deleted:
+            continue
+        location = items.locate(draft.view, Reference(source, winner.created))
+        later = location.reference
+        remains = later.created in items.live_identities(draft.entry(to_key(later.path)))
+        if location.fate is not Fate.UNKNOWN and later != (path, winner.created) and not remains:
+            content = winner.content.hash if winner.kind == Kind.FILE else b""
+            forward(draft, Move(later.path, path, later.created, winner.created, content=content))
+
+
+def set_identity(draft: Draft, directory: TreePath, created: int) -> None:
+    """Make a directory another item, without changing its contents."""
+    visible = draft.live(directory)
+    if visible is not None and visible.winner.created != created:
+        state = state_of(visible.winner, created=created, author=None)
+        # Versions in conflict with it stay in conflict.
+        draft.write(directory, state, visible.winner.context if visible.losers else None)
+
+
+def _record_state(
+    move: Move, other_path: str, content: bytes = b"", *, is_copy: bool = False
+) -> PathState:
+    text = other_path.encode()
+    return PathState(
+        kind=Kind.SYMLINK,
+        deleted=True,
+        content=Content(content_hash(text), len(text)),
+        target=other_path,
+        executable=is_copy,
+        created=move.source_created,
+        mtime=move.target_created * move_records.NS_PER_MS,
+        base=content,
+    )
+
+
+def _write_record(draft: Draft, key: bytes | None, state: PathState) -> None:
     if key is not None:
-        state = PathState(
-            kind=Kind.SYMLINK,
-            deleted=True,
-            content=Content(content_hash(text), len(text)),
-            target=other,
-            created=move.source_created,
-            mtime=move.target_created * move_records.NS_PER_MS,
-        )
         draft.write_leading_tombstone(key, state)
 
 

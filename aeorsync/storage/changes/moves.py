@@ -1,30 +1,17 @@
-"""Moves a path together with what depends on its identity: move records and public links."""
-
-from collections.abc import Sequence
-from typing import Protocol
+"""Moves a path in the current tree, with its move records and the store of a private folder."""
 
 from aeorsync.core.auth.access import EVERYTHING, Access
-from aeorsync.core.paths import TreePath
+from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Kind, Vector
 from aeorsync.storage.changes import file_identity, operations, private_moves
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.tree import items
 from aeorsync.storage.tree.move_records import Move
-
-
-class PublicLinkUpdater(Protocol):
-    """The public links; see `storage.records.public_links.PublicLinks`."""
-
-    def follow_moves(self, draft: Draft, moves: Sequence[Move]) -> int:
-        """Update the links after moves, and return how many were moved."""
-
-    def suspend_inside(self, draft: Draft, directory: TreePath, access: Access) -> None:
-        """Suspend the links to the contents of a directory that has been replaced."""
 
 
 def move(
     draft: Draft,
-    links: PublicLinkUpdater,
     path: TreePath,
     to: TreePath,
     conditions: Conditions = NO_CONDITIONS,
@@ -32,17 +19,26 @@ def move(
     access: Access = EVERYTHING,
     replaces: bool = False,
     seen: Vector | None = None,
-) -> tuple[Kind, int]:
-    """Run `operations.rename` in the current tree. Return the kind and moved link count."""
+) -> Kind:
+    """Run `operations.rename` in the current tree, and return the kind of the moved entry."""
     kind, moves = operations.move_entries(
         draft, path, to, conditions, access=access, replaces=replaces, seen=seen
     )
     private_moves.move_store(draft, path, to, access)
-    return kind, finish_moves(draft, links, moves)
-
-
-def finish_moves(draft: Draft, links: PublicLinkUpdater, moves: Sequence[Move]) -> int:
-    """Record moves that the draft has made, and return how many links followed them."""
-    followed = links.follow_moves(draft, moves)
     file_identity.record_moves(draft, moves)
-    return followed
+    for moved in moves:
+        _forward_other_identities(draft, moved)
+    return kind
+
+
+def _forward_other_identities(draft: Draft, moved: Move) -> None:
+    """Forward the items that other nodes had created under the same name, which move too."""
+    before = draft.entry_before_operation(to_key(moved.source))
+    if before is not None and len(before.versions) > 1:
+        at_target = items.live_identities(draft.entry(to_key(moved.target)))
+        for created in items.live_identities(before) - {moved.source_created}:
+            target_created = created if created in at_target else moved.target_created
+            other = Move(
+                moved.source, moved.target, created, target_created, content=moved.content
+            )
+            file_identity.forward(draft, other, is_copy=moved.is_save)

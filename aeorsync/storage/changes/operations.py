@@ -59,6 +59,7 @@ from aeorsync.storage.commit.path_state import (
     state_of,
 )
 from aeorsync.storage.commit.resolved_conflicts import merge_ancestor_record
+from aeorsync.storage.tree.items import IMPLICIT
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
 
@@ -213,9 +214,12 @@ def _identity_of(
         return state.created
     if previous is None:
         return file_identity.new_identity(draft, path)
-    # An empty base means that the client created a new file and knew of no other.
-    is_other = base == () and not previous.deleted and previous.content.hash != state.content.hash
-    return file_identity.new_identity(draft, path) if is_other else previous.created
+    is_seen = base is None or previous.deleted or covers(base, previous.dot)
+    if is_seen or previous.content.hash == state.content.hash:
+        return previous.created
+    if not base:  # the client created a new file and knew of no other
+        return file_identity.new_identity(draft, path)
+    return file_identity.identity_of_edit(draft, path, previous, base)
 
 
 def _reject_if_folder(draft: Draft, path: TreePath, old: VisibleVersions | None) -> None:
@@ -297,7 +301,7 @@ def rename(
 
     ``replaces`` and ``seen`` apply to the entry at the destination (see `_clear_destination`).
 
-    In the current tree, use `storage.changes.moves.move`, which also moves public links.
+    In the current tree, use `storage.changes.moves.move`, which also records the move.
     """
     kind, _ = move_entries(
         draft, path, to, conditions, access=access, replaces=replaces, seen=seen
@@ -331,8 +335,7 @@ def move_entries(
         if draft.live(moved[source]) is not None:
             raise ConflictError(f"{moved[source]} exists already")
     _make_parents(draft, to)
-    # A directory without an entry of its own has the identity 0.
-    moves = [] if visible is not None else [Move(path, to, 0, 0)]
+    moves = [] if visible is not None else [Move(path, to, IMPLICIT, IMPLICIT)]
     moves += [
         file_identity.plan_move(draft, source, here.winner, target, may_save=source == path)
         for source, target in moved.items()
@@ -457,6 +460,8 @@ def undelete(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Versi
     """Restore the most recently deleted version of a path."""
     entry = draft.entry(to_key(path))
     last = None if entry is None else last_deleted_version(entry)
+    if last is not None and last.deleted and not access.history_includes(path, last.updated):
+        last = None
     if is_path_occupied(draft, path, access, Kind.DIRECTORY if last is None else last.kind):
         raise ConflictError(f"{path} exists; rename or delete it first")
     if last is None or last.is_purge:

@@ -5,11 +5,11 @@ the same entry, or that the entry under an existing name is new. Origins do not 
 that is written.
 
 A move is accepted only if the client moved the version that the node has at the source, and has
-permission to move it. Otherwise the target counts as new, so a public link is suspended instead of
-serving other content.
+permission to move it. Otherwise the target counts as a copy: it is a new item, so no public link
+or grant reaches it, but the denials of the source apply to it (`storage.tree.items`).
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 
 import msgspec
@@ -17,11 +17,13 @@ import msgspec
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.paths import TreePath, ancestors, name, parent, to_key
 from aeorsync.core.versions import Kind, Vector, covers
-from aeorsync.storage.changes import file_identity, moves, private_moves
+from aeorsync.storage.changes import file_identity, private_moves
 from aeorsync.storage.changes.batch import Batch, Outcome, PutChange
 from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of, state_of
+from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of
+from aeorsync.storage.tree import items
+from aeorsync.storage.tree.items import Reference
 from aeorsync.storage.tree.move_records import Move
 
 
@@ -34,32 +36,55 @@ class PathOrigin(msgspec.Struct, frozen=True, gc=False):
 
 
 def apply_batch_with_origins(
-    draft: Draft, links: moves.PublicLinkUpdater, changes: Batch, origins: Sequence[PathOrigin]
+    draft: Draft,
+    changes: Batch,
+    origins: Sequence[PathOrigin],
+    expected: Mapping[TreePath, int],
+    on_replaced: Callable[[TreePath], None],
 ) -> Outcome:
-    """Call `private_moves.apply_batch_moving_stores` and apply the origins of the paths."""
-    if not origins:
+    """Call `private_moves.apply_batch_moving_stores` and apply the origins of the paths.
+
+    ``expected`` is the result of `expectations.check`. ``on_replaced`` is called for each
+    directory that the client has replaced by a new one.
+    """
+    if not (origins or expected):
         return private_moves.apply_batch_moving_stores(draft, changes)
     access, puts = changes.access, {put.path: put for put in changes.puts}
     of_files = [one for one in origins if one.path in puts]
     of_directories = [one for one in origins if one.path not in puts]
     file_moves = list(_file_moves(draft, of_files, puts, access))
     moved = [*_directory_moves(draft, of_directories, file_moves, changes), *file_moves]
-    created = {one.path: file_identity.new_identity(draft, one.path) for one in of_files}
+    accepted = {move.target for move in moved}
+    copied = [
+        (origin.source, visible.winner.created, origin.path)
+        for origin in origins
+        if origin.source and origin.path not in accepted and (visible := draft.live(origin.source))
+        if access.may(origin.source, Op.READ) and access.may(origin.path, Op.CREATE)
+    ]
+    created = dict(expected)
+    created |= {one.path: file_identity.new_identity(draft, one.path) for one in of_files}
     created |= {move.target: move.target_created for move in moved}
     replaced = [one.path for one in of_directories if _may_replace(draft, one.path, access)]
     # Do this first, so that no peer receives the new files before it learns that their directory
     # is new.
     for path in replaced:
-        _set_identity(draft, path, file_identity.new_identity(draft, path))
+        created[path] = file_identity.new_identity(draft, path)
+    directories = {path: identity for path, identity in created.items() if path not in puts}
+    for path, identity in directories.items():
+        file_identity.set_identity(draft, path, identity)
     outcome = private_moves.apply_batch_moving_stores(
         draft, replace(changes, puts=list(_with_identities(changes, created)))
     )
-    for move in moved:
-        if move.target not in puts:
-            _set_identity(draft, move.target, move.target_created)
-    moves.finish_moves(draft, links, [move for move in moved if _is_move_applied(draft, move)])
+    for path, identity in directories.items():  # those that the batch has created
+        file_identity.set_identity(draft, path, identity)
+    file_identity.record_moves(draft, [move for move in moved if _is_move_applied(draft, move)])
+    for source, identity, target in copied:
+        is_moved = items.locate(draft, Reference(source, identity)).reference.path != source
+        if not is_moved and (visible := draft.live(target)):
+            copy = Move(source, target, identity, visible.winner.created)
+            file_identity.forward(draft, copy, is_copy=True)
     for path in replaced:
-        links.suspend_inside(draft, path, access)
+        on_replaced(path)
     return outcome
 
 
@@ -120,14 +145,6 @@ def _may_replace(draft: Draft, path: TreePath, access: Access) -> bool:
     """Whether a directory is at a path, and the client may put another one in its place."""
     is_directory = kind_of(draft.live(path)) == Kind.DIRECTORY
     return is_directory and access.may(path, Op.DELETE) and access.may(path, Op.CREATE)
-
-
-def _set_identity(draft: Draft, directory: TreePath, created: int) -> None:
-    visible = draft.live(directory)
-    if visible is not None and visible.winner.created != created:
-        state = state_of(visible.winner, created=created, author=None)
-        # Versions in conflict with it stay in conflict.
-        draft.write(directory, state, visible.winner.context if visible.losers else None)
 
 
 def _with_identities(changes: Batch, created: Mapping[TreePath, int]) -> Iterator[PutChange]:

@@ -204,6 +204,10 @@ class Draft:
         self._read_keys.add(key)
         return self._open.get(key) or self._kept.get(key) or self._original_entry(key)
 
+    def entry_before_operation(self, key: bytes) -> Entry | None:
+        """Return the entry at a key without the edits of the current operation."""
+        return self._kept.get(key) or self._original_entry(key)
+
     def _original_entry(self, key: bytes) -> Entry | None:
         """Return the entry at a key without any edits; cached, since each is read often."""
         if key in self._replaced:
@@ -296,6 +300,11 @@ class Draft:
     def edited(self) -> Collection[bytes]:
         """The keys that the current operation writes."""
         return self._open.keys()
+
+    @property
+    def leading_tombstones(self) -> Collection[bytes]:
+        """The keys that the current operation has passed to `write_leading_tombstone`."""
+        return self._leading_tombstones
 
     def is_edited(self, key: bytes) -> bool:
         """Whether the current operation writes a key."""

@@ -162,6 +162,7 @@ class Writer:
         self._listeners: list[Callable[[Committed], None]] = []
         self._record_watchers: list[tuple[tuple[bytes, ...], RecordWatcher]] = []
         self._private_folder_watchers: list[RecordWatcher] = []
+        self._closing_steps: list[Callable[[Draft], object]] = []
         # Listeners have received all changes up to this number. One thread calls them at a time:
         # the writer thread while it holds the write lock, otherwise the holder of `_notify_lock`.
         self._notified_seq = store.head().seq
@@ -176,6 +177,10 @@ class Writer:
         """Call ``listener`` after each durable commit, one at a time; it must not block."""
         # A new list, since the writer thread may be iterating over the old one.
         self._listeners = [*self._listeners, listener]
+
+    def add_closing_step(self, step: Callable[[Draft], object]) -> None:
+        """Run ``step`` at the end of each operation. Its edits become part of the operation."""
+        self._closing_steps = [*self._closing_steps, step]
 
     def watch_records(self, watcher: RecordWatcher, *folders: TreePath) -> None:
         """Call ``watcher`` with each commit's changes to records in the given system folders.
@@ -444,6 +449,8 @@ class Writer:
                 by.stored_response.reject_duplicate(before)
             value = operation.run(draft)
             by.check_edits(draft)
+            for step in self._closing_steps:
+                step(draft)
             self.sweep_guard.check_chunks_stored(draft)
             self.sweep_guard.protect_placed_content(draft)
             self._bases.retain_bases(draft)

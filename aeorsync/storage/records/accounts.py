@@ -1,11 +1,9 @@
-"""Stores API keys, users and login sessions, and changes them atomically.
+"""Stores API keys and users, and changes them atomically.
 
     /.aeordb-system/api-keys/<key id>.json           `Accounts`
     /.aeordb-system/users/<user id>.json             `Users`
-    /.aeordb-system/refresh/<half>-<chain>.json      `LoginSessions`
 
 The records are files in the system namespace, so they replicate to every node like ordinary files.
-`core.auth.refresh_tokens` describes how login sessions are renewed and ended.
 """
 
 from collections.abc import Callable, Collection, Sequence
@@ -15,11 +13,10 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth import api_keys, delegation, devices, refresh_tokens, users
+from aeorsync.core.auth import api_keys, delegation, devices, users
 from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.access_union import unite
 from aeorsync.core.auth.api_keys import ApiKey, KeyRecord, KeyRule
-from aeorsync.core.auth.refresh_tokens import LoginSession, RefreshToken, TokenStatus
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord, are_confusable, normalize_username
 from aeorsync.core.paths import TreePath
@@ -27,8 +24,10 @@ from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFou
 from aeorsync.runtime import randomness
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
+from aeorsync.storage.records.bindings import Bindings
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 from aeorsync.storage.records.key_lookup import KeyLookup
+from aeorsync.storage.records.login_sessions import LoginSessions, is_expired
 from aeorsync.storage.records.public_links import PublicLinks
 from aeorsync.storage.tree.private_folders import has_private_store
 
@@ -49,17 +48,13 @@ KEY_RETENTION_MS = 90 * DAY_MS
 
 USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.merge_records, users.MAX_RECORD)
 USERS = USER_SCHEMA.path
-SESSION_SCHEMA = RecordSchema(
-    "refresh", LoginSession.from_json, refresh_tokens.merge_records, refresh_tokens.MAX_RECORD
-)
-SESSION_RETENTION_MS = DAY_MS
-"""How long an expired login session is kept, since the clocks of nodes differ."""
 
 
 class Accounts:
     """The API keys in the current tree and in this node's identity file.
 
-    The records that it returns are effective records; see `core.auth.devices`.
+    The records that it returns are effective records (`core.auth.devices`), with the current paths
+    of the items that they follow (`storage.records.bindings`).
     """
 
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
@@ -69,7 +64,10 @@ class Accounts:
         self._identity_keys = given
         self.users = Users(repository)
         self.sessions = LoginSessions(repository)  # login sessions started with these keys
-        self.public_links = PublicLinks(self._keys)  # the keys that are public links
+        self.bindings = Bindings(self._keys, self.users.records)
+        self.public_links = PublicLinks(
+            self._keys, self.bindings
+        )  # the keys that are public links
 
     def save(self, record: KeyRecord) -> "Future[None]":
         """Write a key record; it replicates to all nodes."""
@@ -84,17 +82,22 @@ class Accounts:
         half = f"{key.id_prefix[:8]}-{key.id_prefix[8:12]}-{key.id_prefix[12:]}"
         for record in (*self._identity_keys, *(found for _, found in self._keys.all(half))):
             if record.matches_key(key):
-                return devices.effective_record(record, self._lookup)
+                return self.bindings.current(devices.effective_record(record, self._lookup))
         return None
 
     def by_id(self, key_id: UUID) -> KeyRecord | None:
         """Return the record of a key, or None."""
-        return self._find_identity_key(key_id) or self._lookup.effective(key_id)
+        record = self._find_identity_key(key_id) or self._lookup.effective(key_id)
+        return None if record is None else self.bindings.current(record)
 
     def all(self) -> list[KeyRecord]:
         """Return all keys and grants, expired and revoked ones included, oldest first."""
-        found = [*self._identity_keys, *self._lookup.all_effective()]
+        found = [*self._identity_keys, *map(self._current_if_usable, self._lookup.all_effective())]
         return sorted(found, key=lambda record: (record.created_at, record.key_id))
+
+    def _current_if_usable(self, record: KeyRecord) -> KeyRecord:
+        is_usable = record.is_usable(self._keys.repository.now_ms())
+        return self.bindings.current(record) if is_usable else record
 
     def access(self, record: KeyRecord) -> Access | None:
         """Return the permissions of a key; None when its user was deleted or deactivated.
@@ -104,22 +107,25 @@ class Accounts:
         if record.user_id == ROOT:
             limits: Sequence[Sequence[KeyRule]] = ()
         elif (user := self.users.get(record.user_id)) and user.is_active:
-            limits = user.rule_lists
+            limits = self.bindings.in_force(user).rule_lists
         else:
             return None
         if record.is_device:
             # A grant without rules would make a device of root an administrator.
             grants = [one for one in self.valid_grants(record) if one.is_limited]
-            access = unite(api_keys.access_of(one, limits) for one in grants)
+            access = unite(
+                api_keys.access_of(self.bindings.in_force(one), limits) for one in grants
+            )
         else:
-            access = api_keys.access_of(record, limits)
+            access = api_keys.access_of(self.bindings.in_force(record), limits)
         return access.with_private_folders(self._is_private_folder)
 
     def valid_grants(self, record: KeyRecord) -> list[KeyRecord]:
         """Return the grants of a device that are valid now. Other keys have none."""
         if not record.is_device:
             return []
-        return self._lookup.valid_grants(record.key_id, self._keys.repository.now_ms())
+        grants = self._lookup.valid_grants(record.key_id, self._keys.repository.now_ms())
+        return list(map(self.bindings.current, grants))
 
     def _is_private_folder(self, root: TreePath) -> bool:
         # Damage to one part of the tree must not block a key's access to other parts.
@@ -222,11 +228,25 @@ class Accounts:
             old = keys.get(str(key_id))
             if old is None or old.is_grant:
                 raise key_not_found_error()
+            old = self.bindings.current(old)
             new, lookup = change(old), KeyLookup.in_draft(keys)
             if devices.effective_record(old, lookup).is_device:
                 _update_grants(keys, old, new)
             keys.put(str(key_id), new)
             return devices.effective_record(new, lookup)
+
+        return self._keys.commit(operation, by)
+
+    def resume(self, record_id: UUID, path: TreePath, by: Intent) -> "Future[None]":
+        """Bind the rules of a key, grant or user for a path to the item that is there now."""
+
+        def operation(keys: RecordEditor[KeyRecord]) -> None:
+            draft, name = keys.draft, str(record_id)
+            users = self.users.records.edit(draft)
+            if key := keys.get(name):
+                keys.put(name, self.bindings.resume(draft, key, path))
+            elif user := users.get(name):
+                users.put(name, self.bindings.resume(draft, user, path))
 
         return self._keys.commit(operation, by)
 
@@ -316,13 +336,14 @@ class Accounts:
         device's records are deleted. The future returns the numbers of deleted sessions and keys.
         """
         expired_sessions = [
-            name for name, chain in self.sessions.records.all() if _is_expired(chain, now_ms)
+            name for name, chain in self.sessions.records.all() if is_expired(chain, now_ms)
         ]
         unusable_keys = [
             str(one.key_id) for one in self._lookup.all_effective() if not one.is_usable(now_ms)
         ]
 
         def operation(keys: RecordEditor[KeyRecord]) -> tuple[int, int]:
+            self.bindings.store_all(keys.draft)
             self._store_inherited_revocations(keys, unusable_keys)
             idle = [name for name in unusable_keys if _is_past_retention(keys, name, now_ms)]
             if idle:
@@ -332,7 +353,7 @@ class Accounts:
                 keys.remove(name)
             self.public_links.remove_usage_records(keys.draft, idle)
             sessions = self.sessions.records.edit(keys.draft)
-            ended = [name for name in expired_sessions if _is_expired(sessions.get(name), now_ms)]
+            ended = [name for name in expired_sessions if is_expired(sessions.get(name), now_ms)]
             for name in ended:
                 sessions.remove(name)
             return len(ended), len(idle)
@@ -382,7 +403,7 @@ class Accounts:
         parent_key = self._find_identity_key(key_id) or KeyLookup.in_draft(keys).effective(key_id)
         if parent_key is None or not parent_key.is_usable(keys.draft.now_ms):
             raise NotFoundError("the parent key has been revoked")
-        return parent_key
+        return self.bindings.current(parent_key)
 
     def _check_key_limit(self, new: KeyRecord) -> None:
         keys = [
@@ -560,122 +581,3 @@ def _require_free_name(found: RecordEditor[UserRecord], wanted: UserRecord) -> N
             is_same = normalize_username(other.username) == normalize_username(wanted.username)
             problem = "already exists" if is_same else "has a name that looks the same"
             raise ConflictError(f"the user {other.username} {problem}; nothing was changed")
-
-
-class LoginSessions:
-    """The login sessions of the cluster. Blocking and thread-safe."""
-
-    def __init__(self, repository: PlainRepository) -> None:
-        self.records = RecordStore(repository, SESSION_SCHEMA)
-
-    def get(self, token: RefreshToken) -> LoginSession | None:
-        """Return the login session that a token names, or None; the token may be invalid."""
-        return self.records.get(token.name)
-
-    def begin(
-        self, key_id: UUID, until_ms: int, *, in_browser: bool = False
-    ) -> "Future[RefreshToken]":
-        """Start a login session, evicting the least recently refreshed one at the session limit.
-
-        ``until_ms`` is the expiry time of the key. The future returns the first refresh token.
-        """
-        token = refresh_tokens.first_token(
-            key_id, randomness.token_bytes(refresh_tokens.SECRET_SIZE)
-        )
-
-        def operation(sessions: RecordEditor[LoginSession]) -> RefreshToken:
-            _evict_oldest_sessions(sessions, key_id, in_browser=in_browser)
-            session = refresh_tokens.begin_session(token, key_id, sessions.draft.now_ms, until_ms)
-            if in_browser:
-                session = msgspec.structs.replace(session, in_browser=True)
-            sessions.put(token.name, session)
-            return token
-
-        return self.records.commit(operation)
-
-    def rotate(
-        self, token: RefreshToken, following: RefreshToken, until_ms: int
-    ) -> "Future[RefreshToken | None]":
-        """Exchange a refresh token for the next one, or revoke the session if it was reused.
-
-        For ``following``, see `core.auth.refresh_tokens.next_token`. ``until_ms`` is the expiry
-        time of the key. The future returns the next token, or None if the token is invalid.
-        """
-
-        def operation(sessions: RecordEditor[LoginSession]) -> RefreshToken | None:
-            now = sessions.draft.now_ms
-            chain = sessions.get(token.name)
-            if chain is None or chain.in_browser:
-                return None
-            what = refresh_tokens.token_status(chain, token, now)
-            if what is TokenStatus.VALID:
-                rotated = refresh_tokens.rotate(chain, token, following, now, until_ms)
-                if rotated != chain:
-                    sessions.put(token.name, rotated)
-                return following
-            if what is TokenStatus.REUSED:
-                sessions.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
-            return None
-
-        return self.records.commit(operation)
-
-    def renew(self, token: RefreshToken, until_ms: int) -> "Future[None]":
-        """Extend a browser's login session if a renewal is due.
-
-        The token must be valid. ``until_ms`` is the expiry time of the key.
-        """
-
-        def operation(sessions: RecordEditor[LoginSession]) -> None:
-            now = sessions.draft.now_ms
-            chain = sessions.get(token.name)
-            if chain is not None and refresh_tokens.is_renewal_due(chain, now):
-                renewed = refresh_tokens.begin_session(token, chain.key_id, now, until_ms)
-                sessions.put(token.name, msgspec.structs.replace(renewed, in_browser=True))
-
-        return self.records.commit(operation)
-
-    def revoke(self, token: RefreshToken) -> "Future[None]":
-        """Permanently revoke the login session of a valid token on all nodes."""
-
-        def operation(sessions: RecordEditor[LoginSession]) -> None:
-            chain = sessions.get(token.name)
-            if chain is not None:
-                sessions.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
-
-        return self.records.commit(operation)
-
-    def is_revoked(self, key_id: UUID, mark: str) -> bool:
-        """Whether the login session of a key with this mark was revoked.
-
-        False for an unknown session, since its record may not have arrived on this node yet.
-        """
-        found = self.records.all(key_id.hex[:16])
-        return any(
-            chain.is_revoked for name, chain in found if refresh_tokens.session_mark(name) == mark
-        )
-
-
-def _evict_oldest_sessions(
-    sessions: RecordEditor[LoginSession], key_id: UUID, *, in_browser: bool
-) -> None:
-    """Delete a key's least recently refreshed login sessions to allow a new session.
-
-    Browser sessions are counted separately, so that a program that logs in often cannot sign a
-    person out. Revoked sessions are also counted separately. Otherwise, many logins would delete
-    the record of a revocation, and the session's tokens would be accepted again.
-    """
-    live: list[tuple[int, str]] = []
-    revoked: list[tuple[int, str]] = []
-    for name in sessions.names(key_id.hex[:16]):
-        chain = sessions.get(name)
-        if chain is not None and chain.is_revoked:
-            revoked.append((chain.rotated_at, name))
-        elif chain is None or bool(chain.in_browser) is in_browser:
-            live.append((0 if chain is None else chain.rotated_at, name))
-    for group in (live, revoked):
-        for _, name in sorted(group)[: max(0, len(group) + 1 - refresh_tokens.MAX_SESSIONS)]:
-            sessions.remove(name)
-
-
-def _is_expired(chain: LoginSession | None, now_ms: int) -> bool:
-    return chain is not None and now_ms - chain.expires_at > SESSION_RETENTION_MS

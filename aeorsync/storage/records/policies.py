@@ -8,10 +8,13 @@ Each folder has one record, which replicates like an ordinary file. If two nodes
 concurrently, the last write wins as a whole on every node. A change also wins over a removal. An
 unreadable record is reported, and its previous value applies until this process exits. If the
 previous value is unknown, replaced versions do not expire.
+
+When a folder moves, its policy is copied to the new path, and stays at the old one.
 """
 
 from collections.abc import Collection
 from concurrent.futures import Future
+from contextlib import suppress
 from itertools import islice
 from typing import Final
 
@@ -44,6 +47,8 @@ from aeorsync.storage.records.record_cache import (
     put_record,
     read_record,
 )
+from aeorsync.storage.tree import items
+from aeorsync.storage.tree.items import Reference
 from aeorsync.storage.tree.private_folders import has_private_store
 from aeorsync.storage.tree.views import View
 
@@ -78,6 +83,7 @@ class Policies:
         self._table = RecordCache(
             repository, POLICIES, self._read_all, PolicyTable(), private_folders=True
         )
+        repository.add_closing_step(self._copy_to_moved_folders)
 
     @property
     def table(self) -> PolicyTable:
@@ -159,6 +165,23 @@ class Policies:
             if like in (policy.writers or ()):
                 writers = tuple(sorted({*(policy.writers or ()), node_id}))
                 self._put(draft, msgspec.structs.replace(policy, writers=writers))
+
+    def _copy_to_moved_folders(self, draft: Draft) -> None:
+        """Give the folders that an operation has moved their policies at their new paths too."""
+        if not draft.leading_tombstones:
+            return
+        policies = dict(self.table.configured)
+        for policy in self.table.configured.values():
+            created = items.identity_at(draft.view, policy.folder)
+            if created is None or len(policies) >= MAX_POLICIES:
+                continue
+            folder = items.locate(draft, Reference(policy.folder, created)).reference.path
+            if folder not in policies:
+                with suppress(BadRequestError):  # not every name can have a policy
+                    copy = msgspec.structs.replace(policy, folder=parse_folder(folder))
+                    check_writer_policies(_build_table(draft.view, [*policies.values(), copy]))
+                    self._put(draft, copy)
+                    policies[folder] = copy
 
     def _put(self, draft: Draft, policy: Policy) -> None:
         fields = msgspec.structs.asdict(policy)

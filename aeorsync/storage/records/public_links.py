@@ -1,4 +1,4 @@
-"""Finds public links by their secrets, updates them after moves, and counts their usage.
+"""Finds public links by their secrets, and counts their usage.
 
     /.aeordb-system/api-keys/<key id>.json                  the link: `core.auth.public_links`
     /.aeordb-system/link-uses/<key id>-<node id>.json       the link's usage on that node
@@ -7,28 +7,27 @@ Each node counts usage separately and writes only its own usage records, so no u
 changed on two nodes.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
 from functools import cached_property
 from typing import Final, Self
 from uuid import UUID
 
 import msgspec
 
-from aeorsync.core import paths, temporary_names
+from aeorsync.core import temporary_names
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.public_links import NO_ITEM, PublicLink, digest
-from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, LinkExpiredError, TooLargeError
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
+from aeorsync.storage.records import bound_rules
+from aeorsync.storage.records.bindings import Bindings
+from aeorsync.storage.records.json_records import RecordSchema, RecordStore
 from aeorsync.storage.records.key_lookup import KeyLookup
 from aeorsync.storage.records.record_cache import RecordCache
-from aeorsync.storage.tree.move_records import Move, later_paths
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
@@ -78,7 +77,8 @@ _USES: Final = RecordSchema("link-uses", LinkUsage.from_json, _merge_link_counte
 class PublicLinks:
     """The API keys that are public links. Blocking and thread-safe."""
 
-    def __init__(self, keys: RecordStore[KeyRecord]) -> None:
+    def __init__(self, keys: RecordStore[KeyRecord], bindings: Bindings) -> None:
+        self._bindings = bindings
         self._repository = keys.repository
         self._keys = keys
         self._uses = RecordStore(keys.repository, _USES)
@@ -93,34 +93,8 @@ class PublicLinks:
 
     def find(self, secret: str) -> KeyRecord | None:
         """Return the link with this secret, even if it is no longer valid, or None."""
-        return self._cache.current().get(digest(secret))
-
-    def follow_moves(self, draft: Draft, moves: Sequence[Move]) -> int:
-        """Update the links after the moves in a draft, and return how many were moved.
-
-        A link keeps its path and is suspended if its file is moved to a trash directory or a
-        temporary name. It works again when the file is moved back or saved
-        (`storage.changes.file_identity`).
-        """
-        if not moves or not self._cache.current():
-            return 0
-        left, arrived = {one.source: one for one in moves}, {one.target: one for one in moves}
-        keys, followed = self._keys.edit(draft), 0
-        for record, link in self._matching_links(
-            keys, lambda path: path in arrived or _find_covering_move(left, path)
-        ):
-            move = _find_link_move(draft, link, left)
-            if move is not None and _should_follow_move(move) and record.is_usable(draft.now_ms):
-                # If the new path is too long for a rule, the link keeps its old path.
-                with suppress(BadRequestError):
-                    created = move.target_created
-                    _update_link(keys, record, link, path=move.target, thing_created=created)
-                    followed += 1
-            elif (arrival := arrived.get(TreePath(link.path))) and _is_identity_collision(
-                draft, link, arrival
-            ):
-                _update_link(keys, record, link, thing_created=NO_ITEM)
-        return followed
+        record = self._cache.current().get(digest(secret))
+        return None if record is None else self._bindings.current(record)
 
     def suspend_inside(self, draft: Draft, directory: TreePath, access: Access) -> None:
         """Suspend the links to the contents of a directory that has been replaced.
@@ -129,23 +103,17 @@ class PublicLinks:
         edits.
         """
         keys = self._keys.edit(draft)
-        for record, link in self._matching_links(
-            keys, lambda path: paths.is_inside(path, directory)
-        ):
-            path = TreePath(link.path)
-            if path != directory and access.may(path, Op.DELETE) and link.thing_created != NO_ITEM:
-                _update_link(keys, record, link, thing_created=NO_ITEM)
-
-    def _matching_links(
-        self, keys: RecordEditor[KeyRecord], is_wanted: Callable[[TreePath], object]
-    ) -> Iterator[tuple[KeyRecord, PublicLink]]:
-        """Yield the links whose paths match ``is_wanted``, unless the draft has changed them."""
         for known in self._cache.current().values():
+            if known.public_link is None or not known.public_link.path.startswith(f"{directory}/"):
+                continue
+            record = keys.get(str(known.key_id))
             link = known.public_link
-            if link is not None and is_wanted(TreePath(link.path)):
-                record = keys.get(str(known.key_id))
-                if record is not None and record.public_link == link:
-                    yield record, link
+            if record is None or record.public_link != link:
+                continue
+            has_moved = bound_rules.follow_link(record, link, draft) != record
+            if not has_moved and access.may(link.path, Op.DELETE):
+                suspended = msgspec.structs.replace(link, thing_created=NO_ITEM)
+                keys.put(str(record.key_id), record.with_public_link(suspended))
 
     def total_usage(self, key_id: UUID) -> LinkUsage:
         """Return a link's total usage, as reported by all nodes so far."""
@@ -177,48 +145,6 @@ class PublicLinks:
                 uses.remove(name)
 
 
-def _find_covering_move(moves: Mapping[TreePath, Move], path: TreePath) -> Move | None:
-    """Return the move of a path or its nearest moved ancestor. ``moves`` is keyed by source."""
-    return next((moves[one] for one in (path, *paths.ancestors(path)) if one in moves), None)
-
-
-def _find_link_move(draft: Draft, link: PublicLink, moves: Mapping[TreePath, Move]) -> Move | None:
-    """Return the move of a link's target; None if it did not move or was already gone."""
-    path = TreePath(link.path)
-    move = _find_covering_move(moves, path)
-    if move is None or move.source == path:
-        return move if move and move.source_created == link.thing_created else None
-    # A directory without its own entry moves with its parent.
-    target = TreePath(move.target + path[len(move.source) :])
-    is_bare = link.thing_created == 0 and draft.live(path) is draft.live(target) is None
-    return Move(path, target, 0, 0) if is_bare else None
-
-
-def _should_follow_move(move: Move) -> bool:
-    """Whether a move is a rename, and neither a deletion nor a step of a save."""
-    source, target = move.source, move.target
-    if move.is_save or (move.is_file and temporary_names.is_move_to_temporary(source, target)):
-        return False
-    return temporary_names.is_in_trash(source) or not temporary_names.is_in_trash(target)
-
-
-def _is_identity_collision(draft: Draft, link: PublicLink, move: Move) -> bool:
-    """Whether a different item with the shared item's identity was moved to a link's path.
-
-    All files of one commit have the same identity. `identity.plan_move` distinguishes them only
-    from the last item at the path.
-    """
-    if move.is_save or move.target_created != link.thing_created:
-        return False
-    return move.source not in later_paths(draft.view, move.target)
-
-
-def _update_link(
-    keys: RecordEditor[KeyRecord], record: KeyRecord, link: PublicLink, **fields: object
-) -> None:
-    keys.put(str(record.key_id), record.with_public_link(msgspec.structs.replace(link, **fields)))
-
-
 def check_link_limits(link: PublicLink, use: LinkUsage) -> None:
     """Reject a use that exceeds the limits of a link.
 
@@ -245,11 +171,3 @@ def is_hidden_from_link(view: View, shared: str, path: TreePath, version: Versio
     is_directory = version is None or version.kind == Kind.DIRECTORY
     below = path.removeprefix(shared) + "/" * is_directory
     return temporary_names.is_in_trash(below) or is_private_part(view, path, version)
-
-
-def is_shared_item(link: PublicLink, visible: VisibleVersions | None) -> bool:
-    """Whether the item at a link's path is the shared item and not a later replacement.
-
-    ``visible`` is None for a folder without an entry, and for a path that does not exist.
-    """
-    return link.thing_created == (0 if visible is None else visible.winner.created)

@@ -68,6 +68,8 @@ def timeline_page(
         horizon = reader.horizon
         paired = pair_renames(reader.changes(horizon - MAX_GAP_MS))
         changes = [one for one in paired if one.when < before_ms]
+        if not access.is_unrestricted:
+            changes = [c for c in changes if access.history_includes(from_key(c.key), c.when)]
         _attribute_moves_in(view, changes)
         groups = group_changes(
             _mark_moves_out_as_renames(view, directory, access, changes), reader.file_count

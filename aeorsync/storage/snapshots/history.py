@@ -59,6 +59,8 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
     unseen = []
     with repository.view() as view:
         for snapshot in read_snapshots(view, repository.read):
+            if not access.history_includes(path, snapshot.created_at):
+                continue
             if repository.has_trees(snapshot.trees):
                 entry = view.for_trees(*snapshot.trees).live_entry(path)
                 points.append((snapshot, snapshot.created_at, entry))
@@ -68,7 +70,7 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
         when = 0 if last is None else visible_versions(last).winner.updated
         points.append((None, when, view.live_entry(path)))
         head = view.head.root
-        kept = [*losing_versions(repository, view, path), *past_versions(view, path)]
+        kept = [*losing_versions(repository, view, path), *readable_past(view, path, access)]
         kept += _without_duplicates(earlier_versions(view, path, access), kept, last)
         past = sorted(kept, key=lambda one: (one.until, one.version.id), reverse=True)
         moves, moved_to = (
@@ -78,10 +80,30 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
     return History(list(_build_history_steps(points))[::-1], unseen, head, past, moves, moved_to)
 
 
+def readable_past(view: View, path: TreePath, access: Access) -> Iterator[PastVersion]:
+    """Yield the past versions of a path that are part of the caller's history."""
+    return (
+        past for past in past_versions(view, path) if access.history_includes(path, past.until)
+    )
+
+
+def is_version_hidden(
+    repository: Repository, path: TreePath, version_id: str, access: Access
+) -> bool:
+    """Whether a past version of a path ended before the caller's history began. Blocking."""
+    if access.history_includes(path, 1):
+        return False
+    known = history(repository, path, access)
+    versions = [past.version for past in known.past] + [step.version for step in known.steps]
+    return all(version.id != version_id for version in versions)
+
+
 def readable_move_target(view: View, path: TreePath, access: Access) -> TreePath | None:
     """Return the destination of a moved path; None if it was not moved or is unreadable."""
     move = move_records.moved_to(view, path)
-    return move.target if move is not None and access.may(move.target, Op.READ) else None
+    if move is None or not access.history_includes(path, move.when_ms):
+        return None
+    return move.target if access.may(move.target, Op.READ) else None
 
 
 def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[PastVersion]:
@@ -91,7 +113,7 @@ def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[Pas
     """
     moves = _readable_moves(view, path, access)
     for move in moves:
-        for one in past_versions(view, move.source):
+        for one in readable_past(view, move.source, access):
             if one.version.created == move.source_created and one.arrived_ms <= move.when_ms:
                 yield replace(one, version=replace(one.version, created=moves[0].target_created))
 
@@ -111,7 +133,12 @@ def _readable_moves(view: View, path: TreePath, access: Access) -> list[Move]:
     if last is None or last.is_purge:
         return []
     moves = move_records.earlier_moves(view, path, last.created)
-    return list(takewhile(lambda move: access.may(move.source, Op.READ), moves))
+
+    def is_readable(move: Move) -> bool:
+        is_recent = access.history_includes(move.source, move.when_ms)
+        return is_recent and access.may(move.source, Op.READ)
+
+    return list(takewhile(is_readable, moves))
 
 
 def _without_duplicates(

@@ -34,6 +34,7 @@ from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, parent, to_key
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.errors import ConflictError, CorruptError
+from aeorsync.storage.changes.file_identity import forward_restored
 from aeorsync.storage.changes.operations import delete_entry, make_folder
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit import confirmations, replaced_versions
@@ -43,6 +44,8 @@ from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restored_state
 from aeorsync.storage.snapshots.timeline import Timeline, timelines
+from aeorsync.storage.tree import items
+from aeorsync.storage.tree.items import Fate, Reference
 from aeorsync.storage.tree.private_folders import paths_to_skip, reject_private_restore
 from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
@@ -115,8 +118,9 @@ def differences_since(
         else _map_moved_states(view, source_path, source_state, path, local_state, access)
     )
     found = []
-    for key, state in sorted(states.items()):
-        is_different = not state.is_known or not _have_same_states(state.was, state.now)
+    for key, past in sorted(states.items()):
+        state = _within_history(past, when_ms, access)
+        is_different = not state.is_known or not _is_unchanged(view, key, state)
         if is_different and access.may(from_key(key), Op.READ):
             was_at = None if state.key == key else from_key(state.key)
             was, now = (next(iter(versions), None) for versions in (state.was, state.now))
@@ -125,8 +129,24 @@ def differences_since(
     return found
 
 
-def _have_same_states(was: Sequence[Version], now: Sequence[Version]) -> bool:
-    return len(was) == len(now) and all(map(is_same_state, was, now))
+def _within_history(
+    state: "_PastAndCurrentVersions", when_ms: int, access: Access
+) -> "_PastAndCurrentVersions":
+    """Return a state, or an unknown one if it may have ended before the caller's history began."""
+    if access.history_includes(from_key(state.key), when_ms if state.is_exact else state.written):
+        return state
+    return state._replace(was=(), is_known=False) if state.was else state
+
+
+def _is_unchanged(view: View, key: bytes, state: "_PastAndCurrentVersions") -> bool:
+    """Whether a key has the same item now, in the same state."""
+    was, now = state.was, state.now
+    if len(was) != len(now) or not all(map(is_same_state, was, now)):
+        return False
+    if not was or was[0].created == now[0].created:
+        return True
+    location = items.locate(view, Reference(from_key(state.key), was[0].created))
+    return location.fate is Fate.LIVE and location.reference.path == from_key(key)
 
 
 class _PastAndCurrentVersions(NamedTuple):
@@ -137,6 +157,7 @@ class _PastAndCurrentVersions(NamedTuple):
     now: tuple[Version, ...]
     written: int = 0
     is_known: bool = True
+    is_exact: bool = True  # False if a later version may have replaced `was` by that time
 
 
 @dataclass(slots=True)
@@ -191,9 +212,11 @@ def _state_at_time(
     saved = [one for tree in trees if (one := _read_snapshot_versions(tree, key))]
     if fitting := [one for one in saved if since <= one[0].updated <= line.when_ms]:
         was = max(fitting, key=lambda one: one[0].updated)
-        return _PastAndCurrentVersions(key, was, now, was[0].updated)
+        return _PastAndCurrentVersions(key, was, now, was[0].updated, is_exact=False)
     if older is not None:
-        return _PastAndCurrentVersions(key, (older.version,), now, older.arrived_ms)
+        return _PastAndCurrentVersions(
+            key, (older.version,), now, older.arrived_ms, is_exact=False
+        )
     if line.deleted_ms or first is None:
         return _PastAndCurrentVersions(key, (), now)
     # If the first retained version belongs to an older file, earlier versions may have existed.
@@ -393,6 +416,7 @@ def restore_to_time(
     for difference in found:
         if difference.versions:
             _write_past_versions(draft, difference, access, is_top=difference.path == path)
+    forward_restored(draft, ((one.path, one.was_at or one.path) for one in found if one.was))
     confirmations.confirm_deletions(draft)
     return found
 

@@ -24,6 +24,7 @@ from aeorsync.core.paths import ROOT, TreePath, from_key, parent, to_key
 from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
+from aeorsync.storage.changes.file_identity import forward_restored
 from aeorsync.storage.changes.operations import make_folder
 from aeorsync.storage.changes.permissions import require_put
 from aeorsync.storage.commit import confirmations, replaced_versions
@@ -202,6 +203,7 @@ def _apply_plan(
         elif entry is not None:
             gone = state_of(visible_versions(entry).winner, deleted=True, base=b"")
             draft.write(from_key(key), gone, context)
+    forward_restored(draft, ((from_key(key), from_key(key)) for key, data in steps if data))
     confirmations.confirm_deletions(draft)
     return RestoreResult(len(steps), before, replaced, private)
 

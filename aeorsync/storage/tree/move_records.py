@@ -7,6 +7,8 @@ Both records are always tombstones, so they replicate and expire like any deleti
 retain them without reading them. ``created`` holds the identity at the old path, and ``mtime``
 holds the identity at the new path (`storage.changes.file_identity`).
 
+These records serve the history of a path. To find an item, use `storage.tree.items`.
+
 A path has records only for its latest moves. An entry that moved with its directory has no record
 of its own. A record may be stale, so each is checked against the entries that it describes. A
 record passes a peer's filter only if both of its paths do (`cluster.feed`).
@@ -51,6 +53,7 @@ class Move(msgspec.Struct, frozen=True, gc=False):
     target_created: int  # its identity at the new path
     is_file: bool = False
     is_save: bool = False  # a temporary file that became an edit of the target; never stored
+    content: bytes = b""  # the hash of a file; set only by `storage.changes.file_identity`
     when_ms: int = 0  # milliseconds since the Unix epoch; 0 until it is stored
     stamp: int = 0  # orders the stored moves
     author: int = NO_AUTHOR  # who moved it; set only by `moved_from`
@@ -65,6 +68,12 @@ def record_key(path: TreePath, name: bytes) -> bytes | None:
 def is_record(key: bytes) -> bool:
     """Whether a key is that of a move record."""
     return key.startswith(RESOLVED) and key.rpartition(b"\0")[2] in {TO, FROM}
+
+
+def named_paths(key: bytes, record: Version) -> tuple[TreePath, TreePath]:
+    """Return the path that a record belongs to, and the other path that it names."""
+    owner = history_owner_key(key).removesuffix(b"\0%x" % record.created)  # see `items`
+    return from_key(owner), TreePath(record.target)
 
 
 def moves_into(view: View, path: TreePath) -> Iterator[Move]:

@@ -1,0 +1,36 @@
+"""Reads the rules of a request together with ``follow``, the paths whose rules follow items."""
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from aeorsync.api.state.node import Node
+from aeorsync.core import paths
+from aeorsync.core.auth.api_keys import KeyRule, read_rules
+from aeorsync.core.hlc import TICK_BITS
+from aeorsync.core.paths import TreePath
+from aeorsync.runtime import blocking
+from aeorsync.storage.records import bound_rules
+
+
+async def read_bound_rules(
+    node: Node, requested: Sequence[Mapping[str, str]], follow: Sequence[str]
+) -> tuple[KeyRule, ...]:
+    """Validate the rules of a request, and bind those for the paths in ``follow``."""
+    rules = read_rules(requested)
+    if not follow:
+        return rules
+    return await blocking.run(bind_rules, node, rules, {paths.parse(text) for text in follow})
+
+
+def bind_rules(
+    node: Node, rules: tuple[KeyRule, ...], bound: set[TreePath], *, with_history: bool = False
+) -> tuple[KeyRule, ...]:
+    """Bind the rules for some paths to the items that are there now. Blocking."""
+    with node.repository.view() as view:
+        # The stamps of the tree may be ahead of this clock.
+        now_ms = max(node.wall.now_ms(), view.head.stamp >> TICK_BITS)
+        return bound_rules.bind(rules, bound, view, now_ms, 0 if with_history else now_ms)
+
+
+def followed_paths(rules: Iterable[KeyRule]) -> tuple[str, ...]:
+    """Return the paths whose rules follow items."""
+    return tuple(dict.fromkeys(rule.item.path for rule in rules if rule.item))

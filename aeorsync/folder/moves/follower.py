@@ -1,0 +1,305 @@
+"""Locates the displaced items of a folder (`ledger.items`), and moves them after the server.
+
+    the server says that the item        result
+    -----------------------------        ------
+    is the synced path, and has moved    the folder syncs with the new path from now on
+    is deselected, and has moved         its new path is deselected too
+    is a directory that has moved        it is renamed on the disk, with all unsent work in it
+    is a file that has moved             the same if it has unsent changes; else the plan moves it
+    is newer than all that it has        it keeps its identity, which the next commit restates
+    is gone, or cannot be renamed here   the plan compares the paths, as if it had been deleted
+
+If both sides have renamed an item, the server's name wins.
+"""
+
+from collections.abc import Collection, Mapping
+
+from aeorsync.core import paths as tree_paths
+from aeorsync.core.reconcile import Direction
+from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.items import Identities, RememberedMove
+from aeorsync.folder.model import local
+from aeorsync.folder.model.events import Moved, Noted, Side
+from aeorsync.folder.model.local import LocalChange, SyncedState
+from aeorsync.folder.model.remote import RemoteScope, is_folder
+from aeorsync.folder.moves import on_disk, selection, unsent
+from aeorsync.folder.moves.on_disk import Rename
+from aeorsync.folder.moves.records import PathMap, move_records
+from aeorsync.folder.pair import SyncPair
+from aeorsync.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.runtime import blocking
+from aeorsync.wire.items import ItemLocation
+
+
+class Follower:
+    """Handles the items that are displaced at one moment."""
+
+    def __init__(
+        self,
+        pair: SyncPair,
+        context: PassContext,
+        rules: Ignore,
+        changes: Mapping[str, LocalChange],
+    ) -> None:
+        """Prepare for the ignore rules and the local changes that a pass has collected."""
+        self._pair, self._context, self._ledger = pair, context, pair.ledger
+        self._rules, self._changes = rules, changes
+        self._displaced: dict[str, tuple[int, int | None]] = {}
+        self._rows: dict[str, SyncedState] = {}
+        self._deselected: dict[str, str] = {}
+        self._former_scope: RemoteScope | None = None
+        self._locations: dict[str, ItemLocation] = {}
+        # The paths in this folder at which the located items are now.
+        self._targets: dict[str, str] = {}
+        options = pair.options
+        self._may_move = not options.dry_run and options.restore is None
+        applies_renames = options.direction is not Direction.PUSH and options.delete_local
+        # In a mount, programs may hold the names of the backing folder.
+        self._may_rename = applies_renames and pair.mount is None
+
+    async def locate(self) -> bool:
+        """Ask the server where the displaced items are. Return whether there are any."""
+        await blocking.run(self._read_displaced)
+        directories = {p for p in self._displaced if not p or is_folder(self._rows.get(p))}
+        await self._locate_paths(directories | (self._displaced.keys() & self._deselected.keys()))
+        await self._locate_paths(await blocking.run(self._find_separate_files, directories))
+        return bool(self._displaced or self._former_scope)
+
+    def _read_displaced(self) -> None:
+        journal = self._ledger.journal
+        self._displaced = self._ledger.items.displaced()
+        self._rows = self._ledger.synced_states(self._displaced)
+        self._deselected = selection.deselected_paths(journal, self._pair.options.exclude)
+        self._former_scope = (
+            None if journal.moved_from is None else RemoteScope(journal.moved_from)
+        )
+
+    def _find_separate_files(self, directories: set[str]) -> set[str]:
+        """Return the displaced files that did not simply move with their directories."""
+        carried = PathMap(self._targets)
+        implied = {path: carried.apply(path) for path in self._rows.keys() - directories}
+        known = self._ledger.items.at(implied.values())
+        return {
+            path
+            for path, target in implied.items()
+            if known.get(target, Identities()).reported != self._displaced[path][0]
+        }
+
+    async def _locate_paths(self, paths: set[str]) -> None:
+        scope = self._context.scope
+        # An item of a moved folder may have left its path before or after that move.
+        for origin in filter(None, (scope, self._former_scope)) if paths else ():
+            wanted = {origin.absolute(path): path for path in paths - self._targets.keys()}
+            identities = {remote: self._displaced[path][0] for remote, path in wanted.items()}
+            try:
+                located = await self._context.server.locate(identities)
+            except NotFoundError:  # an older node has responded
+                located = {}
+            for remote_path, path in wanted.items():
+                location = self._locations[path] = located.get(remote_path, ItemLocation("gone"))
+                if location.state == "live" and location.path is not None:
+                    if tree_paths.parse(location.path) != location.path:
+                        raise BadRequestError("the server reported an invalid path")
+                    if path and (target := scope.relative(location.path)):
+                        self._targets[path] = target
+
+    # What moves without a rename on the disk
+
+    def follow_root(self) -> bool:
+        """Switch to the new path of the folder, if it has one, and return whether. Blocking."""
+        location, old = self._locations.get(""), self._context.scope
+        if location is None or location.path in {None, old.absolute("")} or self._pair.mount:
+            return False
+        journal, new = self._ledger.journal, RemoteScope.from_path(location.path or "")
+        with self._ledger.transaction():
+            journal.moved_from, journal.moved_to = journal.moved_from or old.prefix, new.prefix
+            journal.remote_root_gone = None
+            journal.unreported_changes.clear()
+            journal.tombstones.clear()  # their ETags are those of the old path
+            journal.request_listing()
+            self._ledger.items.store({"": Identities(location.created, location.created)})
+        self._pair.scope = new
+        text = f"{old.prefix} was moved to {new.prefix} on the server; syncing continues there"
+        self._context.report(Noted("", local.printable(text)))
+        return True
+
+    def follow_deselections(self) -> bool:
+        """Deselect the new paths of deselected directories, and return whether. Blocking."""
+        moved = {
+            target: self._deselected[path]
+            for path, target in self._targets.items()
+            if path in self._deselected and target not in self._deselected
+        }
+        self._ledger.journal.deselected.update(moved)
+        return bool(moved)
+
+    # Renames
+
+    @property
+    def paths_to_scan(self) -> set[str]:
+        """The paths whose local changes decide what happens to the located items."""
+        shared = {path for path, at in self._locations.items() if at.is_successor_shared}
+        return shared | {
+            p for p, target in self._targets.items() if p != target and p in self._rows
+        }
+
+    def has_unscanned_renames(self, moved: Mapping[str, str | None]) -> bool:
+        """Whether a directory that the server has moved has left its path here too."""
+        return any(moved[path] is None for path in self._targets.keys() & moved.keys())
+
+    async def follow(self, moved: Mapping[str, str | None], sent: set[str]) -> set[str]:
+        """Give the moved items the server's names, and return their old and new paths.
+
+        ``moved`` are the directories that the user has moved, and ``sent`` are those of them that
+        this pass has moved on the server.
+        """
+        renames = await blocking.run(self._rename_on_disk, moved) if self._may_move else []
+        moves = {rename.synced_path: rename.target for rename in renames}
+        if self._former_scope is not None:
+            moves[""] = ""
+        if not moves:
+            return set()
+        paths = PathMap(moves)
+        identities = {
+            path: location.created
+            for path, location in self._locations.items()
+            if location.created is not None and self._targets.get(path) == paths.get(path)
+        }
+        await blocking.run(self._remember_moves)
+        files = await move_records(self._context, paths, identities, self._former_scope)
+        self._count(files, PathMap({path: path for path in sent}))
+        for source, target in moves.items():
+            if source != target:
+                self._context.report(
+                    Moved(source, target, Side.REMOTE if source in sent else Side.LOCAL)
+                )
+        return {*moves, *moves.values()}
+
+    def _count(self, files: Collection[str], sent: PathMap) -> None:
+        """Count moved files as the plan does: each is written and deleted, without a transfer."""
+        stats, remote = self._context.stats, sum(sent.get(path) is not None for path in files)
+        stats.moved += len(files)
+        stats.uploaded += remote
+        stats.deleted_remote += remote
+        stats.downloaded += len(files) - remote
+        stats.deleted_local += len(files) - remote
+
+    def _rename_on_disk(self, moved: Mapping[str, str | None]) -> list[Rename]:
+        """Rename what can be renamed, and return the entries that have the server's names."""
+        context = self._context
+        renames = self._plan_renames(moved)
+        to_do = [rename for rename in renames if rename.disk_path != rename.target]
+        if to_do and self._may_rename:
+            new_paths = PathMap({rename.disk_path: rename.target for rename in renames})
+            ignored = self._find_ignored(to_do)
+            withheld = unsent.withhold(context, map(new_paths.apply, ignored))
+            on_disk.rename_all(context, renames)
+            unsent.release_unexposed(context, PathFilter(context.root, self._rules), withheld)
+        done = [rename for rename in renames if rename.disk_path == rename.target]
+        paths = PathMap({r.synced_path: r.target for r in done if r.synced_path != r.target})
+        return [rename for rename in done if paths.get(rename.synced_path) is not None]
+
+    def _plan_renames(self, moved: Mapping[str, str | None]) -> list[Rename]:
+        journal, selected = self._ledger.journal, PathFilter(self._context.root, self._rules)
+        # These depend on the location, or wait for a decision that names the path.
+        fixed = {*journal.exclusions.all(), *journal.placeholders.all(), *journal.held.all()}
+        fixed |= local.ancestor_folders(fixed)
+        conflicted = self._ledger.conflicted_paths()
+        renamed_files = dict(on_disk.find_moved_files(self._context, self._changes, self._targets))
+        renames, targets = list[Rename](), PathMap(self._targets)
+        for path, target in self._targets.items():
+            row, change = self._rows.get(path), self._changes.get(path)
+            is_carried = target == local.join(targets.apply(local.parent(path)), local.name(path))
+            if row is None or is_carried or path in fixed or path in conflicted:
+                continue
+            if is_folder(row):
+                disk_path = moved.get(path, path)
+            elif change is not None and change.fingerprint and not is_folder(change.fingerprint):
+                disk_path = path
+            else:
+                disk_path = renamed_files.get(path)
+            # A parent that the user has renamed must be renamed on the server first.
+            parents = local.ancestor_folders([target]) - self._displaced.keys()
+            is_blocked = disk_path != target and not parents.isdisjoint(moved)
+            if (
+                disk_path
+                and not is_blocked
+                and selected.includes(target, is_folder=is_folder(row))
+            ):
+                renames.append(Rename(path, disk_path, target))
+        return renames + self._find_staying(renames)
+
+    def _find_staying(self, renames: list[Rename]) -> list[Rename]:
+        """Return the entries that the server has left at their paths in moved directories.
+
+        Whoever moved the directory could not see them, or had not seen their latest versions.
+        """
+        on_disk_paths, staying = (
+            PathMap({r.synced_path: r.disk_path for r in renames}),
+            list[Rename](),
+        )
+        directories = [
+            p for p, row in self._rows.items() if is_folder(row) and on_disk_paths.get(p)
+        ]
+        for directory in directories if self._former_scope is None else ():
+            names = (local.join(directory, name) for name in self._ledger.entry_names(directory))
+            known = self._ledger.items.at(path for path in names if path not in self._displaced)
+            staying += (
+                Rename(path, on_disk_paths.apply(path), path)
+                for path, both in known.items()
+                if both.created is not None
+            )
+        return staying
+
+    def _find_ignored(self, renames: list[Rename]) -> list[str]:
+        options = self._pair.options
+        if not (
+            options.include
+            or options.exclude
+            or self._ledger.journal.accepted_rules
+            or self._rules.files
+        ):
+            return []
+        selected = PathFilter(self._context.root, self._rules)
+        sources = {r.disk_path for r in renames if is_folder(self._rows.get(r.synced_path))}
+        outermost = (p for p in sources if sources.isdisjoint(local.ancestor_folders([p])))
+        return [
+            path for top in outermost for path in unsent.find_ignored(self._context, selected, top)
+        ]
+
+    def _remember_moves(self) -> None:
+        moves = [
+            RememberedMove(target, path, self._displaced[path][0])
+            for path, target in self._targets.items()
+            if target != path
+        ]
+        self._ledger.items.remember_moves(moves, self._context.began_ns)
+
+    # What cannot follow
+
+    def give_up(self, moved: Mapping[str, str | None]) -> set[str]:
+        """Leave the remaining items to the plan, and return the paths to scan again. Blocking."""
+        ledger, scope = self._ledger, self._context.scope
+        shared = {
+            p for p, at in self._locations.items() if at.is_successor_shared and p not in moved
+        }
+        here, adopted, disowned = dict[str, Identities](), list[str](), list[str]()
+        for path, (_, reported) in self._displaced.items():
+            location = self._locations.get(path, ItemLocation("gone"))
+            if location.path == scope.absolute(path):
+                here[path] = Identities(location.created, location.created)
+            elif location.state == "unseen":
+                continue
+            elif path in self._rows and not is_folder(self._rows[path]):
+                disowned.append(path)  # until it is replaced, it is still the old file
+            # A folder whose path is gone may yet return, or become visible at its new path.
+            elif path or reported is not None or self._pair.mount is not None:
+                adopted.append(path)
+        with ledger.transaction(durable=bool(shared)):
+            withheld = unsent.withhold_left_behind(self._context, self._changes, shared)
+            self._remember_moves()
+            ledger.items.store(here)
+            ledger.items.adopt(adopted)
+            ledger.items.disown(disowned)
+        return withheld

@@ -1,0 +1,55 @@
+"""Renames a directory with online-only files as a whole, while a program waits in a mount.
+
+The caller holds `MountBridge.pass_lock`. It calls `send_rename`, renames the backing directory,
+and then calls `record_rename`. After a failure in between, the next pass finishes the move.
+"""
+
+import asyncio
+from functools import partial
+from typing import Final
+
+from aeorsync.client.calls.changes import diff_pages
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.model import local, remote
+from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.folder.moves import requests
+from aeorsync.folder.moves.records import PathMap, move_records
+from aeorsync.runtime import blocking
+from aeorsync.wire.sync import DiffReply
+
+_TIMEOUT_S: Final = 600.0
+
+
+async def send_rename(context: PassContext, path: str, new_path: str) -> bool:
+    """Move a directory on the server, and store its listing. Return False if that is refused."""
+    ledger, scope = context.ledger, context.scope
+
+    def store(page: DiffReply) -> None:
+        states = remote.read_page(page, scope)
+        with ledger.transaction(durable=False):
+            ledger.add_pending({at: remote.encode(state) for at, state in states.items()})
+            ledger.items.report(remote.read_identities(page, scope, with_files=False))
+
+    async with asyncio.timeout(_TIMEOUT_S):
+        if not await requests.send_renames(context, {path: new_path}, set()):
+            return False
+        globs = RemoteScope(scope.absolute(new_path)).globs
+        async for page in diff_pages(partial(context.server.diff, omit_chunks=True), None, globs):
+            await blocking.run(store, page)
+    return True
+
+
+async def record_rename(context: PassContext, path: str, new_path: str) -> None:
+    """Move the records of a directory that has its new name on both sides."""
+    items = context.ledger.items
+
+    def mark_as_moved() -> dict[str, int]:
+        old = [at for at in items.paths() if local.is_inside(at, path)]
+        items.report(dict.fromkeys(old))
+        known = items.at(paths.apply(at) for at in old)
+        arrived = ((at, known.get(paths.apply(at))) for at in old)
+        return {at: both.reported for at, both in arrived if both and both.reported is not None}
+
+    paths = PathMap({path: new_path})
+    async with asyncio.timeout(_TIMEOUT_S):
+        await move_records(context, paths, await blocking.run(mark_as_moved))

@@ -1,0 +1,211 @@
+"""Moves the ledger's records of entries that have their new names on both sides.
+
+A version belongs to its path, so each file needs the version that it has at the new path:
+
+    the server has at the new path     the file's record
+    ------------------------------     -----------------
+    the same content                   gets that version
+    other content, or nothing          has no version, so the plan applies the remote change
+    the same, but the server has       is dropped, so the file is uploaded as a new one
+      never seen the old version
+
+All records move in one transaction. After a crash before it, the next pass finds the entries at
+their new paths on the disk and on the server, and moves the records then.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec.structs import replace
+
+from aeorsync.core.versions import Kind
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.items import Identities
+from aeorsync.folder.ledger.journal import PathRecords
+from aeorsync.folder.model import local, remote
+from aeorsync.folder.model.local import SyncedState
+from aeorsync.folder.model.remote import RemoteScope, RemoteState
+from aeorsync.runtime import blocking
+from aeorsync.wire.sync import ClientVersion, VersionStatusReply
+
+
+class PathMap:
+    """Maps the paths at and below some moved entries to their new paths."""
+
+    def __init__(self, moves: Mapping[str, str]) -> None:
+        self.moves = moves
+        self._directories: dict[str, str | None] = {"": moves.get("")}
+
+    def get(self, path: str) -> str | None:
+        """Return the new path of an entry, or None if neither it nor a parent has moved."""
+        if path in self.moves or not path:
+            return self.moves.get(path)
+        parent, _, name = path.rpartition("/")
+        if parent not in self._directories:
+            moved = next((up for up in local.path_and_ancestors(parent) if up in self.moves), "")
+            target, rest = self.moves.get(moved), parent[len(moved) :].lstrip("/")
+            self._directories[parent] = (
+                target if target is None or not rest else local.join(target, rest)
+            )
+        directory = self._directories[parent]
+        return None if directory is None else local.join(directory, name)
+
+    def apply(self, path: str) -> str:
+        """Return the new path of an entry, which is the old one if it has not moved."""
+        new = self.get(path)
+        return path if new is None else new
+
+
+async def move_records(
+    context: PassContext,
+    paths: PathMap,
+    identities: Mapping[str, int],
+    former_scope: RemoteScope | None = None,
+) -> list[str]:
+    """Move the records, and return the old paths of the moved files and symlinks.
+
+    ``identities`` has, by old path, the identities that differ at the new paths. ``former_scope``
+    is the server's path of the whole folder, if that has moved too.
+    """
+    mover = await blocking.run(_RecordMover, context, paths)
+    absolute = (former_scope or context.scope).absolute
+    versions = {
+        absolute(path): ClientVersion(synced.version, synced.base)
+        for path, synced in mover.unmatched.items()
+        if synced.version and synced.base
+    }
+    status = (
+        await context.server.version_status(versions) if versions else VersionStatusReply([], [])
+    )
+    # The key of a guest moves with the folder, and no longer shows its former path.
+    superseded = {*status.past, *(status.hidden if former_scope else ())}
+    unseen = {path for path in mover.unmatched if absolute(path) in versions.keys() - superseded}
+    hidden = {path for path in unseen if absolute(path) in status.hidden}
+    return await blocking.run(mover.write, identities, unseen, hidden)
+
+
+class _RecordMover:
+    """Reads the records that move, and then writes them. Blocking.
+
+    Attributes:
+        unmatched: The files whose content the server does not have at their new paths.
+    """
+
+    def __init__(self, context: PassContext, paths: PathMap) -> None:
+        self._context, self._ledger, self._paths = context, context.ledger, paths
+        ledger = context.ledger
+        rows = ledger.synced_states(paths.moves)
+        for path in paths.moves:
+            if not path or (
+                remote.is_folder(rows.get(path)) and paths.get(local.parent(path)) is None
+            ):
+                rows.update(ledger.synced_below(path))
+        self._targets = {path: paths.apply(path) for path in rows}
+        is_whole = "" in paths.moves
+        self._rows = {
+            path: row for path, row in rows.items() if is_whole or self._targets[path] != path
+        }
+        self._pending = dict(ledger.pending())
+        if ledger.is_mount:  # it records new remote files at once
+            from aeorsync.folder.on_demand.state import to_remote_state  # noqa: PLC0415
+
+            for path, row in ledger.synced_states({*self._targets.values()} - rows.keys()).items():
+                if row.fingerprint.is_online:
+                    self._pending.setdefault(path, remote.encode(to_remote_state(row)))
+        self._matches: dict[str, RemoteState] = {}
+        self.unmatched: dict[str, SyncedState] = {}
+        for path, row in self._rows.items():
+            if row.kind is not Kind.DIRECTORY:
+                state = remote.decode(self._pending.get(self._targets[path], b""))
+                if state is not None and (state.kind, state.content) == (row.kind, row.content):
+                    self._matches[path] = state
+                else:
+                    self.unmatched[path] = row
+
+    def write(
+        self, identities: Mapping[str, int], unseen: set[str], hidden: set[str]
+    ) -> list[str]:
+        ledger, rows = self._ledger, self._rows
+        targets = {path: self._targets[path] for path in rows}
+        known = ledger.items.at({*rows, *targets.values()})
+        vacated = rows.keys() - targets.values()
+        gone = [path for path in vacated if not self._pending.get(path)]
+        conflicted = ledger.conflicted_paths()
+        states: dict[str, SyncedState] = {}
+        settled, pending = list[str](), dict[str, bytes]()
+        for path, row in rows.items():
+            target = targets[path]
+            if (state := self._matches.get(path)) is not None:
+                states[target] = replace(row, base=state.base, version=state.version)
+                if path not in conflicted and _has_synced_metadata(row, state):
+                    settled.append(target)
+                    continue
+            elif row.kind is Kind.DIRECTORY:
+                states[target] = row
+                if known.get(target, Identities()).reported is not None:
+                    continue
+            elif path in unseen or row.fingerprint.is_online:
+                continue
+            else:
+                states[target] = replace(row, base="", version="")
+            pending[target] = self._pending.get(target, b"")
+        moved_identities = {
+            targets[path]: Identities(
+                identities.get(path, known.get(path, Identities()).created),
+                known.get(targets[path], Identities()).reported,
+            )
+            for path in rows
+            if path in known and targets[path] in states
+        }
+        with ledger.transaction():
+            self._move_other_records(vacated)
+            ledger.forget(rows)
+            ledger.record_synced(sorted(states.items()))
+            ledger.clear_pending([*gone, *settled])
+            ledger.add_pending(pending)
+            ledger.items.adopt(vacated)
+            ledger.items.store(
+                {p: both for p, both in moved_identities.items() if both != known.get(p)}
+            )
+            journal = ledger.journal
+            journal.tombstones.add([(path, rows[path]) for path in gone], self._context.began_ns)
+            journal.hidden.update(
+                {targets[p]: replace(rows[p], base="", version="") for p in hidden}
+            )
+            journal.open_versions.remove(journal.open_versions.all().keys() & rows.keys())
+            journal.moved_from = None
+        self._context.stats.synced_paths.update(gone, settled)
+        return [p for p, row in rows.items() if p != targets[p] and row.kind is not Kind.DIRECTORY]
+
+    def _move_other_records(self, vacated: set[str]) -> None:
+        ledger, paths = self._ledger, self._paths
+        copies = {at: copy for at, copy in ledger.conflict_copies().items() if paths.get(at)}
+        for path in copies:
+            ledger.drop_copy(path)
+        for path, copy in copies.items():
+            # Until the server's versions at the new path are recorded, its content identifies it.
+            ledger.add_copy(
+                paths.apply(path), replace(copy, path=paths.apply(copy.path), version="")
+            )
+        journal = ledger.journal
+        by_path: tuple[PathRecords[Any], ...] = (
+            journal.conflicts,
+            journal.accepted_rules,
+            journal.withheld,
+            journal.left_behind,
+        )
+        for records in by_path:
+            moved = {path: value for path, value in records.all().items() if paths.get(path)}
+            records.remove(moved)
+            records.update({paths.apply(path): value for path, value in moved.items()})
+        if ledger.is_mount:  # what was deleted before the move is still to be deleted
+            unlinked = vacated.intersection(ledger.online.unlinked_below())
+            ledger.online.remove_unlinked({*unlinked, *map(paths.apply, vacated)})
+            deleted = (paths.apply(path) for path in unlinked)
+            ledger.online.add_unlinked(p for p in deleted if not self._context.root.exists(p))
+
+
+def _has_synced_metadata(row: SyncedState, state: RemoteState) -> bool:
+    """Whether the version of a moved file differs from the synced one only in its id."""
+    closed = row.permissions.shared if row.permissions else 0
+    return not state.losers and state.state == row.state and state.closed == closed

@@ -1,0 +1,66 @@
+"""The stage of a sync pass that renames items as a whole, before their contents are compared.
+
+1. Directories that the user has renamed are moved on the server (`moves.requests`).
+2. Items that have moved on the server, those included, are renamed on the disk where that is still
+   necessary, and their records move (`moves.follower`).
+
+The changes are then out of date. The pass collects them again and repeats this stage, until
+nothing moves. Private folders and older servers have no identities, and skip the stage.
+"""
+
+from collections.abc import Awaitable, Callable
+
+from msgspec.structs import replace
+
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.model import local
+from aeorsync.folder.moves import on_disk, requests
+from aeorsync.folder.moves.follower import Follower
+from aeorsync.folder.pair import ScanScope, SyncPair
+from aeorsync.folder.stages.collect import Changes
+from aeorsync.runtime import blocking
+
+
+async def follow_moves(
+    pair: SyncPair,
+    scan_scope: ScanScope,
+    context: PassContext,
+    changes: Changes,
+    read_remote: Callable[[], Awaitable[object]],
+    attempted: set[tuple[str, str]],
+) -> ScanScope | None:
+    """Make the moves that are possible now. Return what to collect again, or None to go on.
+
+    ``read_remote`` stores the server's latest changes in the ledger. For ``attempted``, see
+    `requests.send_renames`.
+    """
+    options, local_changes = pair.options, changes.local.changes
+    moved = await blocking.run(on_disk.find_moved_directories, context, local_changes)
+    may_send = pair.may_upload and options.delete_remote and not options.dry_run
+    sent, count = set[str](), len(attempted)
+    if moved and may_send and options.restore is None:
+        sent = await requests.send_renames(context, moved, attempted)
+    if len(attempted) > count:  # a refusal may be due to a move on the server
+        await read_remote()
+    again = replace(scan_scope, remote=True, all_pending=True, announced=())
+    follower = Follower(pair, context, changes.rules, local_changes)
+    if not await follower.locate():
+        return again if len(attempted) > count else None
+    if await blocking.run(follower.follow_root):
+        pair.has_new_scope.set()
+        context.scope = pair.scope
+        return replace(again, paths=None)
+    if await blocking.run(follower.follow_deselections):
+        return again
+    wanted, scanned = follower.paths_to_scan, scan_scope.paths
+    moved = await blocking.run(on_disk.find_moved_directories, context, {}, wanted) | moved
+    if scanned is not None:
+        needs_all = "" in wanted or follower.has_unscanned_renames(moved)
+        if needs_all or any(
+            scanned.isdisjoint(local.path_and_ancestors(p)) for p in wanted - sent
+        ):
+            return replace(again, paths=None if needs_all else scanned | wanted)
+    changed = await follower.follow(moved, sent) or await blocking.run(follower.give_up, moved)
+    if not changed and len(attempted) == count:
+        return None
+    return replace(again, paths=None if scanned is None or "" in changed else scanned | changed)

@@ -1,0 +1,104 @@
+"""Detects writes that were meant for a folder which another node archived meanwhile.
+
+Such a write lands in the new folder of that name. The node that notices it gives that folder
+another identity, which suspends its links and grants until their owner resumes them.
+
+    node                     evidence, when it merges a peer's changes
+    ----                     ---------------------------------------
+    the one that wrote       the new folder arrives, and a file of its own did not move away
+    the one that archived    a version arrives that is older than the new folder, or that edits a
+                             file which moved away before
+
+The second node cannot recognize a new file that was written after the new folder was made. The
+first one can, so the suspension begins when both have synced.
+"""
+
+from collections.abc import Callable, Iterator
+
+from aeorsync.core.merge import new_versions
+from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.versions import Kind, Version
+from aeorsync.storage.changes import file_identity
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.path_state import live_versions
+from aeorsync.storage.tree import items
+from aeorsync.storage.tree.items import Reference
+from aeorsync.storage.tree.views import is_system_key
+
+
+def separate(draft: Draft, is_bound: Callable[[bytes], bool]) -> None:
+    """Give a new identity to each folder that the merged changes mix with an archived one."""
+    mixed = set[TreePath]()
+    bound_above: dict[bytes, list[bytes]] = {b"": []}
+
+    def find_bound(key: bytes) -> list[bytes]:
+        unknown = []
+        while key not in bound_above:
+            unknown.append(key)
+            key = key.rpartition(b"\0")[0]
+        for below in reversed(unknown):
+            bound_above[below] = (
+                [*bound_above[key], below] if is_bound(below) else bound_above[key]
+            )
+            key = below
+        return bound_above[key]
+
+    for key in draft.peer_merged_keys:
+        if is_system_key(key):
+            continue
+        if _replaces_folder_with_leftovers(draft, key):
+            mixed.add(from_key(key))
+        for folder in find_bound(key.rpartition(b"\0")[0]):
+            if any(_predates(draft, key, version, folder) for version in _arrivals(draft, key)):
+                mixed.add(from_key(folder))
+    for path in sorted(mixed):
+        file_identity.set_identity(draft, path, file_identity.new_identity(draft, path))
+
+
+def _arrivals(draft: Draft, key: bytes) -> Iterator[Version]:
+    """Yield the live files and symlinks of other nodes that the operation has merged."""
+    entry = draft.entry(key)
+    for version in new_versions(draft.entry_before_operation(key), entry) if entry else ():
+        if not version.deleted and version.kind != Kind.DIRECTORY and version.node != draft.node:
+            yield version
+
+
+def _predates(draft: Draft, key: bytes, version: Version, folder_key: bytes) -> bool:
+    """Whether a version was written for an earlier folder than the one that this node made."""
+    visible = live_versions(draft.entry_before_operation(folder_key))
+    if visible is None or visible.winner.kind != Kind.DIRECTORY:
+        return False
+    folder = visible.winner
+    if folder.node != draft.node or not folder.vector:  # it had no predecessor
+        return False
+    record = items.forwarding_record(draft, Reference(from_key(key), version.created))
+    has_left = record is not None and not record.executable and record.updated <= folder.created
+    return has_left or version.updated < folder.created
+
+
+def _replaces_folder_with_leftovers(draft: Draft, key: bytes) -> bool:
+    """Whether a peer's new folder takes the place of a moved one that has unmoved files here."""
+    before = draft.entry_before_operation(key)
+    if before is None or before.versions[0].kind != Kind.DIRECTORY:
+        return False
+    path, previous = from_key(key), before.versions[0].created
+    visible = draft.live(path)
+    if visible is None or visible.winner.kind != Kind.DIRECTORY:
+        return False
+    if visible.winner.created == previous:
+        return False
+    record = items.forwarding_record(draft, Reference(path, previous))
+    if record is None or record.executable or record.node == draft.node:
+        return False
+    return any(_is_leftover(draft, from_key(inner)) for inner in draft.keys_inside(path))
+
+
+def _is_leftover(draft: Draft, path: TreePath) -> bool:
+    """Whether a path has a file that this node wrote, and that the move did not take along."""
+    entry = draft.entry(to_key(path))
+    for version in () if entry is None else entry.versions:
+        if version.kind == Kind.FILE and not version.deleted and version.node == draft.node:
+            record = items.forwarding_record(draft, Reference(path, version.created))
+            if record is None or record.base != version.content.hash:
+                return True
+    return False

@@ -1,0 +1,309 @@
+"""Makes rules and public links follow the files and folders that they were made for.
+
+A *bound* rule names an item (`storage.tree.items`) besides its glob. A grant needs both the name
+and the item. A denial needs either.
+
+    the item               grant or public link          denial
+    --------               --------------------          ------
+    is moved               moves with it                 covers the new path too
+    is deleted             stays, for its return         stays
+    is replaced            is suspended                  binds the new item
+    left without a trace   is suspended if replaced      suspends all rules of its list
+
+Only moves are stored. A suspension follows from the tree of each node, so it ends by itself when
+the item returns, and nodes with different trees do not overwrite each other's records. Blocking.
+"""
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple, TypeAlias
+
+from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
+
+from aeorsync.core import temporary_names
+from aeorsync.core.auth.access import MAX_RULES, subtree_rules
+from aeorsync.core.auth.api_keys import NO_FLAGS, BoundItem, KeyRecord, KeyRule
+from aeorsync.core.auth.devices import NO_RIGHTS
+from aeorsync.core.auth.public_links import PublicLink
+from aeorsync.core.paths import ROOT, TreePath, to_key, to_names
+from aeorsync.core.versions import Kind
+from aeorsync.errors import BadRequestError
+from aeorsync.storage.commit.path_state import kind_of, live_versions
+from aeorsync.storage.commit.replaced_versions import list_replaced_versions
+from aeorsync.storage.tree import items
+from aeorsync.storage.tree.items import IMPLICIT, Fate, Reference, TreeReader
+from aeorsync.storage.tree.private_folders import has_private_store, is_in_private_store
+from aeorsync.storage.tree.views import View
+from aeorsync.wire.suspensions import Reason
+
+RuleList: TypeAlias = tuple[KeyRule, ...]
+_UNKNOWN_TIME: Final = 1
+"""`BoundItem.bound_at` of the grants that older nodes made."""
+
+
+class Suspension(NamedTuple):
+    """A path whose bound rule or link cannot be applied, and why."""
+
+    path: TreePath
+    reason: Reason
+
+
+# Binding
+
+
+def bind(
+    rules: RuleList, paths: Collection[TreePath], tree: TreeReader, now_ms: int, since_ms: int = 0
+) -> RuleList:
+    """Bind the rules for some paths to the items that are there now.
+
+    A grant shows the history after ``since_ms``, but never that of an earlier item at its path.
+    Raises `BadRequestError` if no rule names one of the paths.
+    """
+    bound = {glob: path for path in paths if path != ROOT for glob in _globs(path)}
+    if missing := set(bound.values()) - {bound.get(rule.glob) for rule in rules}:
+        raise BadRequestError(f"no rule names {min(missing)}, so none can follow it")
+    made = {path: _item_at(tree, BoundItem(path, bound_at=now_ms)) for path in bound.values()}
+    for path, item in made.items():
+        made[path] = replace(item, history_since=max(since_ms, (item.created or 1) - 1))
+    return tuple(
+        replace(rule, item=made[bound[rule.glob]]) if rule.glob in bound else rule
+        for rule in rules
+    )
+
+
+def keep_bindings(rules: RuleList, previous: RuleList) -> RuleList:
+    """Return edited rules, in which the unchanged globs still follow their items."""
+    bound = {(rule.glob, rule.is_denial): rule.item for rule in previous if rule.item}
+    return tuple(
+        replace(rule, item=bound.get((rule.glob, rule.is_denial), rule.item)) for rule in rules
+    )
+
+
+def bind_older_grant(record: KeyRecord) -> KeyRecord:
+    """Bind the grant of a device that an older node has written to the next item at its path."""
+    if not (record.is_grant and record.folder) or any(rule.item for rule in record.rules):
+        return record
+    item = BoundItem(record.folder, bound_at=_UNKNOWN_TIME)
+    globs = () if record.folder == ROOT else _globs(TreePath(record.folder))
+    rules = (replace(rule, item=item) if rule.glob in globs else rule for rule in record.rules)
+    return replace(record, rules=tuple(rules))
+
+
+def merged_identities(tree: TreeReader, path: TreePath, created: int | None) -> tuple[int, ...]:
+    """Return the identities of the other folders that nodes created under the same name."""
+    entry = tree.entry(to_key(path))
+    if kind_of(live_versions(entry)) != Kind.DIRECTORY:
+        return ()
+    return tuple(sorted(items.live_identities(entry) - {created}))
+
+
+def _item_at(tree: TreeReader, item: BoundItem) -> BoundItem:
+    """Return a binding to whatever is at its path now. If nothing is, it stays as it is."""
+    path = TreePath(item.path)
+    created = items.identity_at(tree, path)
+    if created is None:
+        return item
+    return replace(item, created=created, merged=merged_identities(tree, path, created))
+
+
+def _globs(path: TreePath) -> list[str]:
+    return [glob for glob, _ in subtree_rules(to_names(path), NO_FLAGS)]
+
+
+def _reference(item: BoundItem) -> Reference | None:
+    return None if item.created is None else Reference(TreePath(item.path), item.created)
+
+
+# Following
+
+
+def follow_rules(rules: RuleList, tree: TreeReader) -> RuleList:
+    """Return rules that name the current paths of their items."""
+    if not any(rule.item for rule in rules):
+        return rules
+    grants = {rule.item for rule in rules if rule.item and not rule.is_denial}
+    moved = {item: new for item in grants if (new := _follow_grant(item, tree)) != item}
+    followed: list[KeyRule] = []
+    for rule in rules:
+        if rule.item and rule.item in moved and not rule.is_denial:
+            new = moved[rule.item]
+            followed.append(replace(_with_new_path(rule, rule.item, new), item=new))
+            continue
+        if not rule.item or rule.item.created is None:
+            # An exception inside a shared folder must apply wherever the share does.
+            followed += (
+                _with_new_path(rule, old, new)
+                for old, new in moved.items()
+                if old.path != new.path
+                and rule.glob.startswith(f"{_globs(TreePath(old.path))[0]}/")
+            )
+        followed.append(rule)
+    return _follow_denials(tuple(dict.fromkeys(followed)), tree)
+
+
+def follow_link(record: KeyRecord, link: PublicLink, tree: TreeReader) -> KeyRecord:
+    """Return the record of a public link with the current path of its item."""
+    reference = Reference(TreePath(link.path), link.thing_created)
+    location = items.locate(tree, reference)
+    if location.fate is Fate.UNKNOWN or location.reference == reference:
+        return record
+    path, created = location.reference
+    with suppress(BadRequestError):  # the new path may be too long for a rule
+        return record.with_public_link(replace(link, path=path, thing_created=created))
+    return record
+
+
+def _follow_grant(item: BoundItem, tree: TreeReader) -> BoundItem:
+    reference = _reference(item)
+    location = None if reference is None else items.locate(tree, reference)
+    if location is None or location.fate is Fate.UNKNOWN or location.reference == reference:
+        return item
+    path, created = location.reference
+    since = max(item.history_since, location.arrived_ms - 1)
+    return replace(item, path=path, created=created, history_since=since)
+
+
+def _with_new_path(rule: KeyRule, old: BoundItem, new: BoundItem) -> KeyRule:
+    rest = rule.glob.removeprefix(_globs(TreePath(old.path))[0])
+    return KeyRule(_globs(TreePath(new.path))[0] + rest, rule.permitted)
+
+
+def _follow_denials(rules: RuleList, tree: TreeReader) -> RuleList:
+    """Deny the paths to which denied items went. Drop temporary names that are free again."""
+
+    def is_free_temporary(path: str) -> bool:
+        is_free = items.identity_at(tree, TreePath(path)) is None
+        return is_free and temporary_names.is_temporary(path)
+
+    denials = dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_denial)
+    obsolete = {item for item in denials if not item.bound_at and is_free_temporary(item.path)}
+    denied, added = {item.path for item in denials}, list[KeyRule]()
+    for reference in filter(None, map(_reference, denials)):
+        for path, created in items.destinations(tree, reference):
+            if path not in denied and not is_free_temporary(path):
+                denied.add(path)
+                added += (
+                    KeyRule(glob, NO_FLAGS, BoundItem(path, created)) for glob in _globs(path)
+                )
+    return (*added, *(rule for rule in rules if rule.item not in obsolete))
+
+
+def bind_newcomers(rules: RuleList, tree: TreeReader, lost: Collection[BoundItem]) -> RuleList:
+    """Bind the rules that accept whichever item is at their path, except the ``lost`` denials."""
+
+    def accepts_any_item(rule: KeyRule, item: BoundItem) -> bool:
+        return item not in lost if rule.is_denial else not item.created
+
+    return tuple(
+        replace(rule, item=_item_at(tree, rule.item))
+        if rule.item and accepts_any_item(rule, rule.item)
+        else rule
+        for rule in rules
+    )
+
+
+# Suspending
+
+
+def is_shared_item(link: PublicLink, tree: TreeReader) -> bool:
+    """Whether the item at a link's path is the shared item, and not a later replacement."""
+    path = TreePath(link.path)
+    if path == ROOT:
+        return link.thing_created == IMPLICIT
+    return _is_present(tree, Reference(path, link.thing_created), link.merged)
+
+
+def _is_present(tree: TreeReader, reference: Reference, merged: Sequence[int] | UnsetType) -> bool:
+    """Whether a path shows an item, and nothing of a folder that it was not known to share."""
+    path, created = reference
+    others = merged_identities(tree, path, created)
+    if not others or merged is UNSET:
+        return items.identity_at(tree, path) == created
+    is_live = created in items.live_identities(tree.entry(to_key(path)))
+    return is_live and set(others) <= set(merged)
+
+
+def replaced_grants(rules: RuleList, view: View) -> set[BoundItem]:
+    """Return the bound grants whose paths hold another item, or the history of one."""
+    grants = {rule.item for rule in rules if rule.item and not rule.is_denial}
+    return {item for item in grants if _is_replaced(item, view)}
+
+
+def _is_replaced(item: BoundItem, view: View) -> bool:
+    path = TreePath(item.path)
+    entry = view.entry(to_key(path))
+    if not item.created or entry is None:
+        return False
+    if has_private_store(view, path) or is_in_private_store(view, path):
+        return False  # converting or renewing replaces the item, and only its key opens it
+    if live_versions(entry) is None:
+        return all(version.created != item.created for version in entry.versions)
+    return not _is_present(view, Reference(path, item.created), item.merged)
+
+
+def lost_denials(rules: RuleList, view: View) -> set[BoundItem]:
+    """Return the bound denials whose items may be anywhere, for another took their place."""
+    denials = {rule.item for rule in rules if rule.item and rule.is_denial}
+    return {item for item in denials if _is_lost(item, view)}
+
+
+def _is_lost(item: BoundItem, view: View) -> bool:
+    reference = _reference(item)
+    if reference is None or reference.created == IMPLICIT:
+        return False
+    if view.entry(to_key(reference.path)) is None:  # as on a node whose filter omits the path
+        return False
+    if items.locate(view, reference) != items.Location(reference, Fate.UNKNOWN):
+        return False
+    if next(items.destinations(view, reference), None):
+        return False
+    earlier = (version for version, _ in list_replaced_versions(view, reference.path))
+    return not any(old.created == reference.created and old.deleted for old in earlier)
+
+
+def find_suspensions(rules: RuleList, view: View) -> Iterator[Suspension]:
+    """Yield the suspensions of followed rules."""
+    for item in replaced_grants(rules, view):
+        yield Suspension(TreePath(item.path), "replaced")
+    for item in lost_denials(rules, view):
+        yield Suspension(TreePath(item.path), "denied_item_lost")
+    if len(rules) > MAX_RULES and rules[0].item:
+        yield Suspension(TreePath(rules[0].item.path), "too_many_rules")
+
+
+def without_suspended(rules: RuleList, view: View) -> RuleList:
+    """Return the followed rules that are in force."""
+    if not any(rule.item for rule in rules):
+        return rules
+    if len(rules) > MAX_RULES or lost_denials(rules, view):
+        return NO_RIGHTS
+    replaced = replaced_grants(rules, view)
+    kept = tuple(rule for rule in rules if rule.is_denial or rule.item not in replaced)
+    return kept or NO_RIGHTS  # an empty list would allow everything
+
+
+def resume(rules: RuleList, path: TreePath, tree: TreeReader) -> RuleList:
+    """Bind the rules for a path to the item that is there now.
+
+    If there are too many rules, drop the added denials of paths that hold nothing any more.
+    """
+
+    def rebound(item: BoundItem) -> BoundItem:
+        new = _item_at(tree, replace(item, created=None))
+        # The history between the two items may be that of a third one.
+        return replace(new, history_since=max(item.history_since, (new.created or 1) - 1))
+
+    def is_unused(item: BoundItem) -> bool:
+        return not item.bound_at and items.identity_at(tree, TreePath(item.path)) is None
+
+    if len(rules) > MAX_RULES:
+        kept = (rule for rule in rules if not (rule.item and is_unused(rule.item)))
+        return tuple(
+            replace(rule, item=rebound(rule.item)) if rule.item and rule.is_denial else rule
+            for rule in kept
+        )
+    return tuple(
+        replace(rule, item=rebound(rule.item)) if rule.item and rule.item.path == path else rule
+        for rule in rules
+    )

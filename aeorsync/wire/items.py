@@ -1,0 +1,72 @@
+"""The messages with which a client finds and moves files and folders by their identity."""
+
+from typing import Annotated, Final, Literal
+
+import msgspec
+
+from aeorsync.core.versions import MAX_SIZE
+
+MAX_LOCATED: Final = 2000
+"""Maximum number of items in one request."""
+Identity = Annotated[int, msgspec.Meta(ge=0, lt=MAX_SIZE)]
+
+
+class LocateRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The files and folders to find.
+
+    Attributes:
+        items: By a path that it had, the ``created`` of each item at that path.
+    """
+
+    items: dict[str, Identity]
+
+
+class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """What has become of a file or folder.
+
+    Attributes:
+        state: ``live`` if it exists. ``unseen`` if it is newer than all that this node has at its
+            path. Otherwise ``gone``, also if it has moved to where the caller may not see it.
+        path: Its current path, if it is live.
+        created: Its identity at that path, if it is live.
+        is_successor_shared: Whether a link or an invitation shares what has its old path now.
+    """
+
+    state: Literal["live", "unseen", "gone"]
+    path: str | None = None
+    created: Identity | None = None
+    is_successor_shared: bool = False
+
+
+class LocateReply(msgspec.Struct, frozen=True):
+    """The locations of the requested items.
+
+    Attributes:
+        items: The location of each item, by the path in the request.
+    """
+
+    items: dict[str, ItemLocation]
+
+
+class MoveItemRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to move a file or folder, if it is still the one that the client means.
+
+    Attributes:
+        path: Its current path.
+        created: Its identity at that path.
+        to: Its new path, which must be free.
+    """
+
+    path: str
+    created: Identity
+    to: str
+
+
+class MoveItemReply(msgspec.Struct, frozen=True):
+    """The result of a move.
+
+    Attributes:
+        path: The new path.
+    """
+
+    path: str

@@ -1,0 +1,59 @@
+"""The suspensions that a node reports, and how programs explain them."""
+
+from typing import Final, Literal
+from uuid import UUID
+
+import msgspec
+
+Holder = Literal["link", "device", "key", "user"]
+Reason = Literal["replaced", "denied_item_lost", "too_many_rules"]
+
+_EXPLANATIONS: Final = {
+    "replaced": (
+        "{path} is not the file or folder that was shared. Resuming shares what is there now."
+    ),
+    "denied_item_lost": (
+        "the denied {path} was replaced, and may have been moved. Check where its contents are."
+        " Resuming denies only what is there now."
+    ),
+    "too_many_rules": (
+        "the denied {path} was moved too often. Resuming lifts the denial from its unused earlier"
+        " names, whose history then becomes readable."
+    ),
+}
+
+
+class SuspensionItem(msgspec.Struct, frozen=True):
+    """Access that is suspended until its owner resumes it, or until its item returns.
+
+    Attributes:
+        id: The id of the link, key or user, or of the device's grant.
+        holder: What is suspended.
+        label: The title of the link, or the name of the device, key or user.
+        path: The path of the shared or denied item.
+        reason: ``replaced`` if another item has the shared path. ``denied_item_lost`` if a denied
+            item was replaced, and this node cannot tell where it went. ``too_many_rules`` if the
+            moves of denied items have added more rules than a key may have.
+    """
+
+    id: UUID
+    holder: Holder
+    label: str
+    path: str
+    reason: Reason
+
+
+class SuspensionsReply(msgspec.Struct, frozen=True):
+    """The suspensions that the caller can resume.
+
+    Attributes:
+        suspensions: One item for each suspended path of a link, device, key or user.
+    """
+
+    suspensions: list[SuspensionItem]
+
+
+def explain(holder: str, label: str, path: str, reason: str) -> str:
+    """Return the sentences that tell the owner what is suspended, and what resuming does."""
+    explanation = _EXPLANATIONS.get(reason, "{path} is uncertain.").format(path=path)
+    return f"The {holder} {label or '(no name)'} is suspended: {explanation}"

@@ -1,0 +1,352 @@
+"""A renamed file or directory stays the same item on every device, with its unsent work."""
+
+import shutil
+import stat
+from collections.abc import Iterator
+from unittest.mock import patch
+
+import pytest
+
+from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.model.options import Options
+from aeorsync.folder.moves import follower, on_disk
+from aeorsync.folder.plan.withheld import release_withheld
+from tests.folder.scenarios import (
+    NO_DELETE_LIMIT,
+    Person,
+    create_and_sync,
+    create_conflict,
+    create_public_link,
+    idle,
+    names_on_server,
+    paths_and_reasons,
+    record_calls,
+    sync,
+    watching_all,
+)
+from tests.support.commands.machines import accept
+from tests.support.hosts import KilledError
+from tests.support.nodes import NodeProcess
+
+
+def move_on_server(who: Person, path: str, to: str) -> None:
+    old, new = (f"{who.remote}/{inner}".rstrip("/") for inner in (path, to))
+    who.root_request("PATCH", f"/files{old}", json={"to": new})
+
+
+def deny(who: Person, path: str) -> None:
+    """Give a person a key for all of the folder except one path."""
+    denied = f"{who.remote}/{path}"
+    rules = [{denied: "--------"}, {f"{denied}/**": "--------"}, {"**": "crudl---"}]
+    made = who.root_request("POST", "/auth/keys", json={"rules": rules, "follow": [denied]})
+    who.token = made.json()["key"]
+
+
+def test_a_renamed_directory_is_one_request_and_no_content_is_transferred(a, b, monkeypatch):
+    create_and_sync(a, b, "album/1", "album/deep/2")
+    commits, moves = (record_calls(monkeypatch, SyncCalls, n) for n in ("commit", "move_item"))
+    a.move("album", "2026")
+    outcomes = a.sync(), b.sync()
+    assert (len(commits), len(moves)) == (0, 1)
+    assert [(o.moved, o.bytes_sent, o.bytes_received) for o in outcomes] == [(2, 0, 0)] * 2
+    assert a.texts == b.texts == {"2026/1": "album/1", "2026/deep/2": "album/deep/2"}
+    assert a.sync().changes == b.sync().changes == 0
+
+
+def test_offline_work_in_an_archived_directory_follows_it(a, b):
+    create_and_sync(a, b, "client/contract", "client/old")
+    a.move("client", "miller")
+    a.write("client/contract", "for Novak")
+    a.sync()
+    visit = create_public_link(a, "client")
+    b.write("client/contract", "second draft")
+    b.write("client/notes/new", "new")
+    b.delete("client/old")
+    sync(b, a)
+    expected = {"miller/contract": "second draft", "miller/notes/new": "new"}
+    assert a.texts == b.texts == expected | {"client/contract": "for Novak"}
+    assert visit("contract") == "for Novak"
+
+
+def test_an_offline_edit_of_an_archived_file_follows_it(a, b):
+    create_and_sync(a, b, "invoice")
+    a.move("invoice", "miller")
+    a.write("invoice", "for Novak")
+    a.sync()
+    visit = create_public_link(a, "invoice")
+    b.write("invoice", "for Miller")
+    sync(b, a)
+    assert a.texts == b.texts == {"miller": "for Miller", "invoice": "for Novak"}
+    assert visit() == "for Novak"
+
+
+def test_edits_on_both_sides_of_a_move_are_a_conflict_that_keeps_the_link(a, b):
+    create_and_sync(a, b, "d/f")
+    visit = create_public_link(a, "d/f")
+    a.write("d/f", "by a")
+    a.move("d", "e")
+    a.sync()
+    b.write("d/f", "by b")
+    sync(b, a)
+    assert a.all_contents == b.all_contents == ["by a", "by b"]
+    assert all(name.startswith("e") for name in a.names)
+    assert visit() in {"by a", "by b"}
+
+
+def test_a_directory_that_is_renamed_before_its_download_moves_as_a_whole(a, b):
+    create_and_sync(a, b, "album/1")
+    a.create_files("album/2")
+    a.sync()
+    b.move("album", "trip")
+    sync(b, a)
+    assert a.texts == b.texts == {"trip/1": "album/1", "trip/2": "album/2"}
+
+
+def test_the_name_on_the_server_wins_if_both_sides_rename_an_item(a, b):
+    create_and_sync(a, b, "d/x", "f")
+    a.move("d", "d by a")
+    a.move("f", "f by a")
+    b.move("d", "d by b")
+    b.move("f", "f by b")
+    sync(a, b, a)
+    assert a.texts == b.texts == {"d by a/x": "d/x", "f by a": "f"}
+
+
+def test_directories_that_exchange_their_names_take_their_unsent_work_along(a, b):
+    create_and_sync(a, b, "x/f", "y/f")
+    for path, to in (("x", "t"), ("y", "x"), ("t", "y")):
+        move_on_server(a, path, to)
+    b.write("x/f", "edit of x")
+    b.write("y/new", "new in y")
+    sync(b, a)
+    assert a.texts == b.texts == {"y/f": "edit of x", "x/f": "y/f", "x/new": "new in y"}
+
+
+def test_renames_of_a_directory_and_of_its_parent_on_different_sides_both_apply(a, b):
+    create_and_sync(a, b, "p/c/f", "q/c/f")
+    a.move("p", "p2")
+    a.move("q/c", "q/c2")
+    b.move("p/c", "p/c2")
+    b.move("q", "q2")
+    sync(a, b, a)
+    assert a.texts == b.texts == {"p2/c2/f": "p/c/f", "q2/c2/f": "q/c/f"}
+
+
+def test_replacing_a_directory_by_two_renames_needs_no_transfer(a, b):
+    create_and_sync(a, b, "site/page", "site.new/page")
+    a.move("site", "site.old")
+    a.move("site.new", "site")
+    outcomes = a.sync(), b.sync()
+    assert a.texts == b.texts == {"site.old/page": "site/page", "site/page": "site.new/page"}
+    assert [(o.failures, o.bytes_sent, o.bytes_received) for o in outcomes] == [((), 0, 0)] * 2
+
+
+def test_a_conflict_moves_with_its_directory(a, b):
+    create_conflict(a, b, path="d/f.txt")
+    a.move("d", "e")
+    sync(a, b, a)
+    assert a.all_contents == b.all_contents == ["by a", "by b"]
+    assert len(a.copies) == 1
+    assert all(name.startswith("e") for name in (*a.names, *b.names))
+
+
+def test_a_new_private_parent_of_a_moved_directory_is_private_everywhere(a, b):
+    create_and_sync(a, b, "d/f")
+    (a.path / "safe").mkdir(mode=0o700)
+    a.move("d", "safe/d")
+    sync(a, b)
+    assert b.texts == {"safe/d/f": "d/f"}
+    assert stat.S_IMODE((b.path / "safe").stat().st_mode) == 0o700
+
+
+@pytest.mark.parametrize("step", [(on_disk, "_make_parents"), (follower, "move_records")])
+def test_a_client_that_is_killed_while_it_follows_a_move_finishes_it(a, b, step):
+    create_and_sync(a, b, "d/f", "d/g")
+    move_on_server(a, "d", "e")
+    b.write("d/f", "edited")
+    with patch.object(*step, side_effect=KilledError), pytest.raises(KilledError):
+        b.sync()
+    sync(b, a)
+    assert a.texts == b.texts == {"e/f": "edited", "e/g": "d/g"}
+
+
+def test_a_commit_into_a_directory_that_was_just_archived_is_redirected_by_the_client(a, b):
+    create_and_sync(a, b, "client/f")
+    b.write("client/late", "for Miller")
+    commit = SyncCalls.commit
+
+    async def archive_first(self, *args, **more):
+        if not (a.path / "done").exists():
+            (a.path / "done").touch()
+            move_on_server(a, "client", "miller")
+            a.root_request("PUT", f"/files{a.remote}/client/hello", content=b"for Novak")
+        return await commit(self, *args, **more)
+
+    with patch.object(SyncCalls, "commit", archive_first):
+        assert b.sync().failures == ()
+    assert b.texts == {
+        "miller/f": "client/f",
+        "miller/late": "for Miller",
+        "client/hello": "for Novak",
+    }
+
+
+def test_work_in_a_deleted_directory_is_withheld_from_a_shared_successor(a, b):
+    create_and_sync(a, b, "client/contract")
+    a.delete("client")
+    a.sync()
+    a.write("client/hello", "for Novak")
+    a.sync()
+    visit = create_public_link(a, "client")
+    b.write("client/contract", "for Miller")
+    assert paths_and_reasons(b.sync().problems) == [("client/contract", ProblemReason.WITHHELD)]
+    assert (visit("contract"), b.read("client/contract")) == (None, "for Miller")
+    with Ledger(b.ledger) as ledger:
+        release_withheld(ledger, "client")
+    assert b.sync().failures == ()
+    assert visit("contract") == "for Miller"
+
+
+def test_work_in_a_recreated_directory_that_is_not_shared_is_uploaded(a, b):
+    create_and_sync(a, b, "src/main")
+    a.delete("src")
+    a.sync()
+    a.create_files("src/other")
+    a.sync()
+    b.create_files("src/new")
+    assert b.sync().failures == a.sync().failures == ()
+    assert a.texts == b.texts == {"src/other": "src/other", "src/new": "src/new"}
+
+
+def test_an_ignored_file_is_not_uploaded_when_someone_renames_its_directory(a, b, person):
+    a.write(".aeorsyncignore", "/d/secret\n*.log\n")
+    create_and_sync(a, b, "d/f")
+    b.create_files("d/secret", "d/run.log")
+    a.move("d", "e")
+    a.sync()
+    assert paths_and_reasons(b.sync().problems) == [("e/secret", ProblemReason.WITHHELD)]
+    assert names_on_server(person) == {".aeorsyncignore", "e", "e/f"}
+    assert (b.read("e/secret"), b.read("e/run.log")) == ("d/secret", "d/run.log")
+
+
+def test_a_file_that_the_mover_cannot_see_stays_in_the_old_directory(a, b):
+    create_and_sync(a, b, "crew/all", "crew/wages")
+    b.delete("crew/wages")
+    deny(b, "crew/wages")
+    b.sync()
+    b.move("crew", "ours")
+    sync(b, a, b)
+    assert a.texts == {"ours/all": "crew/all", "crew/wages": "crew/wages"}
+    assert b.texts == {"ours/all": "crew/all"}
+
+
+@pytest.mark.parametrize("how", ["rename", "rename and edit", "replace a directory", "swap"])
+def test_a_denied_item_stays_denied_however_a_client_renames_it(a, b, c, how):
+    create_and_sync(a, b, "hr/pay", "pub/flyer")
+    deny(c, "hr/pay" if how == "rename and edit" else "hr")
+    if how == "rename":
+        a.move("hr", "pub/people")
+    elif how == "rename and edit":
+        b.write("hr/pay", "raised")
+        b.sync()
+        a.move("hr/pay", "pub/pay")
+    elif how == "replace a directory":
+        a.delete("pub")
+        a.move("hr", "pub")
+    else:
+        for path, to in (("hr", "t"), ("pub", "hr"), ("t", "pub")):
+            a.move(path, to)
+    sync(a, c)
+    assert "hr/pay" in a.all_contents
+    assert set(c.all_contents) <= {"pub/flyer"}
+
+
+class TestDeselection:
+    @pytest.fixture
+    def b(self, person) -> Person:
+        return person("b", Options(exclude=("/media/films/",)))
+
+    @pytest.mark.parametrize("path", ["media", "media/films"])
+    def test_a_deselected_directory_stays_deselected_after_each_rename(self, a, b, path):
+        create_and_sync(a, b, "media/films/long", "media/list")
+        for old, new in ((path, "first"), ("first", "second")):
+            a.move(old, new)
+            sync(a, b)
+            assert b.all_contents == ["media/list"]
+        b.options = NO_DELETE_LIMIT
+        b.sync()
+        assert b.texts == a.texts
+
+    def test_renaming_the_parent_of_a_deselected_directory_moves_it_too(self, a, b):
+        create_and_sync(a, b, "media/films/long", "media/list")
+        b.move("media", "fun")
+        sync(b, a, b)
+        assert a.texts == {"fun/films/long": "media/films/long", "fun/list": "media/list"}
+        assert b.texts == {"fun/list": "media/list"}
+
+
+@pytest.mark.parametrize("is_guest", [False, True])
+def test_a_folder_follows_its_path_and_not_the_successor(a, b, is_guest):
+    if is_guest:
+        a.create_files("f")
+        a.sync()
+        b.token = accept(a.node, b.remote).key
+    create_and_sync(a, b, "f", "d/g", "gone")
+    a.delete("gone")
+    a.sync()
+    a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{a.remote}-2025"})
+    a.root_request("PUT", f"/files{a.remote}/next", content=b"for the next customer")
+    b.write("d/g", "edited")
+    assert b.sync().failures == a.sync().failures == ()
+    assert a.texts == b.texts == {"f": "f", "d/g": "edited"}
+    assert a.root_request("GET", f"/files{a.remote}-2025/d/g").text == "edited"
+
+
+async def test_watching_clients_follow_renames_of_their_path_and_of_directories(a, b):
+    a.create_files("d/f")
+    async with watching_all(a, b):
+        await idle(a, b)
+        a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{a.remote}-moved"})
+        await idle(a, b)
+        a.move("d", "e")
+        await idle(a, b)
+        a.write("e/f", "edited")
+        await idle(a, b)
+        assert a.texts == b.texts == {"e/f": "edited"}
+
+
+class TestRestoredNode:
+    @pytest.fixture
+    def node(self, tmp_path) -> Iterator[NodeProcess]:
+        with NodeProcess(tmp_path / "node") as process:
+            yield process
+
+    @pytest.mark.parametrize("first", ["the mover", "another client"])
+    def test_lost_moves_are_repeated_and_links_and_denials_follow(self, node, a, b, c, first):
+        a.options = b.options = Options()
+        create_and_sync(a, b, "offer", "pay", *(f"out/{number}" for number in range(20)))
+        folder, file = create_public_link(a, "out"), create_public_link(a, "offer")
+        deny(c, "pay")
+        backup = node.data.with_name("backup")
+        node.stop()
+        shutil.copytree(node.data, backup)
+        node.start()
+        for path in ("out", "offer", "pay"):
+            a.move(path, f"{path} 2025")
+        sync(a, b)
+        create_and_sync(a, b, "out/salaries")
+        a.write("offer", "confidential")
+        sync(a, b)
+        expected = a.texts
+        node.stop()
+        shutil.rmtree(node.data)
+        shutil.copytree(backup, node.data)
+        node.start()
+        people = (a, b) if first == "the mover" else (b, a)
+        assert [who.sync().failures for who in people] == [(), ()]
+        c.sync()
+        assert a.texts == b.texts == expected
+        assert (folder("7"), folder("salaries"), file()) == ("out/7", None, "offer")
+        assert "pay" not in c.all_contents
