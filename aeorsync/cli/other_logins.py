@@ -18,9 +18,9 @@ def other_login_hint(node: TargetNode, path: TreePath) -> str | None:
         return None
     home = app_directory("XDG_STATE_HOME")
     folders = {
-        status.profile or DEFAULT_PROFILE: status.path
+        status.profile or DEFAULT_PROFILE: status.current_path
         for _, status in (*FolderRegistry(home).all(), *mount_records(home))
-        if status.has_address(node.url) and is_inside(path, parse(status.path))
+        if status.has_address(node.url) and is_inside(path, parse(status.current_path))
     }
     names = sorted(folders.keys() & keys.keys())
     if not names or any(keys[name] == node.key for name in names):

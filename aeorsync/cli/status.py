@@ -7,6 +7,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
+from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import CommandError, escape_json, send_request
 from aeorsync.cli.output.tables import peers_table
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
     from aeorsync.search.service import SearchState
     from aeorsync.storage.records.exposed_keys import ExposedKey
     from aeorsync.wire.conflicts import ConflictsReply
+    from aeorsync.wire.suspensions import SuspensionItem
 
 commands = Commands()
 _MAX_PATHS_SHOWN: Final = 10
@@ -31,7 +33,7 @@ _MAX_PATHS_SHOWN: Final = 10
 
 @commands.command("status")
 def status(*, caller: RequestOptions) -> None:
-    """Show the status of a running node: peers, sync problems and conflicts.
+    """Show the status of a running node: peers, sync problems, conflicts and suspensions.
 
     This requires a root key. On a computer that was invited, it shows the synced folders instead.
     """
@@ -45,14 +47,16 @@ def status(*, caller: RequestOptions) -> None:
         "JsonOf[ConflictsReply]",
         send_request(caller.node.at_named_node(), "GET", "/sync/conflicts"),
     )
+    suspensions = list_suspensions(caller.node.at_named_node())
     extra_fields = {
+        "suspensions": suspensions,
         "url": caller.node.url,
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
     caller.show(
         {**reply, **extra_fields},
-        lambda _: _render_status(escape_json(reply), conflicts, caller.node),
+        lambda _: _render_status(escape_json(reply), conflicts, suspensions, caller.node),
     )
 
 
@@ -72,7 +76,10 @@ def _show_folders_instead(caller: RequestOptions) -> int:
 
 
 def _render_status(
-    reply: "JsonOf[StatusReply]", conflicts: "JsonOf[ConflictsReply]", node: TargetNode
+    reply: "JsonOf[StatusReply]",
+    conflicts: "JsonOf[ConflictsReply]",
+    suspensions: "list[JsonOf[SuspensionItem]]",
+    node: TargetNode,
 ) -> list[RenderableType]:
     head = Text.assemble(
         ("aeorsync", "bold green"),
@@ -95,6 +102,7 @@ def _render_status(
         *_render_long_absence_notice(reply.get("absence"), node),
         *_render_search_problem(reply.get("search")),
         *_render_exposed_keys(reply.get("exposed_keys") or [], node),
+        *render_suspensions(suspensions, node, "  "),
         *(Text(f"  {problem}", "red") for problem in problems if problem),
         Text(),
     ]

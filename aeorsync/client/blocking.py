@@ -426,6 +426,8 @@ class Client:
     blob_config = _wrap_coroutine(AsyncClient.blob_config)
     supports_deltas = _wrap_coroutine(AsyncClient.supports_deltas)
     diff = _wrap_coroutine(AsyncClient.diff)
+    locate = _wrap_coroutine(AsyncClient.locate)
+    move_item = _wrap_coroutine(AsyncClient.move_item)
     version_status = _wrap_coroutine(AsyncClient.version_status)
     find_replaced_contents = _wrap_coroutine(AsyncClient.find_replaced_contents)
     deletion_times = _wrap_coroutine(AsyncClient.deletion_times)

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from aeorsync.config.folder_list import FolderList, ListedFolder
 from aeorsync.desktop import instance
@@ -19,6 +19,10 @@ from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import PauseReason
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.redact import redact
+
+if TYPE_CHECKING:
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.suspensions import SuspensionItem
 
 DAY_MS: Final = 86_400_000
 GRACE_S: Final = 60
@@ -41,6 +45,7 @@ class AlertKind(StrEnum):
     OFFLINE = "offline"
     KEY = "key"
     METERED = "metered"
+    SUSPENDED = "suspended"
 
 
 _TITLES_AND_ADVICE: Final = {
@@ -50,6 +55,10 @@ _TITLES_AND_ADVICE: Final = {
     AlertKind.OFFLINE: ("The server is unreachable", "The changes are only on this computer."),
     AlertKind.KEY: ("Access expires soon", "Ask for a new invitation or key to keep syncing."),
     AlertKind.METERED: ("Syncing is paused", "It resumes on another network."),
+    AlertKind.SUSPENDED: (
+        "Shared access is suspended",
+        "A file or folder was replaced. To see why, and to resume: aeorsync keys list",
+    ),
 }
 
 
@@ -97,6 +106,16 @@ def find_alerts(listing: FolderList, key_expiries: Mapping[Path, int], now_ms: i
     if any(one.status.pause and one.status.pause.reason is PauseReason.METERED for one in folders):
         alerts.append(Alert(AlertKind.METERED, "", "", "This network is metered."))
     return alerts
+
+
+def suspension_alerts(by_folder: "Mapping[Path, list[JsonOf[SuspensionItem]]]") -> list[Alert]:
+    """Return one alert for each suspension, however many folders have its node."""
+    lines = {
+        f"{item['id']} {item['path']}": f"{item['path']}: {item['holder']} {item['label']}"
+        for suspensions in by_folder.values()
+        for item in suspensions
+    }
+    return [Alert(AlertKind.SUSPENDED, "", detail, line) for detail, line in lines.items()]
 
 
 def _find_causes(

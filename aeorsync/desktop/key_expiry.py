@@ -1,20 +1,10 @@
 """Asks the servers once a day when the key of each folder expires."""
 
-import asyncio
-import dataclasses
-from collections.abc import Iterable, Mapping
-from concurrent.futures import Future
-from pathlib import Path, PurePosixPath
+from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final, cast
 
-from aeorsync.config.folder_list import ListedFolder
-from aeorsync.config.folder_status import ClientState
-from aeorsync.config.roaming import roaming_for
-from aeorsync.config.settings import resolve_target
-from aeorsync.errors import AeorError
+from aeorsync.desktop.node_queries import NodeQueries, connect
 from aeorsync.folder.ledger.registry import StatusRecord
-from aeorsync.remote import admin
-from aeorsync.runtime import blocking, log
 
 if TYPE_CHECKING:
     from aeorsync.api.accounts.replies import KeysReply
@@ -22,60 +12,20 @@ if TYPE_CHECKING:
     from aeorsync.wire.devices import DevicesReply
 
 _CHECK_INTERVAL_MS: Final = 86_400_000
-_RETRY_INTERVAL_MS: Final = 3_600_000
-_TIMEOUT_S: Final = 10
-
-_log = log.get_logger(__name__)
 
 
-class KeyExpiries:
-    """The expiry times that are known so far. For one thread, which it never blocks."""
+class KeyExpiries(NodeQueries[int]):
+    """The expiry times that are known so far."""
 
     def __init__(self) -> None:
-        self._times: dict[Path, int] = {}
-        self._next_check: dict[Path, int] = {}
-        self._requests: dict[Path, Future[int | None]] = {}
-
-    def update(self, folders: Iterable[ListedFolder], now_ms: int) -> Mapping[Path, int]:
-        """Start the requests that are due, and return the times by local folder."""
-        for local in [local for local, request in self._requests.items() if request.done()]:
-            try:
-                expires_at = self._requests.pop(local).result()
-            except (AeorError, OSError, KeyError, TypeError, ValueError) as error:
-                _log.debug("cannot read when the key expires", folder=local, error=error)
-                self._next_check[local] = now_ms + _RETRY_INTERVAL_MS
-            else:
-                self._times.pop(local, None)
-                self._times |= {} if expires_at is None else {local: expires_at}
-        for one in folders:
-            # A paused folder must cause no traffic, and an offline one would get no response.
-            is_connected = one.status.client is ClientState.WATCHING and not one.status.pause
-            if is_connected and now_ms >= self._next_check.get(one.local, 0):
-                self._next_check[one.local] = now_ms + _CHECK_INTERVAL_MS
-                self._requests[one.local] = blocking.submit(fetch_expiry, one.status.status_record)
-        return self._times
+        super().__init__(fetch_expiry, _CHECK_INTERVAL_MS)
 
 
 def fetch_expiry(folder: StatusRecord) -> int | None:
     """Return when the stored login loses access to a folder; None if unknown. Blocking."""
-    node = dataclasses.replace(
-        resolve_target(folder.url, None, profile=folder.profile), is_explicit=False
-    )
-    if node.key is None:
+    fetch = connect(folder)
+    if fetch is None:
         return None
-
-    def fetch(path: str) -> object:
-        request = admin.request_json(
-            node.url,
-            node.key,
-            "GET",
-            path,
-            ca_file=node.cluster_ca,
-            deadline_s=_TIMEOUT_S,
-            roaming=roaming_for(node, "one"),
-        )
-        return asyncio.run(request)
-
     keys = cast("JsonOf[KeysReply]", fetch("/auth/keys"))["items"]
     own = next((key for key in keys if key.get("is_current")), None)
     if own is None:
@@ -89,7 +39,7 @@ def fetch_expiry(folder: StatusRecord) -> int | None:
         for device in devices
         if device["is_current"]
         for grant in device["folders"]
-        if PurePosixPath(folder.path).is_relative_to(grant["path"])
+        if PurePosixPath(folder.current_path).is_relative_to(grant["path"])
     ]
     expires_at = int(own["expires_at"])
     return min(expires_at, max(grants, default=expires_at))

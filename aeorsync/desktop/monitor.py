@@ -11,8 +11,9 @@ from queue import Empty, SimpleQueue
 from typing import Final
 
 from aeorsync.config.folder_list import FolderList, list_folders, user_pauses
-from aeorsync.desktop.alerts import AlertHistory, Notification, find_alerts
+from aeorsync.desktop.alerts import AlertHistory, Notification, find_alerts, suspension_alerts
 from aeorsync.desktop.key_expiry import KeyExpiries
+from aeorsync.desktop.node_queries import SUSPENSION_INTERVAL_MS, NodeQueries, fetch_suspensions
 from aeorsync.desktop.summary import Badge, Summary, active_folders, summarize
 from aeorsync.errors import AeorError
 from aeorsync.runtime import log
@@ -59,6 +60,7 @@ class Monitor:
         self._pauses = user_pauses()
         self._history = AlertHistory()
         self._expiries = KeyExpiries()
+        self._suspensions = NodeQueries(fetch_suspensions, SUSPENSION_INTERVAL_MS)
         self._is_metered = False
         self._retry_s, self._retry_at = _FIRST_RETRY_S, 0.0
         self._last_error = ""
@@ -132,6 +134,7 @@ class Monitor:
         alerts = find_alerts(
             listing, self._expiries.update(active_folders(listing), now_ms), now_ms
         )
+        alerts += suspension_alerts(self._suspensions.update(active_folders(listing), now_ms))
         for notification in self._history.find_due(alerts, listing, monotonic_s):
             if monotonic_s < self._retry_at:
                 return

@@ -102,6 +102,7 @@ class Status(msgspec.Struct, frozen=True):
         last_pass: End of the last full pass that reached the server, in milliseconds since the
             Unix epoch, or 0 if there was none.
         moved_to: The server's path of the folder, if it was moved away from the configured one.
+        deselected: The later paths of deselected directories, each with its pattern.
     """
 
     conflicts: tuple[Conflicted, ...] = ()
@@ -109,6 +110,7 @@ class Status(msgspec.Struct, frozen=True):
     waiting: int = 0
     last_pass: int = 0
     moved_to: str | None = None
+    deselected: dict[str, str] = {}
 
 
 class FolderSync:
@@ -265,6 +267,7 @@ class FolderSync:
                 ledger.count_pending() if waiting is None else waiting,
                 ledger.journal.last_full_pass_ms or 0,
                 ledger.journal.moved_to,
+                ledger.journal.deselected.all(),
             )
 
     # A single run

@@ -34,6 +34,7 @@ from aeorsync.folder.context import PassContext, PassStats, RemainingWork, Urgen
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
 from aeorsync.folder.download.respelling import apply_case_renames, find_unblocked_twins
+from aeorsync.folder.ledger import deselected
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason, Report
 from aeorsync.folder.model.steps import Plan
@@ -178,6 +179,8 @@ class SyncPass:
             )
             if scan_scope is None:
                 return collector, changes
+            if scan_scope.paths is None and self._scan_scope.paths is not None:
+                break
             self._scan_scope, collector = scan_scope, ChangeCollector(pair, scan_scope, context)
         return collector, None
 
@@ -237,6 +240,8 @@ class SyncPass:
             context.remaining.retry_paths |= find_unblocked_twins(context, failed, scanned or ())
         if scanned is None:
             directory_ids.store_missing_ids(pair.root, self._ledger)
+            if self._options.exclude or self._options.include:
+                deselected.remove_missing(self._ledger, pair.root.exists)
 
     def _rescan_kept_folders(self, plan: Plan) -> None:
         """Schedule a scan of directories whose status depends on unscanned contents."""

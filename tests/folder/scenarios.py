@@ -14,7 +14,7 @@ import pytest
 from aeorsync import AsyncClient
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.reconcile import Direction
-from aeorsync.errors import UnavailableError
+from aeorsync.errors import NotFoundError, UnavailableError
 from aeorsync.folder.model.events import Outcome, PassEnded, Problem, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.pair import ScanScope
@@ -267,3 +267,12 @@ def create_public_link(who: Person, path: str) -> Visit:
         return None if reply.status_code == 404 else reply.raise_for_status().text
 
     return visit
+
+
+def refuse_move_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make clients rename directories file by file, as they do if the server refuses a move."""
+
+    async def refuse(*_: object) -> None:
+        raise NotFoundError("not found")
+
+    monkeypatch.setattr(SyncCalls, "move_item", refuse)

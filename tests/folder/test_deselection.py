@@ -49,3 +49,15 @@ def test_an_edit_in_a_deselected_folder_does_not_conflict_with_its_own_author(
     ]
     assert b.all_contents == expected
     assert [name.partition(" (")[0] for name in b.copies] == ["d/both"]
+
+
+def test_a_new_file_in_a_deselected_folder_that_was_removed_replaces_nothing(
+    a: Person, b: Person
+) -> None:
+    create_and_sync(a, b, "d/film", "other")
+    a.sync(DESELECTED)
+    a.delete("d")
+    a.sync(DESELECTED)
+    a.write("d/film", "another film")
+    sync(a, b)
+    assert a.all_contents == b.all_contents == ["another film", "d/film", "other"]

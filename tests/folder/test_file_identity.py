@@ -16,6 +16,7 @@ from tests.folder.scenarios import (
     Person,
     create_and_sync,
     create_public_link,
+    refuse_move_requests,
     sync,
 )
 from tests.support.idle import await_idle
@@ -132,6 +133,7 @@ def test_no_commit_of_a_long_rename_lets_a_link_serve_the_new_content(
         seen.append(visit("photo" if shared == "m" else ""))
         return reply
 
+    refuse_move_requests(monkeypatch)
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 1)
     monkeypatch.setattr(SyncCalls, "commit", watched)
     a.move("m", to)
@@ -251,7 +253,7 @@ def test_a_restore_to_before_a_rename_brings_back_only_the_old_name(a: Person) -
     assert a.texts == {"d/old": "d/old"}
 
 
-def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
+def test_a_link_follows_moves_made_through_a_node_unaware_of_it(
     tmp_path: Path,
 ) -> None:
     with pair(tmp_path) as (here, there):
@@ -273,7 +275,12 @@ def test_a_link_serves_no_new_files_written_through_a_node_unaware_of_it(
         pause(here, there, is_paused=False)
         await_idle(here, there)
         assert here.read("/docs/offer") == b"for Jones"
-        assert (whole("photo"), photo(), offer(), one()) == (None, None, None, None)
+        assert (whole("photo"), photo(), offer(), one()) == (
+            "delivery/photo",
+            "delivery/photo",
+            "offer",
+            "one",
+        )
         history = here.get("/versions/history/docs/done/photo")
         assert [one["path"] for one in history["earlier_paths"]] == ["/docs/delivery/photo"]
 

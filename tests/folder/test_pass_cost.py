@@ -35,6 +35,7 @@ from tests.folder.scenarios import (
     create_and_sync,
     idle,
     record_calls,
+    refuse_move_requests,
     sync,
     watching,
 )
@@ -231,7 +232,7 @@ def test_a_directory_rename_transfers_no_content_and_is_no_mass_deletion(
     create_and_sync(a, b, *numbered_names("old/deep/", 40))
     a.move("old", "new")
     sent = a.sync()
-    assert Moved("old/deep/07", "new/deep/07", Side.REMOTE) in a.events
+    assert Moved("old", "new", Side.REMOTE) in a.events
     recorded = record_calls(monkeypatch, PassContext, "record_synced")
     got = b.sync()
     assert (sent.moved, sent.bytes_sent) == (got.moved, got.bytes_received) == (40, 0)
@@ -250,7 +251,7 @@ def test_only_edited_files_are_read_in_a_renamed_directory(
     os.utime(a.path / "before/03", ns=(was.st_atime_ns, was.st_mtime_ns))
     a.move("before", "after")
     opened.clear()
-    assert a.sync().moved == 4
+    assert a.sync().moved == 5
     assert set(opened) == {"03"}
     b.sync()
     assert are_equal(a, b)
@@ -262,6 +263,7 @@ def test_both_halves_of_a_move_are_in_the_same_commit(
     a.create_files(*numbered_names("before/", 15))
     a.sync()
     a.move("before", "after")
+    refuse_move_requests(monkeypatch)
     monkeypatch.setattr(push, "MAX_CHANGES_PER_COMMIT", 10)
     asked = record_calls(monkeypatch, SyncCalls, "commit")
     assert a.sync().moved == 15

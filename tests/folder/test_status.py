@@ -175,16 +175,16 @@ def _rename_on_server(who: Person, source: str, target: str) -> None:
     who.root_request("PATCH", f"/files{source}", json={"to": target})
 
 
-def test_a_renamed_remote_folder_stops_the_sync_and_deletes_nothing(a: Person) -> None:
+def test_a_remote_folder_in_the_trash_stops_the_sync_and_deletes_nothing(a: Person) -> None:
     a.options = Options()
     a.create_files("one", "d/two")
     a.sync()
-    _rename_on_server(a, a.remote, f"{a.remote}-renamed")
+    _rename_on_server(a, a.remote, f"/.trash{a.remote}")
     for _ in range(2):
         with pytest.raises(MassDeletionError, match="renamed, moved or deleted"):
             a.sync()
     assert a.all_contents == ["d/two", "one"]
-    _rename_on_server(a, f"{a.remote}-renamed", a.remote)
+    _rename_on_server(a, f"/.trash{a.remote}", a.remote)
     assert not a.sync().problems
     a.root_request("DELETE", f"/files{a.remote}/one")
     a.sync()
@@ -210,14 +210,14 @@ async def test_a_watcher_waits_while_its_remote_folder_is_gone(a: Person, then: 
     a.options = Options()
     a.create_files("one")
     async with watching_all(a):
-        _rename_on_server(a, a.remote, f"{a.remote}-renamed")
+        _rename_on_server(a, a.remote, f"/.trash{a.remote}")
         await until(lambda: problems() == [("", ProblemReason.HELD)])
         assert a.all_contents == ["one"]
         if then == "released":
             with Ledger(a.ledger) as ledger:
                 assert release_deletions(ledger, Side.LOCAL) == 1
         else:
-            _rename_on_server(a, f"{a.remote}-renamed", a.remote)
+            _rename_on_server(a, f"/.trash{a.remote}", a.remote)
         await until(lambda: problems() == [])
     assert a.all_contents == ([] if then == "released" else ["one"])
 

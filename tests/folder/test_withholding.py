@@ -3,6 +3,7 @@
 import asyncio
 import errno
 import os
+import shutil
 from unittest.mock import patch
 
 import pytest
@@ -56,8 +57,13 @@ def release(who: Person, path: str) -> list[str]:
         return withheld.release_withheld(ledger, path)
 
 
+def move_by_copying(who: Person) -> None:
+    shutil.copytree(who.path / "shop", who.path / "store")
+    who.delete("shop")
+
+
 CHANGES = {
-    "renames the project": lambda who: who.move("shop", "store"),
+    "moves the project by copying it": move_by_copying,
     "deletes the project": lambda who: who.delete("shop"),
     "deletes the ignore file": lambda who: who.delete(RULES),
     "removes the rules": lambda who: who.write(RULES, "*.log\n"),
@@ -112,7 +118,7 @@ def test_the_rules_of_a_project_that_was_moved_aside_withhold_nothing(b: Person)
 def test_files_stay_withheld_through_saves_rebuilds_renames_and_other_rule_changes(
     a: Person, b: Person
 ) -> None:
-    a.move("shop", "store")
+    move_by_copying(a)
     sync(a, b)
     b.delete("shop/build")
     b.write(IGNORE_FILE_NAME, "*.log\n")

@@ -4,6 +4,7 @@ import errno
 import fcntl
 import os
 import random
+import re
 import struct
 from collections.abc import Iterator
 from pathlib import Path
@@ -88,7 +89,7 @@ class CommitCutter(Relay):
     """Once ``captured`` is set, breaks all connections before a commit's response."""
 
     def _throttle(self, size: int, *, is_forward: bool) -> None:
-        if not is_forward and b"/blobs/commit" in (self.captured or b""):
+        if not is_forward and re.search(rb"/blobs/commit|/sync/move", self.captured or b""):
             self.captured = None
             self.cut()
             raise ConnectionResetError
@@ -107,7 +108,8 @@ def test_a_rename_whose_response_is_lost_leaves_each_file_under_one_name(
         assert error_of(lambda: (top / "d").rename(top / "e")) == errno.EHOSTDOWN
         wait_until(lambda: place.read("e/0") == b"0")
         place.relay.restore()
-        expected = {f"e/{number}": b"%d" % number for number in range(15)} | {"d/local": b"local"}
+        expected = {f"e/{number}": b"%d" % number for number in range(15)}
+        expected["d/local" if is_private else "e/local"] = b"local"  # moved one by one, or at once
         assert place.mount.await_in_sync()["held"] == []
         assert files_in(top) == expected
         assert place.remote_files() == expected

@@ -272,6 +272,7 @@ def manage_access(run: Commands, node: NodeProcess) -> None:
     run("users list", "ada")
     run("users remove ada -y")
     run("keys create guest --read docs --days 1", "aeor_k_")
+    run("keys resume guest", code=Exit.NODE_REFUSED)
     run("keys rename guest visitor")
     run("keys revoke visitor -y")
     run("keys list --revoked", "visitor")

@@ -24,10 +24,11 @@ from aeorsync.cli.admin.key_names import (
     warn_of_numbered_keys,
 )
 from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
+from aeorsync.cli.admin.suspensions import find_suspension, list_suspensions, render_suspensions
 from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.devices.revocation import revoke_device
-from aeorsync.cli.node_requests import CommandError
+from aeorsync.cli.node_requests import CommandError, escape_json
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import make_table, print_lines
 from aeorsync.cli.server_options import RequestOptions
@@ -40,6 +41,7 @@ from aeorsync.runtime.redact import escape_unprintable
 if TYPE_CHECKING:
     from aeorsync.api.accounts.replies import KeyItem, KeyMade, KeyRevoked, KeyUpdated
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.suspensions import SuspensionItem
 
 EPILOG: Final = """\
 Examples:
@@ -53,6 +55,8 @@ aeorsync keys create admin --root
 aeorsync keys create upload --rule '/inbox/**=c---l---'
 
 aeorsync keys revoke guest
+
+aeorsync keys resume guest
 """
 _ROOT_USER_ID: Final = str(UUID(int=0))
 
@@ -63,7 +67,7 @@ commands = Commands()
 
 @commands.group("keys", EPILOG)
 def keys() -> None:
-    """Create, list and revoke API keys."""
+    """Create, list, resume and revoke API keys."""
 
 
 @keys.command("list")
@@ -74,13 +78,46 @@ def list_keys(
     ] = False,
     caller: RequestOptions,
 ) -> None:
-    """List your keys, oldest first. A root key lists the keys of all users."""
+    """List your keys, oldest first, and their suspensions. A root key lists those of all users."""
     reply = list_visible_keys(caller.node)
     now = SystemClock().now_ms()
     if not revoked:
         reply["items"] = [one for one in reply["items"] if key_state(one, now) == "works"]
     none = Text("no keys", "dim")
-    caller.show(reply, lambda it: [_keys_table(it["items"], now) if it["items"] else none])
+    suspensions = list_suspensions(caller.node)
+    caller.show(
+        {**reply, "suspensions": suspensions} if suspensions else reply,
+        lambda _: [
+            _keys_table(escape_json(reply)["items"], now) if reply["items"] else none,
+            *render_suspensions(suspensions, caller.node),
+        ],
+    )
+
+
+@keys.command("resume", epilog=EPILOG)
+def resume(
+    name: Annotated[
+        str, typer.Argument(metavar="NAME", help="Id or name of the link, device, key or user.")
+    ],
+    path: Annotated[
+        str | None, typer.Argument(metavar="PATH", help="The suspended path, if it has several.")
+    ] = None,
+    *,
+    caller: RequestOptions,
+) -> None:
+    """End a suspension, so that the access applies to what is at its path now.
+
+    Access is suspended when another file or folder takes the place of a shared one. aeorsync keys
+    list shows the suspensions.
+    """
+    item = find_suspension(caller.node, name, path)
+    body = {"id": item["id"], "path": item["path"]}
+    reply = cast(
+        "JsonOf[SuspensionItem]", caller.request("POST", "/auth/suspensions/resume", body)
+    )
+    caller.show(
+        reply, lambda it: [Text(f"the {it['holder']} {it['label']} is resumed for {it['path']}")]
+    )
 
 
 @keys.command("create", epilog=EPILOG)
@@ -120,7 +157,7 @@ def create(
         confirm(question, assume_yes=root)
     elif root:
         raise CommandError("only a root key without rules can create root keys", Exit.NODE_REFUSED)
-    body: dict[str, object] = {"rules": api_rules}
+    body: dict[str, object] = {"rules": api_rules, **rules.follow_field(node)}
     if label is not None:
         body["label"] = label
     if days is not None:

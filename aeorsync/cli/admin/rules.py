@@ -2,7 +2,7 @@
 
     --read docs            read and list the folder or file, and everything in it
     --write docs           also create, change and delete
-    --deny docs/private    no access
+    --deny docs/private    no access, also after it is renamed or moved
     --rule '/a/*.txt=-r--l---'    a raw API rule; these come first, in the given order
 
 *The longest path wins*, regardless of option order. For equal paths, the stricter option wins.
@@ -10,13 +10,15 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 import typer
+from rich.text import Text
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import CommandError
+from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.output.text import print_lines
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import parse, to_names
@@ -25,6 +27,7 @@ from aeorsync.errors import AeorError
 if TYPE_CHECKING:
     from aeorsync.core.auth.api_keys import KeyRule
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.blobs import ConfigReply
 
 _NO_ACCESS: Final = "--------"
 _READ: Final = "-r--l---"
@@ -56,7 +59,7 @@ class AccessOptions:
         typer.Option(
             "--deny",
             metavar="PATH",
-            help="Deny access to this path, overriding its parent folders.",
+            help="Deny access to this path, overriding its parent folders. Follows renames.",
         ),
     ] = None
 
@@ -73,6 +76,22 @@ class AccessOptions:
         for names, flags in sorted(path_rules, key=lambda one: -len(one[0])):
             api_rules += [{glob: permitted} for glob, permitted in subtree_rules(names, flags)]
         return api_rules
+
+    def follow_field(self, node: TargetNode) -> dict[str, object]:
+        """Return the request field that makes the denials follow their files and folders."""
+        if not self.deny:
+            return {}
+        if not follows_items(node):
+            text = "warning: this node is too old to follow renames. A denial ends with a rename"
+            print_lines(Text(text), err=True)
+            return {}
+        return {"follow": ["/" + "/".join(_path_components(path)) for path in self.deny]}
+
+
+def follows_items(node: TargetNode) -> bool:
+    """Whether a node can bind rules to files and folders."""
+    config = cast("JsonOf[ConfigReply]", send_request(node, "GET", "/blobs/config"))
+    return bool(config.get("items"))
 
 
 def warn_of_unmatched_denials(

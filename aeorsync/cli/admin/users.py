@@ -91,6 +91,7 @@ def add(
 ) -> None:
     """Create a user. The rules limit what all of the user's keys may do."""
     body = {"username": name, **_request_fields(notes, rules.to_api_rules())}
+    body |= rules.follow_field(caller.node)
     user = cast("JsonOf[UserReply]", caller.request("POST", "/system/users", body))
     key = None
     if with_key is not None:
@@ -134,7 +135,7 @@ def change(
         if api_rules is not None:
             raise CommandError("give rules, or --no-rules, not both", Exit.USAGE)
         api_rules = []
-    body = _request_fields(notes, api_rules)
+    body = _request_fields(notes, api_rules) | rules.follow_field(node)
     body.update({} if name is None else {"username": name})
     body.update({} if enable is None else {"is_active": enable})
     if not body:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 from rich.text import Text
 
+from aeorsync.cli.admin.rules import follows_items
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.devices.accept import NoServiceOption
 from aeorsync.cli.file_client import (
@@ -64,13 +65,17 @@ commands = Commands()
 
 
 @commands.command("invite", epilog=EPILOG)
-def invite(
+def invite(  # noqa: PLR0913  # its options
     path: Annotated[
         str | None,
         typer.Argument(metavar="PATH", help="A local folder, or a path on the node."),
     ] = None,
     *,
     read: Annotated[bool, typer.Option("--read", help="Grant read-only access.")] = False,
+    with_history: Annotated[
+        bool,
+        typer.Option("--with-history", help="Also share earlier versions and deleted files."),
+    ] = False,
     user: Annotated[
         str | None,
         typer.Option(
@@ -105,7 +110,7 @@ def invite(
     The other computer gets access to this folder only, in addition to those that it has accepted
     before. If no node is running yet, one is started as a service.
     """
-    if (path is None) == (not node) or (node and (read or user is not None)):
+    if (path is None) == (not node) or (node and (read or with_history or user is not None)):
         raise CommandError("specify either PATH, or --node on its own", Exit.USAGE)
     body: dict[str, object] = {"is_for_node": node, "may_write": not read, "address": address}
     from aeorsync.cli.devices.local_node import ensure_node_running  # noqa: PLC0415  # loads HTTP
@@ -132,6 +137,8 @@ def invite(
         target = target.at_named_node()  # only the node that issues a code knows it
         if user is not None:
             body["user_id"] = _find_or_add_user(target, user)
+        if with_history and follows_items(target):  # older nodes always share the history
+            body["with_history"] = True
         invitation = _create_invitation(target, body)
         if caller.as_json:
             print_json(invitation)

@@ -114,7 +114,9 @@ def find_local_folder(where: ServerPath) -> "LocalFolder | None":
     else:
         known = [(one.record, one.status) for one in find_synced_paths(str(where.local))]
     for record, stored in known:
-        is_inside = RemoteScope.from_path(stored.path).relative(where.path.rstrip("/")) is not None
+        is_inside = (
+            RemoteScope.from_path(stored.current_path).relative(where.path.rstrip("/")) is not None
+        )
         if is_inside and stored.has_address(where.node.url) and record.ledger.exists():
             return LocalFolder(where, record, stored)
     return None
@@ -136,7 +138,7 @@ class LocalFolder:
         self._node = where.node
         self._record = record
         self._stored = stored
-        self._scope = RemoteScope.from_path(stored.path)
+        self._scope = RemoteScope.from_path(stored.current_path)
         self._restored_path = self._relative_path(where.path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()

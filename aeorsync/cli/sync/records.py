@@ -84,7 +84,7 @@ def _leave_last_synced(record: FolderRecord, stored: StatusRecord) -> None:
 
             with Ledger(record.ledger, read_only=True) as ledger:
                 write_last_synced(
-                    Path(stored.local), ledger, key, RemoteScope.from_path(stored.path)
+                    Path(stored.local), ledger, key, RemoteScope.from_path(stored.current_path)
                 )
 
 

@@ -288,7 +288,7 @@ class Reporter:
         status = self._status.status_record
         was_synced_plain = status.last_pass and not (status.is_private or self._folder.private)
         self._is_plain = self._is_plain or bool(was_synced_plain)
-        return self._folder.remote.path if self._is_plain else None
+        return status.current_path if self._is_plain else None
 
 
 def _read_key_if_possible(record: FolderRecord) -> PrivateKey | None:

@@ -163,7 +163,7 @@ def _status_lines(
 ) -> Iterator[Text]:
     stored = status.status_record
     arrow = {"pull": "<-", "push": "->"}.get(stored.direction, "<->")
-    remote = redact(f"{stored.url}{stored.path}")
+    remote = redact(f"{stored.url}{stored.current_path}")
     yield Text.assemble((redact(stored.local), "bold"), f" {arrow} {remote}")
     state, client = _describe_state(stored, status.client), _CLIENT_STATE_LABELS[status.client]
     if mount is not None:

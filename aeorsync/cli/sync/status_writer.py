@@ -260,7 +260,11 @@ class StatusWriter:
             status = self._status()
             self._conflicts = {conflict.path: conflict.copies for conflict in status.conflicts}
             self._pending = status.waiting
-            self.set_fields(waiting=self._waiting + self._pending)
+            self.set_fields(
+                waiting=self._waiting + self._pending,
+                moved_to=status.moved_to,
+                deselected=status.deselected,
+            )
 
     async def _write_forever(self) -> None:
         while True:

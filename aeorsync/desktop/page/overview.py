@@ -35,7 +35,7 @@ def _describe(folder: ListedFolder) -> dict[str, Any]:
         "name": escape_unprintable(folder.local.name or str(folder.local)),
         "local": escape_unprintable(str(folder.local)),
         "url": redact(stored.url),
-        "path": stored.path,
+        "path": stored.current_path,
         "direction": stored.direction if folder.settings is None else folder.settings.direction,
         "is_private": folders.is_private(folder),
         "is_configured": folder.settings is not None,

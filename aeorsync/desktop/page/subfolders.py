@@ -66,6 +66,7 @@ async def list_subfolders(
 ) -> Subfolders:
     """Return the subfolders of a directory that exist here or on the server, or are deselected."""
     exclude = folders.require_settings(folder).exclude
+    exclude = (*exclude, *map(exclusion_pattern, _later_paths(folder, exclude)))
     if relative:
         _require_valid(relative)
     names, problem = await blocking.run(_local_names, folder, relative), ""
@@ -90,7 +91,7 @@ def select_subfolder(folder: ListedFolder, relative: str, *, is_synced: bool) ->
     """Start or stop syncing a subfolder. Blocking."""
     exclude = folders.require_settings(folder).exclude
     _require_valid(relative)
-    pattern = exclusion_pattern(relative)
+    pattern = _later_paths(folder, exclude).get(relative) or exclusion_pattern(relative)
     if is_synced and _is_excluded(_compile([x for x in exclude if x != pattern]), relative):
         raise BadRequestError(
             f"another pattern in aeorsync.toml excludes {relative}; nothing was changed. To sync "
@@ -99,6 +100,12 @@ def select_subfolder(folder: ListedFolder, relative: str, *, is_synced: bool) ->
     if not is_synced:
         _compile([*exclude, pattern])  # a list over the limits would stop the folder's sync
     settings_file.set_exclusion(folder.local, pattern, is_excluded=not is_synced)
+
+
+def _later_paths(folder: ListedFolder, exclude: Sequence[str]) -> dict[str, str]:
+    """Return the paths to which deselected subfolders have moved, each with its pattern."""
+    recorded = folder.status.status_record.deselected
+    return {path: pattern for path, pattern in recorded.items() if pattern in exclude}
 
 
 def _require_valid(relative: str) -> None:

@@ -36,6 +36,8 @@ _SCHEMA_VERSIONS: Final = {
 }
 """The versions by whether the folder is private, and whether it backs a mount. Older clients
 would take a mount's online-only files for deleted."""
+_MOVED_SCHEMA_VERSION: Final = 5
+"""A plain folder that has followed its path. Older clients would sync it with the old one."""
 SCHEMA: Final = """
 CREATE TABLE folders (
     id   INTEGER PRIMARY KEY,
@@ -217,9 +219,15 @@ class LedgerFile:
                 self._db.execute(statement)
             self._write_format(is_private=self.is_private, is_mount=True)
 
+    def mark_moved(self) -> None:
+        """Mark it as the ledger of a folder that has followed a move of its path."""
+        with self.transaction():
+            self._db.execute(f"PRAGMA user_version={_MOVED_SCHEMA_VERSION}")
+
     def _read_format(self) -> tuple[bool, bool]:
         version = self.select("PRAGMA user_version")[0][0]
-        return next(kind for kind, number in _SCHEMA_VERSIONS.items() if number == version)
+        kinds = (kind for kind, number in _SCHEMA_VERSIONS.items() if number == version)
+        return next(kinds, (False, False))
 
     def _write_format(self, *, is_private: bool, is_mount: bool) -> None:
         with self.transaction():
@@ -365,7 +373,7 @@ def _open(path: Path, *, read_only: bool) -> sqlite3.Connection:
         db.execute("PRAGMA fullfsync=ON")  # on macOS, fsync does not flush the drive
         if not read_only:
             _create_if_new(db)
-        if _read_version(db) not in _SCHEMA_VERSIONS.values():
+        if _read_version(db) not in {*_SCHEMA_VERSIONS.values(), _MOVED_SCHEMA_VERSION}:
             raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
         db.execute("SELECT count(*) FROM notes").fetchone()
         on_error.pop_all()

@@ -5,10 +5,11 @@ shows later whether an edit is based on the server's version (`stages.former_sta
 table is created when it is first needed, and older clients ignore it. Blocking and thread-safe.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from aeorsync.folder.ledger.database import LedgerFile
+from aeorsync.folder.model import local
 
 _CREATE_TABLE: Final = (
     "CREATE TABLE IF NOT EXISTS deselected (path TEXT PRIMARY KEY, version TEXT NOT NULL)"
@@ -34,3 +35,12 @@ def read_versions(ledger: LedgerFile) -> dict[str, str]:
 def remove_versions(ledger: LedgerFile, paths: Iterable[str]) -> None:
     """Remove paths that `read_versions` has returned."""
     ledger.write("DELETE FROM deselected WHERE path = ?", [(path,) for path in paths])
+
+
+def remove_missing(ledger: LedgerFile, exists: Callable[[str], bool]) -> None:
+    """Remove the files whose directory was deleted. A later file there is no edit of them."""
+    paths = read_versions(ledger)
+    gone = {
+        directory for directory in set(map(local.parent, paths)) - {""} if not exists(directory)
+    }
+    remove_versions(ledger, (path for path in paths if local.parent(path) in gone))

@@ -123,6 +123,8 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
         late: Some of the paths that wait, and why.
         conflict_count: All paths in conflict; ``conflicts`` lists at most `MAX_LISTED`.
         problem_count: All problems; ``problems`` lists at most `MAX_LISTED`.
+        moved_to: The server's path of the folder, if it was moved away from ``path``.
+        deselected: The later paths of deselected directories, each with its pattern.
     """
 
     local: str
@@ -154,6 +156,13 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
     conflicts: list[Conflicted] = []
     problem_count: int = 0
     problems: list[StoredProblem] = []
+    moved_to: str | None = None
+    deselected: dict[str, str] = {}
+
+    @property
+    def current_path(self) -> str:
+        """The folder's path on the server now. ``path`` is the one that identifies its record."""
+        return self.moved_to or self.path
 
     def has_address(self, url: str) -> bool:
         """Whether the server was reached by this address."""

@@ -18,6 +18,7 @@ from aeorsync.core import paths as tree_paths
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.names import fold_name
 from aeorsync.folder.ledger.items import Identities, RememberedMove
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Moved, Noted, Side
@@ -114,6 +115,7 @@ class Follower:
         journal, new = self._ledger.journal, RemoteScope.from_path(location.path or "")
         with self._ledger.transaction():
             journal.moved_from, journal.moved_to = journal.moved_from or old.prefix, new.prefix
+            self._ledger.mark_moved()
             journal.remote_root_gone = None
             journal.unreported_changes.clear()
             journal.tombstones.clear()  # their ETags are those of the old path
@@ -211,7 +213,7 @@ class Follower:
         for path, target in self._targets.items():
             row, change = self._rows.get(path), self._changes.get(path)
             is_carried = target == local.join(targets.apply(local.parent(path)), local.name(path))
-            if row is None or is_carried or path in fixed or path in conflicted:
+            if row is None or is_carried or path in conflicted:
                 continue
             if is_folder(row):
                 disk_path = moved.get(path, path)
@@ -221,7 +223,9 @@ class Follower:
                 disk_path = renamed_files.get(path)
             # A parent that the user has renamed must be renamed on the server first.
             parents = local.ancestor_folders([target]) - self._displaced.keys()
-            is_blocked = disk_path != target and not parents.isdisjoint(moved)
+            is_blocked = disk_path != target and (
+                path in fixed or not parents.isdisjoint(moved) or self._is_respelled(path, target)
+            )
             if (
                 disk_path
                 and not is_blocked
@@ -229,6 +233,10 @@ class Follower:
             ):
                 renames.append(Rename(path, disk_path, target))
         return renames + self._find_staying(renames)
+
+    def _is_respelled(self, path: str, target: str) -> bool:
+        """Whether the disk takes both names for one; see `download.respelling`."""
+        return self._context.root.may_conflate_names and fold_name(path) == fold_name(target)
 
     def _find_staying(self, renames: list[Rename]) -> list[Rename]:
         """Return the entries that the server has left at their paths in moved directories.

@@ -130,6 +130,7 @@ class _RecordMover:
         known = ledger.items.at({*rows, *targets.values()})
         vacated = rows.keys() - targets.values()
         gone = [path for path in vacated if not self._pending.get(path)]
+        with_hidden = local.ancestor_folders(hidden)
         conflicted = ledger.conflicted_paths()
         states: dict[str, SyncedState] = {}
         settled, pending = list[str](), dict[str, bytes]()
@@ -141,8 +142,10 @@ class _RecordMover:
                     settled.append(target)
                     continue
             elif row.kind is Kind.DIRECTORY:
-                states[target] = row
-                if known.get(target, Identities()).reported is not None:
+                is_on_server = known.get(target, Identities()).reported is not None
+                if is_on_server or path not in with_hidden:
+                    states[target] = row
+                if is_on_server or path in with_hidden:
                     continue
             elif path in unseen or row.fingerprint.is_online:
                 continue
@@ -168,10 +171,10 @@ class _RecordMover:
                 {p: both for p, both in moved_identities.items() if both != known.get(p)}
             )
             journal = ledger.journal
-            journal.tombstones.add([(path, rows[path]) for path in gone], self._context.began_ns)
-            journal.hidden.update(
-                {targets[p]: replace(rows[p], base="", version="") for p in hidden}
+            journal.tombstones.add(
+                [(path, rows[path]) for path in gone if path not in hidden], self._context.began_ns
             )
+            journal.hidden.update({path: rows[path] for path in hidden})
             journal.open_versions.remove(journal.open_versions.all().keys() & rows.keys())
             journal.moved_from = None
         self._context.stats.synced_paths.update(gone, settled)

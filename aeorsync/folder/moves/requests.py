@@ -20,7 +20,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import read_modes
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.local_checks.exclusions import remote_private_folders
-from aeorsync.folder.model import local
+from aeorsync.folder.model import local, remote
 from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.runtime import blocking
@@ -101,7 +101,9 @@ def _ready_renames(
         # The server must not put it into the directory that used to have a parent's name.
         is_parent_other = not is_vacated and bool(above & moved.keys())
         is_blocked = is_taken or is_parent_other or above & private or is_withheld(target, True)  # noqa: FBT003
-        created = known.get(source, Identities()).created
+        created, pending = known.get(source, Identities()).created, ledger.pending_at(source)
+        if pending and not remote.is_folder(remote.decode(pending)):
+            continue  # the identity is that of a file, which has this name on the server
         if created is not None and not is_blocked and displaced.isdisjoint({"", source, *above}):
             yield source, created, target
 

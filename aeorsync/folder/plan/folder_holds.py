@@ -27,7 +27,7 @@ def check_missing_path(
 ) -> MassDeletionError | None:
     """Hold the local ``files`` that would be deleted together with the synced path.
 
-    A key for just that path cannot tell a rename from a deletion, so the user decides. ``advice``
+    The path may have moved to where the key does not reach, so the user decides. ``advice``
     ends the message.
     """
     if options.max_delete.is_unlimited or files <= options.confirmed_paths | held.released:
@@ -37,9 +37,10 @@ def check_missing_path(
     root = context.root.path
     return MassDeletionError(
         f"{local.printable(context.scope.absolute(''))} was renamed, moved or deleted "
-        "on the server. Syncing has stopped and your files are kept. If it has a new path, "
-        f"run `{forget_command(root)}` and sync with that path; a guest needs a new "
-        "invitation. To delete the local files too, run "
+        "on the server, and this folder cannot follow. Syncing has stopped and your files are "
+        f"kept. If it has a new path, stop this client, run `{forget_command(root)}` and sync "
+        "with that path; a guest needs its owner to resume or renew the invitation. To delete "
+        "the local files too, run "
         f"`{release_command(root, Side.LOCAL)}`{advice}",
         files,
     )

@@ -51,7 +51,7 @@ async def follow_moves(
         context.scope = pair.scope
         return replace(again, paths=None)
     if await blocking.run(follower.follow_deselections):
-        return again
+        return replace(again, paths=None)
     wanted, scanned = follower.paths_to_scan, scan_scope.paths
     moved = await blocking.run(on_disk.find_moved_directories, context, {}, wanted) | moved
     if scanned is not None:

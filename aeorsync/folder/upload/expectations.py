@@ -43,5 +43,6 @@ class Expectations:
 
 
 def _meant_paths(uploads: Collection[Upload]) -> Iterable[str]:
-    edited = (upload.path for upload in uploads if upload.synced is not None)
+    # A save that gives up its base may be another file (`folder.saves`). A moved one has none yet.
+    edited = (up.path for up in uploads if up.synced and (up.base or not up.synced.base))
     return {"", *edited, *local.ancestor_folders(upload.path for upload in uploads)}

@@ -141,17 +141,23 @@ class Bindings:
         with suppress(CorruptError):
             if is_inside(path, self._users.schema.path):
                 users = self._users.edit(draft)
-                if (user := users.get(record_name)) and (new := self._settle(draft, user)) != user:
+                if (user := users.get(record_name)) and (
+                    new := self._after_operation(draft, user)
+                ) != user:
                     users.put(record_name, new)
                 return False
             keys = self._keys.edit(draft)
             key = keys.get(record_name)
-            if key and key.is_usable(draft.now_ms) and (moved := self._settle(draft, key)) != key:
+            if (
+                key
+                and key.is_usable(draft.now_ms)
+                and (moved := self._after_operation(draft, key)) != key
+            ):
                 keys.put(record_name, moved)
                 return moved.public_link is not None and moved.rules != key.rules
         return False
 
-    def _settle(self, draft: Draft, record: R) -> R:
+    def _after_operation(self, draft: Draft, record: R) -> R:
         """Return a record as it must be after the current operation."""
         view = draft.view
 

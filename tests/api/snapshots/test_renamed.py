@@ -75,9 +75,9 @@ def test_a_move_to_a_hidden_path_looks_like_a_deletion(call: NodeClient) -> None
 
 
 async def test_move_event_includes_the_new_path_only_if_it_is_readable(there: ServedNode) -> None:
-    repository, links = there.repository, there.here.node.accounts.public_links
+    repository = there.repository
     put_many(repository, ["/open/a"])
-    repository.commit(lambda draft: moves.move(draft, links, "/open/a", "/secret/a")).result(30)
+    repository.commit(lambda draft: moves.move(draft, "/open/a", "/secret/a")).result(30)
     key = there.here.key(("/open/**", "-r--l---"))
     for token, wanted in ((None, "/secret/a"), (key, None)):
         async with there.listen(f"{EVENTS}?events=entries_deleted&last=1", token=token) as stream:

@@ -353,7 +353,8 @@ def test_a_directory_removed_through_a_lagging_node_is_eventually_removed_everyw
     a.node = nodes[1]
     a.delete("docs") if what == "deleted" else a.move("docs", "papers")
     wanted = tree(a.path)
-    assert {one.path for one in a.sync().failures} == {"docs/new.txt"}
+    waiting = {"docs/new.txt"} if what == "deleted" else set()
+    assert {one.path for one in a.sync().failures} == waiting
     pause(*nodes, is_paused=False)
     await_idle(*nodes)
     assert a.sync().failures == ()

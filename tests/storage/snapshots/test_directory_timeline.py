@@ -201,15 +201,10 @@ def test_a_deletion_stays_listed_when_a_client_that_never_saw_it_writes_the_path
     assert [counts for _, counts in summary(node)] == [{"added": 1}, {"deleted": 1}, {"added": 12}]
 
 
-class NoLinks:
-    def follow_moves(self, *_: object) -> int:
-        return 0
-
-
 def test_renaming_a_directory_or_moving_it_elsewhere_is_not_damage(node, clock, ada) -> None:
-    ada.run(moves.move, NoLinks(), "/d/sub", "/d/other")
+    ada.run(moves.move, "/d/sub", "/d/other")
     clock.now += HOUR_MS
-    ada.run(moves.move, NoLinks(), "/d/other", "/archive")
+    ada.run(moves.move, "/d/other", "/archive")
     renamed = (None, {"renamed": 6})
     assert summary(node) == summary(node, "/") == [renamed, renamed, (None, {"added": 12})]
     # For a key that may not read the target, the files are gone.

@@ -263,6 +263,14 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("POST", "/sync/seen"): [Row("/sync/seen", SOMEBODY, {"versions": {}})],
     ("POST", "/devices/reports"): [Row("/devices/reports", SOMEBODY, {}, LET_IN)],
     ("POST", "/sync/device-reports"): [Row("/sync/device-reports", ROOT, {})],
+    ("POST", "/sync/locate"): [Row("/sync/locate", SOMEBODY, {"items": {}})],
+    ("POST", "/sync/move"): [
+        Row("/sync/move", SOMEBODY, {"path": "/{top}/none", "created": 1, "to": "/{top}/x"}, 404)
+    ],
+    ("GET", "/auth/suspensions"): [Row("/auth/suspensions", SOMEBODY)],
+    ("POST", "/auth/suspensions/resume"): [
+        Row("/auth/suspensions/resume", SOMEBODY, {"id": UNKNOWN, "path": "/{top}"}, 404)
+    ],
     ("POST", "/sync/trash"): [Row("/sync/trash", SOMEBODY, {"paths": []})],
     ("POST", "/sync/chunks"): [Row("/sync/chunks", SOMEBODY, {"hashes": []})],
     ("POST", "/sync/nodes"): [

@@ -127,6 +127,9 @@ class Truth:
             one for one in self.alive if before is None or (one.is_sent and one.place in before)
         ]
         paths = {path for _, path in shown}
+        # Promise 3: a file that was created empty yields to one with content. None is emptied.
+        filled = {("", path) for text, path in shown if text}
+        due = [version for version in due if version.place not in filled]
         wrong = [f"lost: {one}" for one in due if not one.is_kept and one.place not in shown]
         return wrong + [
             f"lost: all versions of {one.place[1]}, of which {one.writer} kept one"

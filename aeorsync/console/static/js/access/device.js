@@ -23,7 +23,7 @@ export async function openAddDeviceDialog(onFinished) {
     users.map(({ user_id: id, username }) => h("option", { value: id, selected: username === currentSession().username }, username)),
   );
   const showInvitation = async () => {
-    const invitation = await createInvitation({ path: picker.path(), may_write: accessSelect.value === "write", user_id: user.value });
+    const invitation = await createInvitation({ path: picker.path(), may_write: accessSelect.value === "write", user_id: user.value, with_history: true });
     replaceContent(
       container,
       ...invitationInstructions(invitation, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),

@@ -103,6 +103,7 @@ export async function openNewKeyDialog(onCreated, userId) {
           user_id: user.value,
           expires_in_days: Number(lifetime.value),
           rules: chosenRules,
+          follow: fullAccess.checked ? [] : builder.follow(),
         },
       });
       onCreated();
