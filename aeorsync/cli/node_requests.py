@@ -73,6 +73,7 @@ JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.
 REQUEST_TIMEOUT_S: Final = 30.0
 _CLUSTER_WIDE_ROUTES: Final = (
     "/auth/keys",
+    "/auth/suspensions",
     "/blobs/config",
     "/devices",
     "/files",

@@ -134,9 +134,10 @@ def test_release_refuses_to_delete_what_was_restored_after_ransomware(
 def test_the_commands_for_a_path_that_is_gone_from_the_server(
     node: NodeProcess, ada: FolderProcess, word: str
 ) -> None:
-    ask_server(node, ada, "PATCH", "", json={"to": f"{ada.url.removeprefix(node.url)}-new"})
+    trashed = f"/.trash{ada.url.removeprefix(node.url)}"  # the folder would follow another move
+    ask_server(node, ada, "PATCH", "", json={"to": trashed})
     follow(ada, stop_reason(ada), word)
-    ada.url += "-new" if word == "forget" else ""
+    ada.url = node.url + trashed if word == "forget" else ada.url
     assert ada.once().returncode == Exit.OK
     assert on_disk(ada) == (PHOTOS | NOTES if word == "forget" else {})
 

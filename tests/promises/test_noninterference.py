@@ -66,7 +66,7 @@ FILES = [
 # Values that vary between nodes and between requests: ids, ETags, tokens, root hashes and
 # timestamps.
 _NOISE = re.compile(
-    rb'"(?:etag|root_hash|id|key_id|version|node_id|stamp|timestamp|mtime|mtime_ns|[a-z]+_at)":'
+    rb'"(?:etag|root_hash|id|key_id|version|node_id|stamp|timestamp|mtime|mtime_ns|created|[a-z]+_at)":'
     rb'("(?:[^"\\]|\\.)*"|[0-9]+)'
     rb'|(?<="earliest":)[0-9]+'
     rb"|\?version=[0-9a-f]+-[0-9a-f]+"

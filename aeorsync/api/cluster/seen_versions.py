@@ -66,7 +66,7 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_deletions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import past_versions
-from aeorsync.storage.snapshots.history import discarded_versions
+from aeorsync.storage.snapshots.history import discarded_versions, earlier_versions
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.sync import (
@@ -227,16 +227,22 @@ def _superseded_paths(node: Node, contents: Mapping[str, str], access: rules.Acc
             text
             for text, name in contents.items()
             if access.may(path := paths.parse(text), Op.READ)
-            and _is_retained(node, view, path, name)
+            and _is_retained(node, view, path, name, access)
         ]
 
 
-def _is_retained(node: Node, view: View, path: paths.TreePath, name: str) -> bool:
-    """Whether this content is retained in a path's history, so a client may replace it.
+def _is_retained(
+    node: Node, view: View, path: paths.TreePath, name: str, access: rules.Access
+) -> bool:
+    """Whether this content is retained in a file's history, so a client may replace it.
 
     Content whose data is not retained may exist only on the client.
     """
-    past = chain(discarded_versions(node.repository, view, path), past_versions(view, path))
+    past = chain(
+        discarded_versions(node.repository, view, path),
+        past_versions(view, path),
+        earlier_versions(view, path, access),
+    )
     kept = (one.version.content for one in past)
     found = next((one for one in kept if name and one.hash.hex() == name), None)
     with suppress(CorruptError):

@@ -120,6 +120,7 @@ class Follower:
             journal.unreported_changes.clear()
             journal.tombstones.clear()  # their ETags are those of the old path
             journal.request_listing()
+            self._ledger.clear_pending(path for path, _ in self._ledger.pending())
             self._ledger.items.store({"": Identities(location.created, location.created)})
         self._pair.scope = new
         text = f"{old.prefix} was moved to {new.prefix} on the server; syncing continues there"
@@ -211,16 +212,16 @@ class Follower:
         renamed_files = dict(on_disk.find_moved_files(self._context, self._changes, self._targets))
         renames, targets = list[Rename](), PathMap(self._targets)
         for path, target in self._targets.items():
-            row, change = self._rows.get(path), self._changes.get(path)
+            row = self._rows.get(path)
             is_carried = target == local.join(targets.apply(local.parent(path)), local.name(path))
             if row is None or is_carried or path in conflicted:
                 continue
             if is_folder(row):
                 disk_path = moved.get(path, path)
-            elif change is not None and change.fingerprint and not is_folder(change.fingerprint):
-                disk_path = path
+            elif path in renamed_files:
+                disk_path = renamed_files[path]
             else:
-                disk_path = renamed_files.get(path)
+                disk_path = self._find_changed_file(path, moved)
             # A parent that the user has renamed must be renamed on the server first.
             parents = local.ancestor_folders([target]) - self._displaced.keys()
             is_blocked = disk_path != target and (
@@ -233,6 +234,18 @@ class Follower:
             ):
                 renames.append(Rename(path, disk_path, target))
         return renames + self._find_staying(renames)
+
+    def _find_changed_file(self, path: str, moved: Mapping[str, str | None]) -> str | None:
+        """Return where a synced file is on the disk, if it was edited or its directory moved."""
+        parent = next((up for up in local.path_and_ancestors(path) if up in moved), None)
+        if parent is not None:
+            if (new_parent := moved[parent]) is None:
+                return None
+            path = new_parent + path[len(parent) :]
+        change = self._changes.get(path)
+        return (
+            path if change and change.fingerprint and not is_folder(change.fingerprint) else None
+        )
 
     def _is_respelled(self, path: str, target: str) -> bool:
         """Whether the disk takes both names for one; see `download.respelling`."""

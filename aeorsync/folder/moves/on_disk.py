@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
+from aeorsync.core.temporary_names import is_move_to_temporary
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
@@ -84,11 +85,13 @@ def find_moved_files(
     deleted = {
         change.synced.fingerprint.inode: (path, change.synced.fingerprint)
         for path in paths
-        if (change := changes.get(path)) and change.synced and change.fingerprint is None
+        if (change := changes.get(path)) and change.synced
     }
     for path, change in changes.items() if deleted else ():
         now = change.fingerprint
         old = deleted.get(now.inode) if now and now.inode and not change.synced else None
+        if old and changes[old[0]].fingerprint and is_move_to_temporary(old[0], path):
+            continue  # an editor's backup; the file is the one that the editor wrote
         if now and old and is_same_file(context.root, old=old, new=(path, now)):
             yield old[0], path
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from aeorsync.core import dots
 from aeorsync.core.auth.api_keys import KeyRecord, merge_rule_lists
 from aeorsync.core.auth.users import UserRecord
-from aeorsync.core.paths import TreePath, from_key, is_inside, name, to_key
+from aeorsync.core.paths import TreePath, ancestors, from_key, is_inside, name, to_key
 from aeorsync.core.versions import Entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.changes import crossed_writes
@@ -170,6 +170,9 @@ class Bindings:
             item for rules in _rule_lists(before) for item in bound_rules.lost_denials(rules, view)
         }
         after = self._follow(before, draft)
+        after = _map_lists(
+            after, lambda rules: bound_rules.carry_vacant_denials(rules, view, draft)
+        )
         after = _map_lists(after, lambda rules: bound_rules.bind_newcomers(rules, draft, lost))
         if isinstance(after, KeyRecord) and _is_author(after, draft):
             for path in _recreated_grants(after, draft):  # nobody else's files are in there
@@ -193,7 +196,9 @@ class Bindings:
                 followed = bound_rules.follow_link(followed, link, reader)
             elif followed.folder and (item := followed.rules and followed.rules[0].item):
                 followed = replace(followed, folder=item.path)
-        for bound_path in _bound_paths(followed):
+        denials = (r.item for rules in _rule_lists(followed) for r in rules if r.is_denial)
+        above = {up for item in denials if item for up in ancestors(TreePath(item.path))}
+        for bound_path in _bound_paths(followed) | above:
             add_dependency(to_key(bound_path))
         return followed
 

@@ -26,7 +26,7 @@ from aeorsync.core.auth.access import MAX_RULES, subtree_rules
 from aeorsync.core.auth.api_keys import NO_FLAGS, BoundItem, KeyRecord, KeyRule
 from aeorsync.core.auth.devices import NO_RIGHTS
 from aeorsync.core.auth.public_links import PublicLink
-from aeorsync.core.paths import ROOT, TreePath, to_key, to_names
+from aeorsync.core.paths import ROOT, TreePath, ancestors, to_key, to_names
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.commit.path_state import kind_of, live_versions
@@ -187,6 +187,35 @@ def _follow_denials(rules: RuleList, tree: TreeReader) -> RuleList:
                     KeyRule(glob, NO_FLAGS, BoundItem(path, created)) for glob in _globs(path)
                 )
     return (*added, *(rule for rule in rules if rule.item not in obsolete))
+
+
+def carry_vacant_denials(rules: RuleList, before: TreeReader, after: TreeReader) -> RuleList:
+    """Repeat the denials whose items are deleted or yet to come in their moved directories."""
+    denials = dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_denial)
+    denied, added = {item.path for item in denials}, list[KeyRule]()
+    for item in denials:
+        directory = _directory_of_vacant(item, before)
+        if directory is not None:
+            path = items.locate(after, directory).reference.path + item.path[len(directory.path) :]
+            if path not in denied:
+                denied.add(path)
+                added += (
+                    KeyRule(glob, NO_FLAGS, BoundItem(path)) for glob in _globs(TreePath(path))
+                )
+    return (*added, *rules)
+
+
+def _directory_of_vacant(item: BoundItem, tree: TreeReader) -> Reference | None:
+    """Return the nearest directory above a denied path, unless the denied item exists anywhere."""
+    path, reference = TreePath(item.path), _reference(item)
+    if items.identity_at(tree, path) is not None or temporary_names.is_temporary(path):
+        return None
+    if reference is not None and items.locate(tree, reference).reference != reference:
+        return None
+    for directory in ancestors(path):
+        if (created := items.identity_at(tree, directory)) is not None:
+            return Reference(directory, created)
+    return None
 
 
 def bind_newcomers(rules: RuleList, tree: TreeReader, lost: Collection[BoundItem]) -> RuleList:

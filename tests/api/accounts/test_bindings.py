@@ -97,6 +97,18 @@ def test_deleting_and_recreating_a_denied_folder_suspends_nothing(call):
     assert suspensions(call) == []
 
 
+def test_the_denial_of_a_deleted_folder_moves_with_its_parent(call):
+    put(call, "/docs/team/hr/pay", "/docs/team/open")
+    eve = Holder(call, {"/docs/team/hr": NONE, "/docs": READ}, ["/docs/team/hr"])
+    delete(call, "/docs/team/hr")
+    move(call, "/docs/team", "/docs/crew")
+    put(call, "/docs/crew/hr/pay")  # as a computer does that was offline
+    assert (eve.read("/docs/crew/hr/pay"), eve.read("/docs/crew/open")) == (
+        None,
+        "/docs/team/open",
+    )
+
+
 def test_a_denied_file_survives_any_number_of_saves_through_temporary_names(call):
     put(call, "/docs/pay", "/docs/open")
     eve = Holder(call, {"/docs/pay": NONE, "/docs": READ}, ["/docs/pay"])

@@ -11,6 +11,7 @@ import os
 import random
 import sys
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
 from tests.support import processes
 from tests.tools.crashes.stories import scratch
+from tests.tools.product.items import running as items
 from tests.tools.product.running import LENGTH, RunResult, coverage_table, run_script, run_seed
 from tests.tools.product.scripts import (
     FEATURES,
@@ -72,6 +74,14 @@ def _options() -> argparse.Namespace:
         help=f"enable only these: {', '.join((*FEATURES, *SETUP))} (default: random)",
     )
     parser.add_argument("--script", type=Path, help="run this script instead of seeds")
+    parser.add_argument(
+        "--items",
+        action="store_true",
+        help="run the model of renames, shares and restores instead",
+    )
+    parser.add_argument(
+        "--released", type=Path, metavar="DIR", help="with --items: the source of an older client"
+    )
     parser.add_argument("--no-shrink", action="store_true", help="do not shrink failing scripts")
     return parser.parse_args()
 
@@ -86,6 +96,27 @@ def _random_seed() -> int:
     return FIRST_MOUNT_SEED + random.randrange(10**6)
 
 
+def _run_item_seeds(
+    base: Path, pool: ThreadPoolExecutor, seeds: range, released: Path | None
+) -> int:
+    def run(seed: int) -> items.ItemsResult:
+        return items.run_items(base / str(seed), seed, released=released)
+
+    pairs, shares, failed = set[tuple[str, str]](), Counter[str](), 0
+    for seed, result in zip(seeds, pool.map(run, seeds), strict=True):
+        pairs |= result.pairs
+        shares += result.shares
+        failed += bool(result.kind)
+        _say(f"seed {seed}: {result.kind or 'ok'}")
+        if result.kind:
+            _say("\n".join([f"\n== seed {seed}", *result.log, result.failure, ""]))
+    missing = set(itertools.combinations(sorted(items.FEATURES), 2)) - pairs
+    _say(f"{len(pairs)} pairs of features were covered, but not: {sorted(missing)}")
+    _say(f"shares: {dict(sorted(shares.items()))}")
+    _say(f"{len(seeds)} runs: {failed} failed")
+    return 1 if failed else 0
+
+
 def main() -> int:
     options, began = _options(), time.monotonic()
     first = _random_seed() if options.seed is None else options.seed
@@ -97,6 +128,10 @@ def main() -> int:
         scratch() as base,
         ThreadPoolExecutor(options.jobs) as pool,
     ):
+        if options.items:
+            return _run_item_seeds(
+                base, pool, range(first, first + options.runs), options.released
+            )
 
         def run(seed: int) -> RunResult:
             if options.script:

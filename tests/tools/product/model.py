@@ -244,6 +244,7 @@ class Model:
         changed_at: The number of the last step that changed each path on a server.
         modes: For each file whose mode was changed, its content and the mode that all its copies
             must have.
+        renames: The old and new path of each rename that has reached a server, or is about to.
     """
 
     contents: ContentRegistry = field(default_factory=ContentRegistry)
@@ -258,6 +259,7 @@ class Model:
     changed_at: dict[str, int] = field(default_factory=dict)
     links: list[PublicLink] = field(default_factory=list)
     modes: dict[str, tuple[str, str]] = field(default_factory=dict)
+    renames: list[tuple[str, str]] = field(default_factory=list)
 
     def observe(self, server: Seen) -> None:
         """Record the current tree of a server."""
@@ -279,6 +281,13 @@ class Model:
     def replace(self, old: Collection[Placed], new: Collection[Placed] = ()) -> None:
         """Record an acknowledged change by a writer that had read ``old``."""
         self.required = self.required - {*old} | {*new}
+
+    def later_paths(self, path: str) -> set[str]:
+        """Return a path and those to which users have moved it. Unsent work follows such moves."""
+        paths = {path}
+        for source, target in self.renames:
+            paths |= {moved(earlier, source, target) for earlier in paths}
+        return paths
 
     def nodes_meet(self) -> None:
         for version, step in self.replaced_unseen.items():

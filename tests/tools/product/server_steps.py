@@ -183,6 +183,7 @@ def rename(world: World, route: Route, source: str, target: str) -> None:
         world.history |= {("renames", source), ("renames", target)}
         world.cover(route.name, (), "renames")
         route.opened.pop(source, None)
+        world.model.renames.append((source, target))
         is_whole = not (route.is_limited and is_within(DENIED, source))
         for link in world.model.links:
             link.renamed(source, target, is_certain=is_whole and not world.site.is_cut)

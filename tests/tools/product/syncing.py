@@ -120,6 +120,11 @@ def _judge(
     model.uploaded_again(laptop.syncable(new))
     touched = hashes_of(new | {one for one in versions_in(disk_before) if one[1] in laptop.chmods})
     touched |= laptop.chosen
+    for source, target in laptop.pending:
+        if target is not None:  # the rename takes along what the laptop has not downloaded
+            for path in model.later_paths(source):
+                touched |= hashes_of(versions_in(server_before, path))
+            model.renames.append((source, target))
     _expect_modes(world, laptop, disk_before)
 
     laptop.set_asleep(is_asleep=False)
@@ -152,7 +157,11 @@ def _judge(
     if not laptop.was_held:
         guard.require_within_limit(world, laptop, disk_before, server_before)
     waiting = laptop.removed & (on_server if is_partial else frozen)
-    model.replace(laptop.removed - waiting, new & on_server)
+    removed, new = (
+        {(content, later) for content, path in versions for later in model.later_paths(path)}
+        for versions in (laptop.removed - waiting, new)
+    )
+    model.replace(laptop.removed - waiting | removed - on_server, new & on_server)
     laptop.removed, laptop.unsent = waiting, (new - on_server) & on_disk
     laptop.held = set(laptop.differences(server) if outcome is SyncOutcome.HELD else ())
     laptop.released = None

@@ -124,6 +124,7 @@ class Person:
     def rename(self, path: str, to: str) -> None:
         """Give a file or a folder a new name, which is free."""
         self.tell(f"{self.name} renames {path} to {to}")
+        self.truth.renames.append((path, to))
         for one in self._below(path):
             text = self.read(one)
             self._end(one, one, "renamed", leaves_none=True)

@@ -4,6 +4,9 @@ Writing a file creates a *version* of a path. The version ends when a user who s
 replaces or renames that file. Every version that has not ended must exist on the server and in
 each folder that may have it. A version does not end if its file disappears because a disk is
 unmounted, a listing is incomplete or a backup was restored, since those are not user actions.
+
+An edit or deletion follows a rename that its user had not seen. It may then have any of the file's
+names, and end the renamed version.
 """
 
 from collections.abc import Collection, Iterable
@@ -62,6 +65,7 @@ class Truth:
         may_return: Whether deleted files may reappear, for example after a first pass over an old
             copy. Losing a version is still an error.
         strange: Contents that belong to no user but may still be synced.
+        renames: The old and new path of each rename of a file or folder.
     """
 
     def __init__(self) -> None:
@@ -70,6 +74,8 @@ class Truth:
         self.contested: set[str] = set()
         self.may_return = False
         self.strange: set[str] = set()
+        self.renames: list[tuple[str, str]] = []
+        self._removed: set[Place] = set()
 
     def made(self, who: str, place: Place, *, is_kept: bool = False) -> None:
         """Somebody gave a path a content."""
@@ -85,6 +91,8 @@ class Truth:
             leaves_none: Whether there is no file of that name any more. Then nothing that was kept
                 there has to stay, unless what they had in front of them was older than that.
         """
+        if how != "renamed":
+            self._removed.add(place)
         here = [one for one in self.alive if one.place[1] == place[1]]
         ends = [one for one in here if one.place == place and who in one.seen]
         if len(ends) < len(here):
@@ -113,6 +121,14 @@ class Truth:
         """What nobody ended."""
         return [one for one in self.versions if not one.end]
 
+    def _under_all_names(self, places: Iterable[Place]) -> set[Place]:
+        """Return places, and the same contents at the paths that renames connect with theirs."""
+        named = set(places)
+        for old, new in (*((new, old) for old, new in reversed(self.renames)), *self.renames):
+            inside = [place for place in named if f"{place[1]}/".startswith(f"{old}/")]
+            named |= {(text, new + path.removeprefix(old)) for text, path in inside}
+        return named
+
     # Judging
 
     def lost(self, shown: Collection[Place], before: Collection[Place] | None = None) -> list[str]:
@@ -126,7 +142,10 @@ class Truth:
         due = [
             one for one in self.alive if before is None or (one.is_sent and one.place in before)
         ]
+        shown = self._under_all_names(shown)
         paths = {path for _, path in shown}
+        removed_elsewhere = self._under_all_names(self._removed) - self._removed
+        due = [version for version in due if version.place not in removed_elsewhere]
         # Promise 3: a file that was created empty yields to one with content. None is emptied.
         filled = {("", path) for text, path in shown if text}
         due = [version for version in due if version.place not in filled]
@@ -139,7 +158,7 @@ class Truth:
 
     def foreign(self, shown: Iterable[Place]) -> list[str]:
         """What is shown, and was put there by nobody."""
-        made = {one.place for one in self.versions}
+        made = self._under_all_names(version.place for version in self.versions)
         texts = {text for text, _ in made}
         return [
             f"{'misplaced' if text in texts else 'foreign'}: {text!r} at {path}"

@@ -1,0 +1,1 @@
+"""The part of the whole-product test that follows files and folders through renames."""

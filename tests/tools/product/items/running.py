@@ -1,0 +1,493 @@
+"""Runs random renames, name reuse, shares and restores against real nodes, and the `model`.
+
+Two laptops act on their own disks and sync when they like, so their work crosses. The console acts
+on a node. A laptop of a released version, if there is one, syncs before and after each action.
+After every change on a node, each link, guest and denied key tries to read everything.
+"""
+
+import io
+import itertools
+import os
+import random
+import shutil
+import subprocess
+import sys
+import time
+import traceback
+import zipfile
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+import httpx
+
+from aeorsync.core.hashing import content_hash
+from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.model.options import DeleteLimit, Options
+from tests.support.api.public_links import CURL
+from tests.support.commands.machines import accept
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, pair, pause
+from tests.support.synced_folders import SyncedFolder
+from tests.tools.product.items.model import (
+    MARKER,
+    ROOT,
+    Audience,
+    ItemModel,
+    Tree,
+    directory_items,
+    item_of,
+)
+from tests.tools.product.model import InvariantError
+
+LENGTH: Final = 30
+FEATURES: Final = (
+    *("edit", "create", "rename", "move", "archive", "delete", "link", "guest", "denial"),
+    *("root rename", "restore", "backup", "partition", "lagging node", "released client"),
+)
+_WEIGHTS: Final = {"edit": 4, "create": 3, "rename": 3, "move": 2, "archive": 5, "delete": 1}
+_NAMES: Final = {"D": "abcde", "F": "uvwxy"}
+_NO_LIMIT: Final = DeleteLimit.parse("100%")
+
+
+@dataclass
+class ItemsResult:
+    """The outcome of a run.
+
+    Attributes:
+        pairs: The pairs of features that were used between two moments at which all had synced.
+        shares: How often a share was expected to work, and how often it did not, by situation.
+    """
+
+    kind: str = ""
+    failure: str = ""
+    log: list[str] = field(default_factory=list)
+    pairs: set[tuple[str, str]] = field(default_factory=set)
+    shares: Counter[str] = field(default_factory=Counter)
+
+
+def run_items(
+    base: Path, seed: int, length: int = LENGTH, released: Path | None = None
+) -> ItemsResult:
+    """Run one seed. ``released`` is the source tree of an earlier version."""
+    rng, result = random.Random(seed), ItemsResult()
+    with ExitStack() as stack:
+        base.mkdir(parents=True)
+        stack.callback(shutil.rmtree, base)
+        if rng.random() < 0.35:
+            nodes = list(stack.enter_context(pair(base)))
+        else:
+            nodes = [stack.enter_context(NodeProcess(base / "node"))]
+        try:
+            _Run(base, nodes, rng, result, released, stack).run(length)
+        except InvariantError as error:
+            result.kind, result.failure = error.kind, str(error)
+        except Exception as error:  # noqa: BLE001 - it is reported with the steps that led to it
+            result.kind, result.failure = type(error).__name__, traceback.format_exc(-4)
+    return result
+
+
+def _read_files(folder: Path) -> dict[str, str]:
+    paths = (path for path in sorted(folder.rglob("*")) if path.is_file())
+    files = {str(path.relative_to(folder)): path for path in paths}
+    return {name: path.read_text() for name, path in files.items() if ".aeorsync" not in name}
+
+
+class _Run:
+    def __init__(
+        self,
+        base: Path,
+        nodes: list[NodeProcess],
+        rng: random.Random,
+        result: ItemsResult,
+        released: Path | None,
+        stack: ExitStack,
+    ) -> None:
+        self.base, self.nodes, self.rng, self.result = base, nodes, rng, result
+        self.released = released if rng.random() < 0.25 else None
+        self.model, self.top, self.numbers = ItemModel(), "/docs", itertools.count(1)
+        self.http = stack.enter_context(httpx.Client(trust_env=False, verify=False))  # noqa: S501
+        options = Options(max_delete=_NO_LIMIT)
+        self.laptops = {
+            "ada": SyncedFolder(base / "ada", nodes[0], self.top, options),
+            "bob": SyncedFolder(base / "bob", nodes[-1], self.top, options),
+        }
+        deselecting = Options(max_delete=_NO_LIMIT, exclude=("/a/b/",))
+        self.cy = SyncedFolder(base / "cy", nodes[0], self.top, deselecting)
+        for laptop in (*self.laptops.values(), self.cy):
+            laptop.consistency = "eventual"
+        self.secrets: dict[Audience, str] = {}  # the address of a link, or a key
+        self.texts: dict[str, str] = {}  # by hash
+        self.features: set[str] = set()
+        self.is_partitioned = False
+        self.moment: tuple[int, Tree] | None = None
+        self.backup: tuple[Tree, set[Audience]] | None = None
+        self.excused: dict[Audience, str] = {}  # the disruption that a share has been through
+
+    def run(self, length: int) -> None:
+        self._write("ada", f"{MARKER}{ROOT}", ROOT)
+        for path in ("a", "a/b", "c"):
+            self._create("ada", path, "D")
+            self._create("ada", f"{path}/u", "F")
+        deselected = directory_items(self._files("ada"))["a/b"][0]
+        self.model.add_audience(Audience("deselection", deselected))
+        self._settle()
+        steps: list[tuple[Callable[[], object], float]] = [
+            (self._act, 14),
+            (lambda: self._sync(self.rng.choice(list(self.laptops))), 6),
+            (self._share, 5),
+            (self._settle, 2),
+            (self._restore_to_time, 0.8),
+            (self._rename_root, 0.4),
+            (self._back_up_or_lose_node if len(self.nodes) == 1 else self._separate_nodes, 1.5),
+        ]
+        for _ in range(length):
+            self.rng.choices(*zip(*steps, strict=True))[0]()
+        self._settle()
+
+    def _log(self, text: str, feature: str = "") -> None:
+        self.result.log.append(text)
+        self.features |= {feature} - {""}
+
+    # What a user sees and does
+
+    def _files(self, who: str) -> dict[str, str]:
+        if who != "console":
+            return _read_files(self.base / who / "folder")
+        listed = self._list(self.nodes[0], self.nodes[0].key, with_losers=False)
+        return {path.removeprefix(f"{self.top}/"): text for path, text in listed}
+
+    def _list(
+        self, node: NodeProcess, key: str, *, with_losers: bool = True
+    ) -> list[tuple[str, str]]:
+        reply = self._request(node, key, "POST", "/sync/diff", json={})
+        files = reply.json()["changes"]["files_added"] if reply.is_success else []
+        return [
+            (file["path"], self.texts[version["content_hash"]])
+            for file in files
+            for version in (file, *(file.get("losers", ()) if with_losers else ()))
+            if version["content_hash"]
+        ]
+
+    def _request(
+        self, node: NodeProcess, key: str, method: str, url: str, **fields
+    ) -> httpx.Response:
+        headers = {"authorization": f"Bearer {key}", "x-consistency": "eventual"}
+        return self.http.request(method, node.url + url, headers=headers, **fields)
+
+    def _console(self, method: str, url: str, **fields) -> httpx.Response:
+        node = self.nodes[0]
+        return self._request(node, node.key, method, url, **fields).raise_for_status()
+
+    def _write(self, who: str, path: str, text: str, replaced: str | None = None) -> None:
+        self.texts[content_hash(text.encode()).hex()] = text
+        if who == "console":
+            self._console("PUT", f"/files{self.top}/{path}", content=text)
+        else:
+            file = self.base / who / "folder" / path
+            file.parent.mkdir(parents=True, exist_ok=True)
+            saved = file.with_name(f"{file.name}.tmp") if self.rng.random() < 0.5 else file
+            saved.write_text(text)
+            saved.replace(file)
+        self.model.write(who, text, replaced)
+
+    def _parent_item(self, who: str, path: str) -> str:
+        return directory_items(self._files(who))[path.rpartition("/")[0]][0]
+
+    def _create(self, who: str, path: str, kind: str) -> None:
+        item = f"{kind}{next(self.numbers)}"
+        self._log(f"{who} creates {item} at {path}")
+        self.model.put(who, item, self._parent_item(who, path), path.rpartition("/")[2])
+        if kind == "D":
+            self._write(who, f"{path}/{MARKER}{item}", item)
+        else:
+            self._write(who, path, f"{item} v0")
+
+    def _move(self, who: str, items: list[str], path: str, to: str) -> None:
+        self._log(f"{who} moves {'+'.join(items)} from {path} to {to}")
+        parent = self._parent_item(who, to)
+        if who == "console":
+            self._console("PATCH", f"/files{self.top}/{path}", json={"to": f"{self.top}/{to}"})
+        else:
+            (self.base / who / "folder" / path).rename(self.base / who / "folder" / to)
+        for item in items:
+            self.model.leave(item, path.rpartition("/")[2])
+            self.model.put(who, item, parent, to.rpartition("/")[2])
+
+    def _entries(self, files: dict[str, str]) -> dict[str, list[str]]:
+        """Return the items that a user can tell apart, by path. Conflicts wait for a decision."""
+        names = {path: path.rpartition("/")[2] for path in files}
+        plain = {p: [item_of(files[p])] for p, name in names.items() if name in _NAMES["F"]}
+        conflicted = {path for path in plain for other in files if other.startswith(f"{path}.")}
+        conflicted |= {path for path in plain for other in files if other.startswith(f"{path} ")}
+        directories = directory_items(files)
+        entries = {p: items for p, items in (plain | directories).items() if p not in conflicted}
+        return {
+            p: items for p, items in entries.items() if p and p.rpartition("/")[0] in directories
+        }
+
+    def _free_path(self, files: dict[str, str], directory: str, kind: str) -> str | None:
+        paths = (f"{directory}/{name}".lstrip("/") for name in _NAMES[kind])
+        free = [p for p in paths if not any(f == p or f.startswith(f"{p}/") for f in files)]
+        return self.rng.choice(free) if free else None
+
+    def _act(self) -> None:
+        is_released = self.released is not None and not self.is_partitioned
+        who = self.rng.choice(["ada", "ada", "bob", "bob", "console", *["old"] * is_released])
+        if who == "old":
+            self._sync(who)
+        feature = self.rng.choices(list(_WEIGHTS), list(_WEIGHTS.values()))[0]
+        self._change(who, feature)
+        self.features.add(feature)
+        if who == "old" or (who != "console" and self.rng.random() < 0.4):
+            self._sync(who)
+        elif who == "console":
+            self._check_audiences()
+
+    def _change(self, who: str, feature: str) -> None:
+        files, rng = self._files(who), self.rng
+        entries, directories = self._entries(files), list(directory_items(files))
+        shared = {audience.item for audience in self.model.audiences}
+        paths = [p for p in entries if feature != "edit" or p in files]
+        if feature == "create" or not paths:
+            kind = rng.choice("DFF")
+            if path := self._free_path(files, rng.choice(directories), kind):
+                self._create(who, path, kind)
+            return
+        [path] = rng.choices(paths, [1 if shared.isdisjoint(entries[p]) else 3 for p in paths])
+        item, (parent, _, name) = entries[path][0], path.rpartition("/")
+        if feature == "edit":
+            self._log(f"{who} edits {files[path]} at {path}")
+            self._write(who, path, f"{item} v{next(self.numbers)}", files[path])
+        elif feature == "delete":
+            self._log(f"{who} deletes {item} at {path}")
+            if who == "console":
+                listed = self._list(self.nodes[0], self.nodes[0].key)
+                seen = [text for at, text in listed if f"{at}/".startswith(f"{self.top}/{path}/")]
+                self._console("DELETE", f"/files{self.top}/{path}?recursive=true")
+            else:
+                seen = [text for at, text in files.items() if f"{at}/".startswith(f"{path}/")]
+                target = self.base / who / "folder" / path
+                shutil.rmtree(target) if target.is_dir() else target.unlink()
+            for deleted in entries[path]:
+                self.model.delete(who, deleted, name, seen)
+        else:
+            outside = [at for at in directories if not f"{at}/".startswith(f"{path}/")]
+            directory = rng.choice(outside) if feature == "move" else parent
+            if to := self._free_path(files, directory, item[0]):
+                self._move(who, entries[path], path, to)
+                if feature == "archive":
+                    self._create(who, path, item[0])
+                    if item[0] == "D":
+                        self._create(who, f"{path}/u", "F")
+
+    # Syncing
+
+    def _sync(self, who: str) -> int:
+        """Sync a laptop, and return how many changes that made."""
+        if who == "old":
+            self._sync_released()
+            changes = 0
+        else:
+            laptop = self.laptops.get(who, self.cy)
+            outcome = laptop.sync()
+            changes, problems = outcome.changes, {p.path: p.why for p in outcome.failures}
+            self._log(f"{who} syncs: {changes} changes {problems or ''}")
+            expected = {ProblemReason.WITHHELD, *[ProblemReason.UNHEARD] * self.is_partitioned}
+            if who != "cy" and set(problems.values()) - expected:
+                raise InvariantError("convergence", "a problem", f"{who}: {outcome.failures}")
+        if changes or who == "old":
+            self._check_audiences()
+        return changes
+
+    def _sync_released(self) -> None:
+        node, home = self.nodes[0], self.base / "old"
+        (home / "folder").mkdir(parents=True, exist_ok=True)
+        command = [sys.executable, "-m", "aeorsync", "sync", home / "folder", node.url + self.top]
+        variables = {"PATH": os.environ["PATH"], "HOME": str(home), "AEORSYNC_KEY": node.key}
+        done = subprocess.run(
+            [*command, "--max-delete", "100%"],
+            cwd=self.released,
+            env=variables,
+            capture_output=True,
+            check=False,
+        )
+        self._log(f"old syncs: exit code {done.returncode}", "released client")
+        if done.returncode not in {0, 30}:
+            raise InvariantError("convergence", "the released client", str(done.stderr[-300:]))
+
+    def _settle(self) -> None:
+        """Let everybody sync until nothing changes, and compare the result with the model."""
+        if self.is_partitioned:
+            self._separate_nodes()
+        for _ in range(5):
+            await_idle(*self.nodes)
+            if not sum(map(self._sync, self.laptops)):
+                break
+        else:
+            raise InvariantError("convergence", "no end", "the laptops keep changing")
+        self._sync("cy")
+        listed = self._list(self.nodes[0], self.nodes[0].key)
+        files = {}
+        for path, text in listed:
+            name = path.removeprefix(f"{self.top}/")
+            files[f"{name} {text}" if name in files else name] = text
+        withheld = self._check_laptops(set(files.values()))
+        self._log(f"all have synced: {files}, withheld {withheld}")
+        self._check_audiences()
+        self.model.check_seen(self.model.audiences[0], self._files("cy").values(), "on its disk")
+        self.model.settle(files, withheld)
+        self._count_suspensions(files)
+        self.result.pairs |= set(itertools.combinations(sorted(self.features), 2))
+        self.features.clear()
+
+    def _check_laptops(self, on_server: set[str]) -> set[str]:
+        """Check that the laptops have the server's contents, and return the withheld ones."""
+        withheld = set()
+        for who, laptop in self.laptops.items():
+            files = self._files(who)
+            kept = [problem.path for problem in laptop.status().problems]
+            own = {t for p, t in files.items() if any(f"{p}/".startswith(f"{at}/") for at in kept)}
+            texts = set(files.values())
+            if texts - own - on_server or (not kept and on_server - texts):
+                detail = f"{who} has {files}; the server differs in {texts ^ on_server}"
+                raise InvariantError("convergence", "the trees differ", detail)
+            withheld |= own - on_server
+        return withheld
+
+    # Sharing
+
+    def _share(self) -> None:
+        kind, files = self.rng.choice(["link", "link", "guest", "denial"]), self._files("console")
+        entries = self._entries(files)
+        paths = [path for path in entries if kind != "guest" or path not in files]
+        if not paths or len(self.secrets) >= 6:
+            return
+        inner = self.rng.choice(paths)
+        path, present = f"{self.top}/{inner}", [t for p, t in files.items() if p.startswith(inner)]
+        audience = Audience(kind, entries[inner][0], present=present)
+        self._log(f"the console makes a {kind} for {audience.item} at {inner}", kind)
+        if kind == "link":
+            made = self._console("POST", "/auth/keys", json={"public_link": {"path": path}})
+            secret = "/s/" + made.json()["url"].rpartition("/")[2]
+        elif kind == "guest":
+            secret = accept(self.nodes[0], path).key
+        else:
+            body = {"rules": [{path: "--------"}, {f"{path}/**": "--------"}, {"**": "-r--l---"}]}
+            if self._console("GET", "/blobs/config").json().get("items"):  # as `--deny` does
+                body["follow"] = [path]
+            secret = self._console("POST", "/auth/keys", json=body).json()["key"]
+        self.secrets[audience] = secret
+        self.model.add_audience(audience)
+        if self.is_partitioned:
+            self.excused[audience] = "after a partition"
+        self._check_audiences()
+        if kind == "guest":
+            self.model.check_seen(audience, list(self._history(secret)), "in the history")
+
+    def _visit(self, node: NodeProcess, audience: Audience) -> list[str]:
+        secret = self.secrets[audience]
+        if audience.kind != "link":
+            return [text for _, text in self._list(node, secret)]
+        reply = self.http.get(f"{node.url}{secret}?download=1", headers=CURL)
+        if not reply.is_success or not reply.content.startswith(b"PK"):
+            return [reply.text] if reply.is_success else []
+        archive = zipfile.ZipFile(io.BytesIO(reply.content))
+        return [archive.read(name).decode() for name in archive.namelist() if name[-1] != "/"]
+
+    def _history(self, key: str) -> Iterator[str]:
+        node = self.nodes[0]
+        deleted = self._console("GET", f"/files/deleted?path={self.top}").json()["items"]
+        for path in {path for path, _ in self._list(node, key)} | {e["path"] for e in deleted}:
+            reply = self._request(node, key, "GET", f"/versions/history{path}")
+            for version in reply.json().get("kept", ()) if reply.is_success else ():
+                yield self.texts[version["content_hash"]]
+
+    def _check_audiences(self) -> None:
+        if len(self.nodes) > 1 and not self.is_partitioned:
+            await_idle(*self.nodes)
+        for audience, (number, node) in itertools.product(self.secrets, enumerate(self.nodes, 1)):
+            self.model.check_seen(audience, self._visit(node, audience), f"on node {number}")
+
+    def _count_suspensions(self, files: dict[str, str]) -> None:
+        """Check that each share of an item that was never deleted still works."""
+        items = {item_of(text) for text in files.values()}
+        for audience in self.secrets:
+            wanted = audience.item if audience.is_share else ROOT
+            if wanted not in items or (audience.is_share and wanted in self.model.deleted):
+                continue
+            situation = self.excused.get(audience, "in ordinary use")
+            self.result.shares[f"checked {situation}"] += 1
+            if wanted not in map(item_of, self._visit(self.nodes[0], audience)):
+                self.result.shares[f"suspended {situation}"] += 1
+                if audience not in self.excused:
+                    text = f"the {audience.kind} of {audience.item} does not work"
+                    raise InvariantError("false suspension", audience.kind, text)
+
+    # Time and nodes
+
+    def _rename_root(self) -> None:
+        if self.released is None and not self.is_partitioned:
+            to = f"/docs{next(self.numbers)}"
+            self._log(f"the console moves {self.top} to {to}", "root rename")
+            self._console("PATCH", f"/files{self.top}", json={"to": to})
+            self.top, self.moment, self.backup = to, None, None
+            self._check_audiences()
+
+    def _restore_to_time(self) -> None:
+        self._settle()
+        if self.moment is None:
+            time.sleep(0.01)
+            self.moment = time.time_ns() // 10**6, self.model.snapshot()
+            self._log("the moment of the next restore")
+            time.sleep(0.01)
+            return
+        self._log("the console restores that moment", "restore")
+        (when_ms, tree), self.moment = self.moment, None
+        self._console("POST", f"/versions/restore{self.top}", json={"at": when_ms})
+        self.model.bring_back(tree, replaces=True)
+        self._check_audiences()
+
+    def _back_up_or_lose_node(self) -> None:
+        self._settle()
+        node, copy = self.nodes[0], self.base / "backup"
+        node.stop()
+        if self.backup is None:
+            self._log("the node is backed up")
+            shutil.rmtree(copy, ignore_errors=True)
+            shutil.copytree(node.data, copy, ignore=shutil.ignore_patterns("reserve"))
+            self.backup = self.model.snapshot(), set(self.secrets)
+        else:
+            self._log("the node is restored from its backup", "backup")
+            shutil.rmtree(node.data)
+            copy.rename(node.data)
+            (tree, kept), self.backup, self.moment = self.backup, None, None
+            self.secrets = {
+                audience: key for audience, key in self.secrets.items() if audience in kept
+            }
+            self.excused |= dict.fromkeys(self.secrets, "after a lost node")
+            self.model.bring_back(tree, replaces=False)
+        node.start()
+        if self.model.is_disrupted:
+            self._sync(self.rng.choice(list(self.laptops)))
+
+    def _separate_nodes(self) -> None:
+        await_idle(*self.nodes)
+        self.is_partitioned = not self.is_partitioned
+        self._log(
+            "the nodes are separated" if self.is_partitioned else "the nodes meet", "partition"
+        )
+        pause(*self.nodes, is_paused=self.is_partitioned)
+        self.model.is_disrupted = True
+        self.excused |= dict.fromkeys(self.secrets, "after a partition")
+        if self.is_partitioned and self.rng.random() < 0.4:
+            self._act()
+            self._sync("ada")
+            self._log("ada changes to the second node", "lagging node")
+            self.laptops["ada"].node = self.nodes[1]
+        elif not self.is_partitioned:
+            self.laptops["ada"].node = self.nodes[0]
+            self._check_audiences()
