@@ -49,7 +49,7 @@ def status(*, caller: RequestOptions) -> None:
     )
     suspensions = list_suspensions(caller.node.at_named_node())
     extra_fields = {
-        "suspensions": suspensions,
+        **({"suspensions": suspensions} if suspensions else {}),
         "url": caller.node.url,
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],

@@ -37,6 +37,7 @@ RESPONSES = {
     "/sync/diverged?after=": {"items": [DIVERGED], "next": None},
     "/system/users": USER,
     "/auth/keys": KEY,
+    "/auth/suspensions": {"suspensions": []},
 }
 """Each response lacks fields that the current server sends, and has one that it does not know."""
 OUTPUTS = {

@@ -350,3 +350,31 @@ class TestRestoredNode:
         assert a.texts == b.texts == expected
         assert (folder("7"), folder("salaries"), file()) == ("out/7", None, "offer")
         assert "pay" not in c.all_contents
+
+
+def test_a_moved_file_is_not_confused_with_its_namesake_in_a_new_directory(a, b):
+    create_and_sync(a, b, "d/f", "d/g")
+    a.move("d/f", "d/renamed")
+    a.sync()
+    b.move("d", "old")
+    b.write("d/f", "new")
+    sync(b, a)
+    assert a.texts == b.texts == {"old/renamed": "d/f", "old/g": "d/g", "d/f": "new"}
+
+
+def test_a_file_that_takes_the_name_of_a_renamed_one_does_not_follow_it(a, b):
+    create_and_sync(a, b, "invoice")
+    move_on_server(a, "invoice", "miller")
+    b.move("invoice", "old")
+    b.write("invoice", "for Novak")
+    sync(b, a)
+    assert a.texts == b.texts == {"miller": "invoice", "invoice": "for Novak"}
+
+
+def test_unsent_renames_and_deletions_survive_a_rename_of_the_synced_path(a, b):
+    create_and_sync(a, b, "d/f", "d/gone")
+    a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{a.remote}-2025"})
+    a.delete("d/gone")
+    a.move("d", "e")
+    sync(a, b)
+    assert a.texts == b.texts == {"e/f": "d/f"}

@@ -29,17 +29,17 @@ def find_repeated_moves(ledger: Ledger, plan: Plan) -> dict[str, str]:
         move for move in moves if known.get(move.source, Identities()).reported == move.created
     }
     displaced = ledger.items.displaced()
-    vacated = {delete.path for delete in plan.remote_deletes}
-    vacated |= {path for path, (_, reported) in displaced.items() if reported is not None}
     repeated: dict[str, str] = {}
     for upload in plan.uploads if lost else ():
         if upload.path in displaced and displaced[upload.path][1] is None:
-            earlier = (
+            earlier = [
                 path for path, move in _earlier_paths(upload.path, by_target) if move in lost
-            )
-            if source := next((path for path in earlier if path in vacated), None):
+            ]
+            on_server = ledger.items.at(earlier)
+            if source := next(
+                (p for p in earlier if on_server.get(p, Identities()).reported), None
+            ):
                 repeated[upload.path] = source
-                vacated.remove(source)
     return repeated
 
 

@@ -117,6 +117,7 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> UploadOrigins:
             if source_path not in used:
                 lost = SyncedState(local.UNKNOWN_FINGERPRINT)
                 sources[path] = MoveSource(source_path, lost, bases.get(source_path))
+                used.add(source_path)
     return UploadOrigins(sources, ids)
 
 

@@ -338,7 +338,9 @@ class _Run:
         withheld = self._check_laptops(set(files.values()))
         self._log(f"all have synced: {files}, withheld {withheld}")
         self._check_audiences()
-        self.model.check_seen(self.model.audiences[0], self._files("cy").values(), "on its disk")
+        deselection = self.model.audiences[0]
+        if deselection.item not in self.model.deleted:  # see the limits in docs/promises.md
+            self.model.check_seen(deselection, self._files("cy").values(), "on its disk")
         self.model.settle(files, withheld)
         self._count_suspensions(files)
         self.result.pairs |= set(itertools.combinations(sorted(self.features), 2))
