@@ -242,7 +242,9 @@ def test_a_file_that_the_mover_cannot_see_stays_in_the_old_directory(a, b):
     assert b.texts == {"ours/all": "crew/all"}
 
 
-@pytest.mark.parametrize("how", ["rename", "rename and edit", "replace a directory", "swap"])
+@pytest.mark.parametrize(
+    "how", ["rename", "rename and edit", "rename and delete", "replace a directory", "swap"]
+)
 def test_a_denied_item_stays_denied_however_a_client_renames_it(a, b, c, how):
     create_and_sync(a, b, "hr/pay", "pub/flyer")
     deny(c, "hr/pay" if how == "rename and edit" else "hr")
@@ -252,6 +254,10 @@ def test_a_denied_item_stays_denied_however_a_client_renames_it(a, b, c, how):
         b.write("hr/pay", "raised")
         b.sync()
         a.move("hr/pay", "pub/pay")
+    elif how == "rename and delete":
+        b.delete("hr")
+        b.sync()
+        a.move("hr", "people")
     elif how == "replace a directory":
         a.delete("pub")
         a.move("hr", "pub")
@@ -378,3 +384,34 @@ def test_unsent_renames_and_deletions_survive_a_rename_of_the_synced_path(a, b):
     a.move("d", "e")
     sync(a, b)
     assert a.texts == b.texts == {"e/f": "d/f"}
+
+
+def test_a_renamed_file_takes_an_edit_along_that_reached_the_server_first(a, b):
+    create_and_sync(a, b, "invoice")
+    visit = create_public_link(a, "invoice")
+    a.write("invoice", "corrected")
+    a.sync()
+    b.move("invoice", "miller")
+    b.write("invoice", "for Novak")
+    sync(b, a)
+    assert a.texts == b.texts == {"miller": "corrected", "invoice": "for Novak"}
+    assert visit() == "corrected"
+
+
+def test_a_conflict_copy_that_is_deleted_in_a_renamed_directory_settles_the_conflict(a, b):
+    create_conflict(a, b, path="d/f")
+    [copy] = b.texts.keys() - {"d/f"}
+    b.delete(copy)
+    b.move("d", "e")
+    assert b.sync().failures == ()
+    sync(a, b)
+    assert list(a.texts) == list(b.texts) == ["e/f"]
+
+
+def test_a_new_directory_is_not_mixed_with_one_that_was_moved_to_its_name(a, b):
+    create_and_sync(a, b, "client/contract")
+    move_on_server(a, "client", "2025")
+    b.write("client/contract", "edited")
+    b.write("2025/taxes", "mine")
+    sync(b, a)
+    assert a.texts == b.texts == {"2025/contract": "edited", "2025 (2)/taxes": "mine"}

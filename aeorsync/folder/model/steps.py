@@ -237,7 +237,7 @@ class Plan(msgspec.Struct):
             which discards their version.
         problems: Paths whose two sides stay different, because of the options or a clash.
         waits: The paths whose steps were postponed.
-        repeated_moves: The old paths of the uploads whose moves the server has lost, by new path.
+        repeated_moves: The old paths of uploads that the server cannot move, by new path.
     """
 
     downloads: list[Download] = msgspec.field(default_factory=list)
@@ -249,7 +249,7 @@ class Plan(msgspec.Struct):
     copy_edits: list[ConflictCopyEdit] = msgspec.field(default_factory=list)
     problems: list[Problem] = msgspec.field(default_factory=list)
     waits: list[Wait] = msgspec.field(default_factory=list)
-    repeated_moves: Mapping[str, str] = {}
+    repeated_moves: dict[str, str] = {}
 
     def postpone(self, waits: Iterable[Wait]) -> None:
         """Remove the steps that wait. The message of a wait replaces its path's problem."""

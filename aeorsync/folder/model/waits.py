@@ -62,6 +62,9 @@ class WaitReason(NamedTuple):
 WITHHELD: Final = WaitReason(Step.UPLOAD, Until.USER, ProblemReason.WITHHELD)
 PRIVATE_ON_SERVER: Final = WaitReason(Step.UPLOAD, Until.USER, ProblemReason.CLASH)
 HIDDEN: Final = WaitReason(Step.UPLOAD, Until.SERVER, ProblemReason.REFUSED)
+UNSEEN_SOURCE: Final = WaitReason(
+    Step.UPLOAD | Step.REMOTE_DELETE, Until.SERVER, ProblemReason.UNHEARD
+)
 STILL_WRITTEN: Final = WaitReason(Step.UPLOAD, Until.TIME)
 
 # Remote changes that cannot be trusted

@@ -9,7 +9,8 @@
     is newer than all that it has        it keeps its identity, which the next commit restates
     is gone, or cannot be renamed here   the plan compares the paths, as if it had been deleted
 
-If both sides have renamed an item, the server's name wins.
+If both sides have renamed an item, the server's name wins. If a new local entry has the name of a
+moved directory, it gets a number, so that the two are not mixed.
 """
 
 from collections.abc import Collection, Mapping
@@ -53,6 +54,7 @@ class Follower:
         self._locations: dict[str, ItemLocation] = {}
         # The paths in this folder at which the located items are now.
         self._targets: dict[str, str] = {}
+        self._set_aside = set[str]()
         options = pair.options
         self._may_move = not options.dry_run and options.restore is None
         applies_renames = options.direction is not Direction.PUSH and options.delete_local
@@ -162,7 +164,7 @@ class Follower:
         if self._former_scope is not None:
             moves[""] = ""
         if not moves:
-            return set()
+            return self._set_aside
         paths = PathMap(moves)
         identities = {
             path: location.created
@@ -177,7 +179,7 @@ class Follower:
                 self._context.report(
                     Moved(source, target, Side.REMOTE if source in sent else Side.LOCAL)
                 )
-        return {*moves, *moves.values()}
+        return {*moves, *moves.values(), *self._set_aside}
 
     def _count(self, files: Collection[str], sent: PathMap) -> None:
         """Count moved files as the plan does: each is written and deleted, without a transfer."""
@@ -194,10 +196,17 @@ class Follower:
         renames = self._plan_renames(moved)
         to_do = [rename for rename in renames if rename.disk_path != rename.target]
         if to_do and self._may_rename:
-            new_paths = PathMap({rename.disk_path: rename.target for rename in renames})
-            ignored = self._find_ignored(to_do)
+            aside = on_disk.plan_making_room(context, to_do)
+            new_paths = PathMap({r.disk_path: r.target for r in (*renames, *aside)})
+            ignored = self._find_ignored([*to_do, *aside])
             withheld = unsent.withhold(context, map(new_paths.apply, ignored))
-            on_disk.rename_all(context, renames)
+            on_disk.rename_all(context, [*renames, *aside])
+            for rename in (r for r in aside if r.disk_path == r.target):
+                self._set_aside.add(rename.target)
+                text = (
+                    f"the server has another directory of this name; yours is now {rename.target}"
+                )
+                context.report(Noted(rename.synced_path, local.printable(text)))
             unsent.release_unexposed(context, PathFilter(context.root, self._rules), withheld)
         done = [rename for rename in renames if rename.disk_path == rename.target]
         paths = PathMap({r.synced_path: r.target for r in done if r.synced_path != r.target})
@@ -211,10 +220,18 @@ class Follower:
         conflicted = self._ledger.conflicted_paths()
         renamed_files = dict(on_disk.find_moved_files(self._context, self._changes, self._targets))
         renames, targets = list[Rename](), PathMap(self._targets)
+        carried = {path for path, to in self._targets.items() if targets.carries(path, to)}
+        by_user = PathMap({path: to for path, to in moved.items() if to is not None})
+        # The server's paths of the directories whose renames by the user are still to be sent.
+        unsent_renames = moved.keys() - self._displaced.keys()
+        unsent_renames |= {
+            self._targets[path]
+            for path in carried & moved.keys()
+            if not by_user.carries(path, moved[path])
+        }
         for path, target in self._targets.items():
             row = self._rows.get(path)
-            is_carried = target == local.join(targets.apply(local.parent(path)), local.name(path))
-            if row is None or is_carried or path in conflicted:
+            if row is None or path in carried or path in conflicted:
                 continue
             if is_folder(row):
                 disk_path = moved.get(path, path)
@@ -222,10 +239,10 @@ class Follower:
                 disk_path = renamed_files[path]
             else:
                 disk_path = self._find_changed_file(path, moved)
-            # A parent that the user has renamed must be renamed on the server first.
-            parents = local.ancestor_folders([target]) - self._displaced.keys()
             is_blocked = disk_path != target and (
-                path in fixed or not parents.isdisjoint(moved) or self._is_respelled(path, target)
+                path in fixed
+                or not unsent_renames.isdisjoint(local.ancestor_folders([target]))
+                or self._is_respelled(path, target)
             )
             if (
                 disk_path
@@ -283,7 +300,7 @@ class Follower:
         ):
             return []
         selected = PathFilter(self._context.root, self._rules)
-        sources = {r.disk_path for r in renames if is_folder(self._rows.get(r.synced_path))}
+        sources = {rename.disk_path for rename in renames}
         outermost = (p for p in sources if sources.isdisjoint(local.ancestor_folders([p])))
         return [
             path for top in outermost for path in unsent.find_ignored(self._context, selected, top)

@@ -1,8 +1,9 @@
 """Finds where the user has moved synced entries, and moves entries after the server. Blocking."""
 
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from itertools import islice
+from itertools import count, islice
 from typing import Final
 
 from aeorsync.core.temporary_names import is_move_to_temporary
@@ -94,6 +95,29 @@ def find_moved_files(
             continue  # an editor's backup; the file is the one that the editor wrote
         if now and old and is_same_file(context.root, old=old, new=(path, now)):
             yield old[0], path
+
+
+def plan_making_room(context: PassContext, renames: list[Rename]) -> list[Rename]:
+    """Return other names for the unsynced entries that have the new names of directories."""
+    root, ledger, leaving = context.root, context.ledger, {r.disk_path for r in renames}
+
+    def is_free(path: str) -> bool:
+        is_known = ledger.synced_state(path) is not None or ledger.pending_at(path)
+        return not is_known and root.fingerprint(path) is None
+
+    aside = []
+    for rename in renames:
+        target = rename.target
+        with suppress(AeorError):
+            if (
+                leaving.isdisjoint(local.path_and_ancestors(target))
+                and ledger.synced_state(target) is None
+                and is_folder(root.fingerprint(rename.disk_path))
+                and root.fingerprint(target) is not None
+            ):
+                numbered = (f"{target} ({number})" for number in count(2))
+                aside.append(Rename(target, target, next(filter(is_free, numbered))))
+    return aside
 
 
 def rename_all(context: PassContext, renames: list[Rename]) -> None:

@@ -23,7 +23,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.ledger.journal import PathRecords
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.local import SyncedState
+from aeorsync.folder.model.local import ConflictCopy, SyncedState
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.runtime import blocking
 from aeorsync.wire.sync import ClientVersion, VersionStatusReply
@@ -54,6 +54,10 @@ class PathMap:
         """Return the new path of an entry, which is the old one if it has not moved."""
         new = self.get(path)
         return path if new is None else new
+
+    def carries(self, path: str, new_path: str | None) -> bool:
+        """Whether an entry reaches a path just by staying in its directory."""
+        return new_path == local.join(self.apply(local.parent(path)), local.name(path))
 
 
 async def move_records(
@@ -186,10 +190,7 @@ class _RecordMover:
         for path in copies:
             ledger.drop_copy(path)
         for path, copy in copies.items():
-            # Until the server's versions at the new path are recorded, its content identifies it.
-            ledger.add_copy(
-                paths.apply(path), replace(copy, path=paths.apply(copy.path), version="")
-            )
+            self._add_copy(paths.apply(path), replace(copy, path=paths.apply(copy.path)))
         journal = ledger.journal
         by_path: tuple[PathRecords[Any], ...] = (
             journal.conflicts,
@@ -206,6 +207,18 @@ class _RecordMover:
             ledger.online.remove_unlinked({*unlinked, *map(paths.apply, vacated)})
             deleted = (paths.apply(path) for path in unlinked)
             ledger.online.add_unlinked(p for p in deleted if not self._context.root.exists(p))
+
+    def _add_copy(self, path: str, copy: ConflictCopy) -> None:
+        """Record a moved conflict copy with the version that its content has at the new path."""
+        state = remote.decode(self._pending.get(copy.path, b""))
+        versions = {} if state is None else {state.content: (state.version, state.base)}
+        versions |= {v.content: (v.version, v.etag) for v in (state.losers if state else ())}
+        if copy.content in versions:
+            version, etag = versions[copy.content]
+            self._ledger.add_copy(path, replace(copy, version=version, etag=etag))
+        elif self._context.root.fingerprint(path) == copy.fingerprint:
+            self._ledger.add_copy(path, replace(copy, version=""))
+        # A copy that was edited after its conflict ended is an ordinary new file.
 
 
 def _has_synced_metadata(row: SyncedState, state: RemoteState) -> bool:

@@ -1,19 +1,69 @@
-"""Recognizes the uploads that repeat a move which the server has lost or not yet seen.
+"""Keeps links and denials with moved items when the server cannot simply move them.
 
-Such a server still has the item at its old path. The pass uploads the item again and deletes the
-old path, as it does for all lost changes. Stating the old path makes links and denials follow.
+the server                                   the pass
+----------                                   --------
+has lost a move, and has the old path        uploads the item again, and states the old path
+has yet to receive an item that was renamed  waits, because the item would get a second identity
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
+from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities, RememberedMove
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model import local
+from aeorsync.folder.model import local, waits
+from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.waits import Wait
+from aeorsync.folder.moves import on_disk
 
 _MAX_EARLIER_PATHS: Final = 32
+_UNSEEN_MESSAGE: Final = (
+    "it was renamed from {source}, which this server has not yet received from its cluster; it is "
+    "kept here, and will be checked again"
+)
+
+
+def wait_for_unseen_sources(
+    context: PassContext, changes: Mapping[str, LocalChange], known: Iterable[Wait], plan: Plan
+) -> list[Wait]:
+    """Return the waits for the renames of items that the server has yet to receive. Blocking."""
+    late = {path for wait in known if wait.reason is waits.SERVER_LAGS for path in wait.paths}
+    unseen = late & context.ledger.items.displaced().keys()
+    if not unseen:
+        return []
+    moved = on_disk.find_moved_directories(context, changes)
+    moved |= dict(on_disk.find_moved_files(context, changes, unseen))
+    # Each end of a rename, with the rename's old and new path.
+    ends = {
+        end: (source, target)
+        for source, target in moved.items()
+        if target is not None and source in unseen
+        for end in (source, target)
+    }
+    covered: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+    for path in (*(up.path for up in plan.uploads), *(gone.path for gone in plan.remote_deletes)):
+        if above := [end for end in local.path_and_ancestors(path) if end in ends]:
+            covered[ends[min(above, key=len)]].append(path)
+    return [
+        Wait(waits.UNSEEN_SOURCE, new, _UNSEEN_MESSAGE.format(source=local.printable(old)), paths)
+        for (old, new), paths in covered.items()
+    ]
+
+
+def find_moves_of_deleted(
+    context: PassContext, changes: Mapping[str, LocalChange], plan: Plan
+) -> dict[str, str]:
+    """Return the old path of each upload that the server has deleted, by new path. Blocking."""
+    deleted = {path for path, state in plan.state_updates.items() if state is None}
+    if not (deleted and plan.uploads):
+        return {}
+    moved = on_disk.find_moved_directories(context, changes)
+    moved |= dict(on_disk.find_moved_files(context, changes, deleted))
+    uploads = {upload.path for upload in plan.uploads}
+    return {new: old for old, new in moved.items() if old in deleted and new and new in uploads}
 
 
 def find_repeated_moves(ledger: Ledger, plan: Plan) -> dict[str, str]:

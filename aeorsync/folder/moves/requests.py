@@ -8,6 +8,7 @@ from collections.abc import Collection, Container, Iterator, Mapping
 from typing import Final
 
 from aeorsync.core.modes import missing_read_bits
+from aeorsync.core.temporary_names import is_in_trash, is_temporary
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -21,6 +22,8 @@ from aeorsync.folder.disk.file_content import read_modes
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.model import local, remote
+from aeorsync.folder.model.local import LocalChange
+from aeorsync.folder.moves import on_disk
 from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.runtime import blocking
@@ -37,13 +40,26 @@ REFUSALS: Final = (
 )
 
 
+def find_outdated_renames(
+    context: PassContext, changes: Mapping[str, LocalChange]
+) -> dict[str, str]:
+    """Return the renamed files that someone else has edited, with their new paths. Blocking."""
+    ledger = context.ledger
+    edited = ledger.pending_among(changes) - ledger.conflicted_paths()
+    return {
+        source: target
+        for source, target in on_disk.find_moved_files(context, changes, edited)
+        if not (is_temporary(target) or is_in_trash(target))  # a save, or a deletion
+    }
+
+
 async def send_renames(
     context: PassContext, moved: Mapping[str, str | None], attempted: set[tuple[str, str]]
 ) -> set[str]:
     """Send the renames that can be made now, and return the old paths of those that were made.
 
-    ``moved`` is the result of `on_disk.find_moved_directories`. ``attempted`` collects the renames
-    of one pass, which are not sent again.
+    ``moved`` has the new paths, or None for a deleted directory. ``attempted`` collects the
+    renames of one pass, which are not sent again.
     """
     sent = set[str]()
     while ready := await blocking.run(
@@ -60,7 +76,7 @@ async def send_renames(
 async def send_rename(
     context: PassContext, source: str, created: int, target: str, vacated: Collection[str] = ()
 ) -> bool:
-    """Move a directory on the server. Return False if the server refuses.
+    """Move an item on the server. Return False if the server refuses.
 
     ``vacated`` are synced directories that the server no longer has at their paths.
     """
@@ -100,10 +116,12 @@ def _ready_renames(
         is_taken = known.get(target, Identities()).reported is not None and not is_vacated
         # The server must not put it into the directory that used to have a parent's name.
         is_parent_other = not is_vacated and bool(above & moved.keys())
-        is_blocked = is_taken or is_parent_other or above & private or is_withheld(target, True)  # noqa: FBT003
         created, pending = known.get(source, Identities()).created, ledger.pending_at(source)
-        if pending and not remote.is_folder(remote.decode(pending)):
-            continue  # the identity is that of a file, which has this name on the server
+        is_directory = remote.is_folder(ledger.synced_state(source))
+        if pending and remote.is_folder(remote.decode(pending)) != is_directory:
+            continue  # the identity is that of another kind of item, which has this name there
+        is_blocked = is_taken or is_parent_other or above & private
+        is_blocked = is_blocked or is_withheld(target, is_directory)
         if created is not None and not is_blocked and displaced.isdisjoint({"", source, *above}):
             yield source, created, target
 

@@ -117,10 +117,7 @@ class ChangeCollector:
         may_have_moves = bool(journal.knows_items) and (
             self._ledger.items.has_displaced()
             or journal.moved_from is not None
-            or (
-                not self._ledger.is_empty()
-                and any(map(_is_of_directory, scanned.changes.values()))
-            )
+            or (not self._ledger.is_empty() and self._may_be_renamed(scanned.changes))
         )
         return Changes(
             scanned,
@@ -130,6 +127,12 @@ class ChangeCollector:
             self._conflicted,
             self._problems,
             may_have_moves,
+        )
+
+    def _may_be_renamed(self, changes: Mapping[str, LocalChange]) -> bool:
+        """Whether the changes concern a directory, or a file that has changed on both sides."""
+        return any(map(_is_of_directory, changes.values())) or (
+            len(changes) > 1 and bool(self._ledger.pending_among(changes))
         )
 
     def scan(self) -> LocalScan:

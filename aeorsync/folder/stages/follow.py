@@ -1,6 +1,7 @@
 """The stage of a sync pass that renames items as a whole, before their contents are compared.
 
-1. Directories that the user has renamed are moved on the server (`moves.requests`).
+1. Directories that the user has renamed are moved on the server (`moves.requests`), and so are
+   renamed files that someone else has edited.
 2. Items that have moved on the server, those included, are renamed on the disk where that is still
    necessary, and their records move (`moves.follower`).
 
@@ -38,8 +39,10 @@ async def follow_moves(
     moved = await blocking.run(on_disk.find_moved_directories, context, local_changes)
     may_send = pair.may_upload and options.delete_remote and not options.dry_run
     sent, count = set[str](), len(attempted)
-    if moved and may_send and options.restore is None:
-        sent = await requests.send_renames(context, moved, attempted)
+    if may_send and options.restore is None:
+        files = await blocking.run(requests.find_outdated_renames, context, local_changes)
+        if moved or files:
+            sent = await requests.send_renames(context, {**moved, **files}, attempted)
     if len(attempted) > count:  # a refusal may be due to a move on the server
         await read_remote()
     again = replace(scan_scope, remote=True, all_pending=True, announced=())

@@ -21,7 +21,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Content, LocalChange, SyncedState
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Step, Wait, waiting_paths
-from aeorsync.folder.moves.repeats import find_repeated_moves
+from aeorsync.folder.moves import repeats
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     reread_for_upload,
@@ -124,9 +124,15 @@ class _PlanBuilder:
             ]
         )
         plan.postpone(status.waits)
+        changes = self._verified.local.changes
+        if status.waits:
+            plan.postpone(
+                repeats.wait_for_unseen_sources(self._context, changes, status.waits, plan)
+            )
         self._restrict_plan(plan)
+        plan.repeated_moves = repeats.find_moves_of_deleted(self._context, changes, plan)
         if status.never_seen:
-            plan.repeated_moves = find_repeated_moves(self._ledger, plan)
+            plan.repeated_moves |= repeats.find_repeated_moves(self._ledger, plan)
         plan.postpone(self._find_exclusions(own_data))
         if waits_briefly:
             if plan.downloads:

@@ -15,6 +15,7 @@ from dataclasses import replace
 import msgspec
 
 from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, ancestors, name, parent, to_key
 from aeorsync.core.versions import Kind, Vector, covers
 from aeorsync.storage.changes import file_identity, private_moves
@@ -56,10 +57,11 @@ def apply_batch_with_origins(
     moved = [*_directory_moves(draft, of_directories, file_moves, changes), *file_moves]
     accepted = {move.target for move in moved}
     copied = [
-        (origin.source, visible.winner.created, origin.path)
+        (origin.source, visible_versions(entry).winner.created, origin.path)
         for origin in origins
-        if origin.source and origin.path not in accepted and (visible := draft.live(origin.source))
+        if origin.source and origin.path not in accepted
         if access.may(origin.source, Op.READ) and access.may(origin.path, Op.CREATE)
+        if (entry := draft.entry(to_key(origin.source)))  # it may have been deleted meanwhile
     ]
     created = dict(expected)
     created |= {one.path: file_identity.new_identity(draft, one.path) for one in of_files}

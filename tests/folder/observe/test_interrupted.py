@@ -31,6 +31,7 @@ from tests.folder.scenarios import (
     Person,
     are_equal,
     create_and_sync,
+    create_public_link,
     record_calls,
     sync,
     sync_with_failure,
@@ -361,3 +362,26 @@ def test_a_directory_removed_through_a_lagging_node_is_eventually_removed_everyw
     await_idle(*nodes)
     b.sync()
     assert tree(a.path) == tree(b.path) == wanted
+
+
+def test_the_rename_of_a_directory_waits_until_a_lagging_node_has_received_it(
+    a: Person, b: Person, nodes: Nodes
+) -> None:
+    a.node = b.node = nodes[0]
+    a.consistency = "eventual"
+    create_and_sync(a, b, "other")
+    await_idle(*nodes)
+    pause(*nodes, is_paused=True)
+    create_and_sync(a, b, "client/contract")
+    visit = create_public_link(b, "client")
+    a.node = nodes[1]
+    a.move("client", "miller")
+    a.write("client/offer", "for Novak")
+    assert "miller" in {problem.path for problem in a.sync().failures}
+    pause(*nodes, is_paused=False)
+    await_idle(*nodes)
+    assert a.sync().failures == ()
+    await_idle(*nodes)
+    b.sync()
+    assert b.texts.keys() == {"other", "miller/contract", "client/offer"}
+    assert (visit("contract"), visit("offer")) == ("client/contract", None)

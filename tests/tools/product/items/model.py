@@ -84,6 +84,8 @@ class ItemModel:
         self._merged: dict[str, set[str]] = {}
         self._successors: dict[str, set[str]] = {}
         self._actors: set[str] = set()
+        self._blocked: set[str] = set()  # moved to a name that a laptop may still have in use
+        self._vanished: dict[str, str] = {}  # the files that laptops have deleted, and who did
 
     # Actions
 
@@ -93,12 +95,12 @@ class ItemModel:
         for other, place in self._all_places():
             if other == item or place.name != name or place.parent not in self._alike(parent):
                 continue
-            if not place.is_left or place.put_by not in {"", who}:  # they did not know of it
-                self._merged.setdefault(item, set()).add(other)
-                self._merged.setdefault(other, set()).add(item)
-                self.deleted |= {item, other}
+            is_unknown = not place.is_left or place.put_by not in {"", who}
+            if is_unknown or self._vanished.get(other) == who:
+                self._merge(item, other)
             elif other in self.deleted:
                 self._successors.setdefault(other, set()).add(item)
+                self._blocked |= {item} & self.tree.places.keys()
         self.tree.places.setdefault(item, []).append(Place(parent, name, who))
         self._widen_audiences()
 
@@ -107,10 +109,10 @@ class ItemModel:
         for place in self.tree.places[item]:
             place.is_left |= place.name == name
 
-    def write(self, who: str, text: str, replaced: str | None = None) -> None:
+    def write(self, who: str, text: str, replaced: Collection[str] = ()) -> None:
         self._actors.add(who)
         self.tree.contents.add(text)
-        self.ended |= {replaced} - {None}
+        self.ended.update(replaced)
         self._widen_audiences()
 
     def delete(self, who: str, item: str, name: str, seen: Collection[str]) -> None:
@@ -119,6 +121,20 @@ class ItemModel:
         self.leave(item, name)
         self.ended.update(seen)
         self.deleted |= {inner for inner in self.tree.places if item in self._containers(inner)}
+
+    def vanish(self, who: str, item: str) -> None:
+        """A file has left a disk. Another one under its name looks like a save of it."""
+        self._vanished[item] = who
+        names = {(place.parent, place.name) for place in self.tree.places[item]}
+        for other, place in self._all_places():
+            if other != item and place.put_by == who and (place.parent, place.name) in names:
+                self._merge(item, other)
+        self._widen_audiences()
+
+    def _merge(self, item: str, other: str) -> None:
+        self._merged.setdefault(item, set()).add(other)
+        self._merged.setdefault(other, set()).add(item)
+        self.deleted |= {item, other}
 
     def add_audience(self, audience: Audience) -> None:
         self.audiences.append(audience)
@@ -132,13 +148,15 @@ class ItemModel:
         if replaces:
             self.ended = (self.ended | self.tree.contents) - earlier.contents
             self.deleted |= self.tree.places.keys() - earlier.places.keys()
-            self.tree = copy.deepcopy(earlier)
+            self._actors.add("the restore")
+            self._blocked |= earlier.places.keys()
+            self.tree, other = copy.deepcopy(earlier), self.tree  # the laptops still have that one
         else:
-            self.is_disrupted = True
-            self.tree.contents |= earlier.contents
-            for item, places in earlier.places.items():
-                known = self.tree.places.setdefault(item, [])
-                known += (Place(p.parent, p.name, is_left=True) for p in places)
+            self.is_disrupted, other = True, earlier
+        self.tree.contents |= other.contents
+        for item, places in other.places.items():
+            known = self.tree.places.setdefault(item, [])
+            known += (Place(p.parent, p.name, is_left=True) for p in places)
         self._widen_audiences()
 
     # Checks
@@ -172,13 +190,15 @@ class ItemModel:
                 needed += (place.parent for place in places[item])
         self.tree = Tree(places, {*files.values(), *withheld})
         self.ended -= self.tree.contents
-        self._actors, self.is_disrupted = set(), False
+        self._actors, self._blocked, self._vanished = set(), set(), {}
+        self.is_disrupted = False
 
     def _check_place(self, item: str, parents: list[str], name: str, directory: str) -> None:
         possible = self.tree.places.get(item)
         if possible is None:
             raise InvariantError("truth", "an item has come back", f"{item} in /{directory}")
-        if self.is_disrupted or self.deleted & self._containers(item):
+        containers = self._containers(item)
+        if self.is_disrupted or (self.deleted | self._blocked) & containers:
             return  # see the limits in docs/promises.md; no audience may see it there either
         if len(self._actors) == 1:
             possible = [place for place in possible if not place.is_left]

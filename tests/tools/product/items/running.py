@@ -15,7 +15,7 @@ import sys
 import time
 import traceback
 import zipfile
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass, field
@@ -125,6 +125,7 @@ class _Run:
         self.is_partitioned = False
         self.moment: tuple[int, Tree] | None = None
         self.backup: tuple[Tree, set[Audience]] | None = None
+        self.unsent_renames: defaultdict[str, set[str]] = defaultdict(set)  # items, by laptop
         self.excused: dict[Audience, str] = {}  # the disruption that a share has been through
 
     def run(self, length: int) -> None:
@@ -183,16 +184,31 @@ class _Run:
         return self._request(node, node.key, method, url, **fields).raise_for_status()
 
     def _write(self, who: str, path: str, text: str, replaced: str | None = None) -> None:
+        is_new_file = who != "console" and self.rng.random() < 0.5
+        ended = [] if replaced is None else [replaced]
+        if is_new_file and item_of(text) in self.unsent_renames[who]:
+            # Nothing on the disk connects it with the old path; see docs/promises.md.
+            name = path.rpartition("/")[2]
+            self.model.delete(who, item_of(text), name, ended)
+            self.model.vanish(who, item_of(text))
+            text = f"F{next(self.numbers)} v0"
+            self._log(f"  that save makes it {text}")
+            self.model.put(who, item_of(text), self._parent_item(who, path), name)
         self.texts[content_hash(text.encode()).hex()] = text
-        if who == "console":
+        if who == "console":  # it replaces all versions of a conflict
+            ended += self._versions_at(path)
             self._console("PUT", f"/files{self.top}/{path}", content=text)
         else:
             file = self.base / who / "folder" / path
             file.parent.mkdir(parents=True, exist_ok=True)
-            saved = file.with_name(f"{file.name}.tmp") if self.rng.random() < 0.5 else file
+            saved = file.with_name(f"{file.name}.tmp") if is_new_file else file
             saved.write_text(text)
             saved.replace(file)
-        self.model.write(who, text, replaced)
+        self.model.write(who, text, ended)
+
+    def _versions_at(self, path: str) -> list[str]:
+        listed = self._list(self.nodes[0], self.nodes[0].key)
+        return [text for at, text in listed if f"{at}/".startswith(f"{self.top}/{path}/")]
 
     def _parent_item(self, who: str, path: str) -> str:
         return directory_items(self._files(who))[path.rpartition("/")[0]][0]
@@ -213,6 +229,7 @@ class _Run:
             self._console("PATCH", f"/files{self.top}/{path}", json={"to": f"{self.top}/{to}"})
         else:
             (self.base / who / "folder" / path).rename(self.base / who / "folder" / to)
+        self.unsent_renames[who].update(items)
         for item in items:
             self.model.leave(item, path.rpartition("/")[2])
             self.model.put(who, item, parent, to.rpartition("/")[2])
@@ -222,7 +239,9 @@ class _Run:
         names = {path: path.rpartition("/")[2] for path in files}
         plain = {p: [item_of(files[p])] for p, name in names.items() if name in _NAMES["F"]}
         conflicted = {path for path in plain for other in files if other.startswith(f"{path}.")}
-        conflicted |= {path for path in plain for other in files if other.startswith(f"{path} ")}
+        conflicted |= {
+            path for path in plain for other in files if other.startswith(f"{path} (conflict")
+        }
         directories = directory_items(files)
         entries = {p: items for p, items in (plain | directories).items() if p not in conflicted}
         return {
@@ -265,8 +284,7 @@ class _Run:
         elif feature == "delete":
             self._log(f"{who} deletes {item} at {path}")
             if who == "console":
-                listed = self._list(self.nodes[0], self.nodes[0].key)
-                seen = [text for at, text in listed if f"{at}/".startswith(f"{self.top}/{path}/")]
+                seen = self._versions_at(path)
                 self._console("DELETE", f"/files{self.top}/{path}?recursive=true")
             else:
                 seen = [text for at, text in files.items() if f"{at}/".startswith(f"{path}/")]
@@ -274,6 +292,8 @@ class _Run:
                 shutil.rmtree(target) if target.is_dir() else target.unlink()
             for deleted in entries[path]:
                 self.model.delete(who, deleted, name, seen)
+            if who != "console" and path in files:
+                self.model.vanish(who, item)
         else:
             outside = [at for at in directories if not f"{at}/".startswith(f"{path}/")]
             directory = rng.choice(outside) if feature == "move" else parent
@@ -288,6 +308,7 @@ class _Run:
 
     def _sync(self, who: str) -> int:
         """Sync a laptop, and return how many changes that made."""
+        self.unsent_renames.pop(who, None)
         if who == "old":
             self._sync_released()
             changes = 0
@@ -297,7 +318,8 @@ class _Run:
             changes, problems = outcome.changes, {p.path: p.why for p in outcome.failures}
             self._log(f"{who} syncs: {changes} changes {problems or ''}")
             expected = {ProblemReason.WITHHELD, *[ProblemReason.UNHEARD] * self.is_partitioned}
-            if who != "cy" and set(problems.values()) - expected:
+            reasons = {p.why for p in outcome.failures if "not reached this node" not in p.message}
+            if who != "cy" and reasons - expected:
                 raise InvariantError("convergence", "a problem", f"{who}: {outcome.failures}")
         if changes or who == "old":
             self._check_audiences()
@@ -325,11 +347,10 @@ class _Run:
             self._separate_nodes()
         for _ in range(5):
             await_idle(*self.nodes)
-            if not sum(map(self._sync, self.laptops)):
+            if not sum(map(self._sync, (*self.laptops, "cy"))):
                 break
         else:
             raise InvariantError("convergence", "no end", "the laptops keep changing")
-        self._sync("cy")
         listed = self._list(self.nodes[0], self.nodes[0].key)
         files = {}
         for path, text in listed:
