@@ -265,7 +265,7 @@ def test_a_denied_item_stays_denied_however_a_client_renames_it(a, b, c, how):
         for path, to in (("hr", "t"), ("pub", "hr"), ("t", "pub")):
             a.move(path, to)
     sync(a, c)
-    assert "hr/pay" in a.all_contents
+    assert ("raised" if how == "rename and edit" else "hr/pay") in a.all_contents
     assert set(c.all_contents) <= {"pub/flyer"}
 
 

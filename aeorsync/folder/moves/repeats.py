@@ -1,9 +1,8 @@
 """Keeps links and denials with moved items when the server cannot simply move them.
 
-the server                                   the pass
-----------                                   --------
-has lost a move, and has the old path        uploads the item again, and states the old path
-has yet to receive an item that was renamed  waits, because the item would get a second identity
+If the server has lost a move, or has deleted an item that was renamed here, the pass uploads the
+item again and states its old path. If the server has yet to receive a renamed item, the rename
+waits, because the item would get a second identity.
 """
 
 from collections import defaultdict

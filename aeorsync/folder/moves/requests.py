@@ -120,7 +120,7 @@ def _ready_renames(
         is_directory = remote.is_folder(ledger.synced_state(source))
         if pending and remote.is_folder(remote.decode(pending)) != is_directory:
             continue  # the identity is that of another kind of item, which has this name there
-        is_blocked = is_taken or is_parent_other or above & private
+        is_blocked = is_taken or is_parent_other or not above.isdisjoint(private)
         is_blocked = is_blocked or is_withheld(target, is_directory)
         if created is not None and not is_blocked and displaced.isdisjoint({"", source, *above}):
             yield source, created, target
