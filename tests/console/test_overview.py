@@ -7,6 +7,7 @@ import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.browser import (
+    check_layout,
     containing,
     navigate,
     sign_in,
@@ -79,3 +80,21 @@ def test_recent_changes_are_shown_on_load_and_update_live(
     expect(news.get_by_role("listitem").first).to_contain_text("just now.txt")
     news.get_by_role("link", name=containing("just now.txt")).click()
     expect(signed_out).to_have_url(re.compile(f"#/files{folder}-new"))
+
+
+def test_suspended_access_is_explained_and_resumed_with_one_click(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    path = f"{folder}/<b>invoice.txt"
+    put(client, path, "Miller")
+    client.post("/auth/keys", json={"public_link": {"path": path}}).raise_for_status()
+    client.delete(f"/files{path}").raise_for_status()
+    put(client, path, "Novak")
+    navigate(page, "")
+    row = page.get_by_role("listitem").filter(has_text=f"{path} is not the file or folder")
+    expect(row).to_be_visible()
+    check_layout(page, "overview-suspended")
+    row.get_by_role("button", name="Resume").click()
+    expect(row).to_have_count(0)
+    suspensions = client.get("/auth/suspensions").json()["suspensions"]
+    assert path not in [suspension["path"] for suspension in suspensions]

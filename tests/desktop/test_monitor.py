@@ -10,9 +10,10 @@ from aeorsync.cli.run import run
 from aeorsync.config.folder_list import user_pauses
 from aeorsync.config.settings import Exit
 from aeorsync.desktop import entries, instance
-from aeorsync.desktop.alerts import DAY_MS, Notification
+from aeorsync.desktop.alerts import DAY_MS, Notification, suspension_alerts
 from aeorsync.desktop.key_expiry import KeyExpiries
 from aeorsync.desktop.monitor import Command, Monitor
+from aeorsync.desktop.node_queries import NodeQueries, fetch_suspensions
 from tests.support.desktop_alerts import PAUSED, folder
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -128,3 +129,19 @@ def test_the_menu_labels_of_folders_are_distinct_and_free_of_markup(notes: Path)
     labels = dict(monitor.summary.folders)
     assert list(labels.values()) == paths
     assert not set("".join(labels)) & set("<>&_")
+
+
+def test_a_suspended_link_raises_one_alert_however_many_folders_are_synced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with NodeProcess(tmp_path / "data") as node, node.client() as client:
+        node.put("/notes/invoice", b"Miller")
+        node.post("/auth/keys", public_link={"path": "/notes/invoice"})
+        client.delete("/files/notes/invoice").raise_for_status()
+        node.put("/notes/invoice", b"Novak")
+        monkeypatch.setenv("AEORSYNC_KEY", node.key)
+        folders = [folder(name=name, url=node.url) for name in ("notes", "photos")]
+        queries = NodeQueries(fetch_suspensions, DAY_MS)
+        wait_until(lambda: len(queries.update(folders, DAY_MS)) == len(folders))
+        [alert] = suspension_alerts(queries.update(folders, DAY_MS))
+    assert "/notes/invoice" in str(alert)

@@ -265,3 +265,13 @@ def test_locating_tells_nothing_about_a_hidden_path(call, may_see):
         "POST", "/sync/locate", json=request, headers=Holder(call, {may_see: READ}, []).headers
     )
     assert reply == {"items": {"/from/file": {"state": "gone"}}}
+
+
+def test_a_restore_after_ransomware_has_renamed_a_shared_file_keeps_the_grant(call):
+    put(call, "/docs/menu")
+    guest = Holder(call, {"/docs/menu": READ}, ["/docs/menu"])
+    before = now(call)
+    put(call, "/docs/menu", text="encrypted")
+    move(call, "/docs/menu", "/docs/menu.locked")
+    call.json("POST", "/versions/restore/docs", json={"at": before})
+    assert (guest.read("/docs/menu"), suspensions(call)) == ("/docs/menu", [])

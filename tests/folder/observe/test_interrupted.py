@@ -385,3 +385,27 @@ def test_the_rename_of_a_directory_waits_until_a_lagging_node_has_received_it(
     b.sync()
     assert b.texts.keys() == {"other", "miller/contract", "client/offer"}
     assert (visit("contract"), visit("offer")) == ("client/contract", None)
+
+
+@pytest.mark.parametrize("name", ["contract", "new"])
+def test_a_write_that_crosses_an_archiving_is_not_served_by_the_new_folders_link(
+    a: Person, b: Person, nodes: Nodes, name: str
+) -> None:
+    a.node, b.node = nodes
+    a.consistency = b.consistency = "eventual"
+    a.create_files("client/contract")
+    a.sync()
+    await_idle(*nodes)
+    b.sync()
+    pause(*nodes, is_paused=True)
+    a.move("client", "miller")
+    a.write("client/offer", "for Novak")
+    a.sync()
+    visit = create_public_link(a, "client")
+    b.write(f"client/{name}", "for Miller")
+    b.sync()
+    pause(*nodes, is_paused=False)
+    await_idle(*nodes)
+    a.sync()
+    assert visit(name) is None
+    assert "for Miller" in a.all_contents
