@@ -156,7 +156,7 @@ class Namespace:
     ) -> None:
         moves = {file: new_path + file[len(path) :] for file in online}
         context = await self._on_demand.new_context()
-        is_whole = path not in moves and await mounted.send_rename(context, path, new_path)
+        is_whole = await mounted.send_rename(context, path, new_path, is_file=path in moves)
         if not is_whole:
             await self._move_on_server(path, new_path, moves)
         async with self._overlay.changing(holds_gate=True):

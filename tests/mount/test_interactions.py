@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+import httpx
 import pytest
 
 from aeorsync.core.versions import Kind
@@ -17,6 +18,7 @@ from aeorsync.folder.model import remote
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.wire.limits import MIB
 from tests.mount.places import PASSPHRASE, Place, files_in, names_in, place_on
+from tests.support.api.public_links import CURL
 from tests.support.idle import await_idle
 from tests.support.mounted import copy_data
 from tests.support.nodes import NodeProcess, pair, pause, wait_until
@@ -305,3 +307,19 @@ def test_what_is_removed_during_the_download_of_a_pin_stays_removed(place, remov
     assert place.is_local("d/b")
     assert not (top / removed).exists()
     assert place.remote_files() == files_in(top) == {"d/b": b"kept"}
+
+
+def test_a_rename_in_a_mount_moves_conflicts_and_links_and_downloads_nothing(place):
+    place.put("client/plan", b"first")
+    place.server.put(f"{place.root}/client/plan", b"second", base="")
+    top = place.start({"client/photo": b"photo"})
+    link = place.node.post("/auth/keys", public_link={"path": f"{place.root}/client"})
+    (top / "client").rename(top / "miller")
+    (top / "miller/plan").rename(top / "miller/final")
+    await_idle(place.mount)
+    assert place.remote_files().keys() == {"miller/final", "miller/photo"}
+    conflicts = [conflict.path for conflict in place.server.conflicts()]
+    assert [path for path in conflicts if place.root in path] == [f"{place.root}/miller/final"]
+    address = f"{place.node.url}/s/{link['url'].rpartition('/')[2]}/photo"
+    assert httpx.get(address, headers=CURL, trust_env=False).content == b"photo"
+    assert not place.is_local("miller/photo")

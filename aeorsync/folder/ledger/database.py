@@ -117,10 +117,11 @@ CREATE TABLE IF NOT EXISTS items (
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS displaced_items ON items (path) WHERE created IS NOT reported;
 CREATE TABLE IF NOT EXISTS moves (
-    target  TEXT NOT NULL,
-    source  TEXT NOT NULL,
-    created INTEGER NOT NULL,
-    day     INTEGER NOT NULL,
+    target     TEXT NOT NULL,
+    source     TEXT NOT NULL,
+    created    INTEGER NOT NULL,
+    arrived_as INTEGER NOT NULL,
+    day        INTEGER NOT NULL,
     PRIMARY KEY (target, source, created)
 ) WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS moves_by_day ON moves (day);

@@ -4,7 +4,7 @@
     -----    -----------   -------
     items    path          ``created``: the identity of the item that this folder has there
                            ``reported``: that of the item which the server last reported there
-    moves    recent move   the new path, the old path, the identity there, and the day
+    moves    recent move   both paths, the identities there, and the day
 
 A path whose two identities differ is *displaced*: its item was moved, deleted or replaced on the
 server. The synced path itself is the empty path. Older clients ignore both tables. If they leave a
@@ -30,11 +30,12 @@ class Identities(NamedTuple):
 
 
 class RememberedMove(NamedTuple):
-    """A move that the server has made or accepted."""
+    """A move that the server has made or accepted, and the item's identities before and after."""
 
     target: str
     source: str
     created: int
+    arrived_as: int
 
 
 class ItemRecords:
@@ -115,9 +116,9 @@ class ItemRecords:
                     "DELETE FROM moves WHERE day < ?", [(day - _MOVE_RETENTION_DAYS,)]
                 )
                 rows = [(*move, day) for move in moves]
-                self._file.write("INSERT OR REPLACE INTO moves VALUES (?,?,?,?)", rows)
+                self._file.write("INSERT OR REPLACE INTO moves VALUES (?,?,?,?,?)", rows)
 
     def remembered_moves(self) -> list[RememberedMove]:
         """Return the remembered moves."""
-        rows = self._file.select("SELECT target, source, created FROM moves")
+        rows = self._file.select("SELECT target, source, created, arrived_as FROM moves")
         return [RememberedMove(*row) for row in rows]

@@ -308,9 +308,9 @@ class Follower:
 
     def _remember_moves(self) -> None:
         moves = [
-            RememberedMove(target, path, self._displaced[path][0])
+            RememberedMove(target, path, self._displaced[path][0], arrived_as)
             for path, target in self._targets.items()
-            if target != path
+            if target != path and (arrived_as := self._locations[path].created) is not None
         ]
         self._ledger.items.remember_moves(moves, self._context.began_ns)
 

@@ -1,7 +1,8 @@
-"""Renames a directory with online-only files as a whole, while a program waits in a mount.
+"""Renames a directory with online-only files, or such a file in conflict, as a whole.
 
-The caller holds `MountBridge.pass_lock`. It calls `send_rename`, renames the backing directory,
-and then calls `record_rename`. After a failure in between, the next pass finishes the move.
+A program waits in the mount. The caller holds `MountBridge.pass_lock`. It calls `send_rename`,
+renames the backing entry, and then calls `record_rename`. After a failure in between, the next
+pass finishes the move.
 """
 
 import asyncio
@@ -9,6 +10,7 @@ from functools import partial
 from typing import Final
 
 from aeorsync.client.calls.changes import diff_pages
+from aeorsync.core.temporary_names import is_in_trash, is_temporary
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.remote import RemoteScope
@@ -20,8 +22,11 @@ from aeorsync.wire.sync import DiffReply
 _TIMEOUT_S: Final = 600.0
 
 
-async def send_rename(context: PassContext, path: str, new_path: str) -> bool:
-    """Move a directory on the server, and store its listing. Return False if that is refused."""
+async def send_rename(context: PassContext, path: str, new_path: str, *, is_file: bool) -> bool:
+    """Move an item on the server, and store its listing.
+
+    Return False if that is refused, or if it is a file that has only one version to move.
+    """
     ledger, scope = context.ledger, context.scope
 
     def store(page: DiffReply) -> None:
@@ -31,7 +36,11 @@ async def send_rename(context: PassContext, path: str, new_path: str) -> bool:
             ledger.items.report(remote.read_identities(page, scope, with_files=False))
 
     async with asyncio.timeout(_TIMEOUT_S):
-        if not await requests.send_renames(context, {path: new_path}, set()):
+        if is_file:
+            is_moved = await _move_conflict(context, path, new_path)
+        else:
+            is_moved = bool(await requests.send_renames(context, {path: new_path}, set()))
+        if not is_moved:
             return False
         globs = RemoteScope(scope.absolute(new_path)).globs
         async for page in diff_pages(partial(context.server.diff, omit_chunks=True), None, globs):
@@ -39,8 +48,20 @@ async def send_rename(context: PassContext, path: str, new_path: str) -> bool:
     return True
 
 
+async def _move_conflict(context: PassContext, path: str, new_path: str) -> bool:
+    """Move a file on the server if it is in conflict. The mount shows no copies of such a file."""
+    if is_temporary(new_path) or is_in_trash(new_path) or not context.ledger.journal.knows_items:
+        return False
+    globs = RemoteScope(context.scope.absolute(path)).globs
+    async for page in diff_pages(partial(context.server.diff, omit_chunks=True), None, globs):
+        for file in page.changes.files_added:
+            if file.losers and file.created is not None:
+                return await requests.send_rename(context, path, file.created, new_path)
+    return False
+
+
 async def record_rename(context: PassContext, path: str, new_path: str) -> None:
-    """Move the records of a directory that has its new name on both sides."""
+    """Move the records of an item that has its new name on both sides."""
     items = context.ledger.items
 
     def mark_as_moved() -> dict[str, int]:

@@ -6,7 +6,7 @@ waits, because the item would get a second identity.
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from aeorsync.folder.context import PassContext
@@ -67,40 +67,35 @@ def find_moves_of_deleted(
 
 def find_repeated_moves(ledger: Ledger, plan: Plan) -> dict[str, str]:
     """Return the old path of each upload whose move the server lacks, by new path. Blocking."""
-    moves = ledger.items.remembered_moves()
-    if not moves:
-        return {}
     by_target: defaultdict[str, list[RememberedMove]] = defaultdict(list)
-    for move in moves:
+    for move in ledger.items.remembered_moves():
         by_target[move.target].append(move)
-    known = ledger.items.at({move.source for move in moves})
-    lost = {
-        move for move in moves if known.get(move.source, Identities()).reported == move.created
-    }
-    displaced = ledger.items.displaced()
+    displaced = ledger.items.displaced() if by_target else {}
     repeated: dict[str, str] = {}
-    for upload in plan.uploads if lost else ():
-        if upload.path in displaced and displaced[upload.path][1] is None:
-            earlier = [
-                path for path, move in _earlier_paths(upload.path, by_target) if move in lost
-            ]
-            on_server = ledger.items.at(earlier)
-            if source := next(
-                (p for p in earlier if on_server.get(p, Identities()).reported), None
-            ):
-                repeated[upload.path] = source
+    for path in (upload.path for upload in plan.uploads if upload.path in displaced):
+        earlier = _earlier_references(path, displaced[path][0], by_target)
+        on_server = ledger.items.at(source for source, _ in earlier)
+        for source, created in earlier:
+            if source != path and on_server.get(source, Identities()).reported == created:
+                repeated[path] = source
+                break
     return repeated
 
 
-def _earlier_paths(
-    path: str, by_target: Mapping[str, list[RememberedMove]]
-) -> Iterator[tuple[str, RememberedMove]]:
-    """Yield the paths that an entry had, each with the move of it or its directory from there."""
-    paths = [path]
-    for later in paths:  # the list grows
-        for target in local.path_and_ancestors(later):
-            for move in by_target.get(target, ()):
-                earlier = move.source + later[len(target) :]
-                yield earlier, move
-                if earlier not in paths and len(paths) < _MAX_EARLIER_PATHS:
-                    paths.append(earlier)
+def _earlier_references(
+    path: str, created: int, by_target: Mapping[str, list[RememberedMove]]
+) -> list[tuple[str, int]]:
+    """Return the paths that an item may have had, each with its identity there, latest first."""
+    references = [(path, created)]
+    for later, identity in references:  # the list grows
+        own = by_target.get(later, ())
+        earlier = [(move.source, move.created) for move in own if move.arrived_as == identity]
+        # An entry that moves with its directory keeps its identity, or has a move of its own.
+        earlier = earlier or [
+            (move.source + later[len(directory) :], identity)
+            for directory in local.path_and_ancestors(local.parent(later))
+            for move in by_target.get(directory, ())
+        ]
+        if len(references) < _MAX_EARLIER_PATHS:
+            references += [reference for reference in earlier if reference not in references]
+    return references[1:]

@@ -16,7 +16,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 
 from aeorsync.core import temporary_names
-from aeorsync.core.versions import Kind
+from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.directory_ids import UNKNOWN, is_comparable, stored_directory_id
@@ -28,7 +28,7 @@ from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.remote import RemoteScope, is_folder
 from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.runtime.system import files
-from aeorsync.wire.blobs import CommitOrigin
+from aeorsync.wire.blobs import CommitOrigin, CommitReply
 
 _MAX_DUPLICATES: Final = 100
 """Maximum number of files with equal content that are searched for a renamed file."""
@@ -69,16 +69,20 @@ class UploadOrigins:
             found.append(CommitOrigin(path=scope.absolute(path), source=was_at, base=base))
         return found
 
-    def record_committed(self, context: PassContext, paths: Collection[str]) -> None:
+    def record_committed(
+        self, context: PassContext, paths: Collection[str], reply: CommitReply
+    ) -> None:
         """Record that the server has the origins of some paths. Blocking."""
         sources = {path: source.path for path in paths if (source := self._sources.pop(path))}
         if ids := {path: self._ids[path] for path in paths if path in self._ids}:
             directory_ids.store_ids(context.ledger, ids)
         known = context.ledger.items.at(sources.values())
+        assigned = reply.created or {}
         moves = [
-            RememberedMove(path, source, created)
+            RememberedMove(path, source, created, arrived_as)
             for path, source in sources.items()
             if (created := known.get(source, Identities()).created) is not None
+            if 0 < (arrived_as := assigned.get(context.scope.absolute(path), 0)) < MAX_SIZE
         ]
         context.ledger.items.remember_moves(moves, context.began_ns)
 

@@ -401,7 +401,9 @@ class _Push:
                 await self._wait_until_recorded()
                 self._expectations.update(reply)
                 if stated:
-                    await blocking.run(self._origins.record_committed, self._context, stated)
+                    await blocking.run(
+                        self._origins.record_committed, self._context, stated, reply
+                    )
                 recording = self._record_and_report(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
                 return

@@ -72,6 +72,8 @@ class ItemModel:
     Attributes:
         ended: The contents that someone has replaced or deleted.
         deleted: The items that were ever deleted, or merged with another one of their name.
+        copied: The files that arrived as copies, which their own denials do not cover. These are
+            the limits in ``docs/promises.md``.
         is_disrupted: Whether nodes were separated or restored since all last synced.
     """
 
@@ -80,11 +82,13 @@ class ItemModel:
         self.audiences: list[Audience] = []
         self.ended: set[str] = set()
         self.deleted: set[str] = set()
+        self.copied: set[str] = set()
         self.is_disrupted = False
         self._merged: dict[str, set[str]] = {}
         self._successors: dict[str, set[str]] = {}
         self._actors: set[str] = set()
         self._blocked: set[str] = set()  # moved to a name that a laptop may still have in use
+        self._orphans: set[str] = set()  # found in a directory without a marker
         self._vanished: dict[str, str] = {}  # the files that laptops have deleted, and who did
 
     # Actions
@@ -122,8 +126,11 @@ class ItemModel:
         self.ended.update(seen)
         self.deleted |= {inner for inner in self.tree.places if item in self._containers(inner)}
 
-    def vanish(self, who: str, item: str) -> None:
+    def vanish(self, who: str, item: str, *, is_copied: bool = False) -> None:
         """A file has left a disk. Another one under its name looks like a save of it."""
+        if is_copied:
+            self.copied.add(item)
+            self.deleted.add(item)
         self._vanished[item] = who
         names = {(place.parent, place.name) for place in self.tree.places[item]}
         for other, place in self._all_places():
@@ -162,6 +169,8 @@ class ItemModel:
     # Checks
 
     def check_seen(self, audience: Audience, seen: Collection[str], how: str) -> None:
+        if audience.kind == "denial" and audience.item in self.copied:
+            return
         if leaked := sorted(set(seen) - audience.allowed):
             who = f"the {audience.kind} of {audience.item}"
             raise InvariantError("secrecy", audience.kind, f"{who} shows {leaked} {how}")
@@ -174,10 +183,12 @@ class ItemModel:
         places: dict[str, list[Place]] = {ROOT: []}
         for item, directory, name in _locations(files):
             parents = markers.get(directory, [])
-            self._check_place(item, parents, name, directory)
+            if parents or item not in self._orphans:
+                self._check_place(item, parents, name, directory)
             places.setdefault(item, []).extend(Place(parent, name) for parent in parents)
             if not parents:  # its directory was deleted; it stays where that one was
                 places[item] += self.tree.places[item]
+                self._orphans.add(item)
         for items in markers.values():  # directories that were merged stay together
             for item in items[1:] if len(items) > 1 else ():
                 self._merged.setdefault(item, set()).add(items[0])

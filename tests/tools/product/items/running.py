@@ -125,7 +125,7 @@ class _Run:
         self.is_partitioned = False
         self.moment: tuple[int, Tree] | None = None
         self.backup: tuple[Tree, set[Audience]] | None = None
-        self.unsent_renames: defaultdict[str, set[str]] = defaultdict(set)  # items, by laptop
+        self.unsent: defaultdict[str, set[tuple[str, str]]] = defaultdict(set)  # by laptop
         self.excused: dict[Audience, str] = {}  # the disruption that a share has been through
 
     def run(self, length: int) -> None:
@@ -170,7 +170,7 @@ class _Run:
             (file["path"], self.texts[version["content_hash"]])
             for file in files
             for version in (file, *(file.get("losers", ()) if with_losers else ()))
-            if version["content_hash"]
+            if version.get("content_hash")
         ]
 
     def _request(
@@ -186,14 +186,8 @@ class _Run:
     def _write(self, who: str, path: str, text: str, replaced: str | None = None) -> None:
         is_new_file = who != "console" and self.rng.random() < 0.5
         ended = [] if replaced is None else [replaced]
-        if is_new_file and item_of(text) in self.unsent_renames[who]:
-            # Nothing on the disk connects it with the old path; see docs/promises.md.
-            name = path.rpartition("/")[2]
-            self.model.delete(who, item_of(text), name, ended)
-            self.model.vanish(who, item_of(text))
-            text = f"F{next(self.numbers)} v0"
-            self._log(f"  that save makes it {text}")
-            self.model.put(who, item_of(text), self._parent_item(who, path), name)
+        if is_new_file and replaced is not None:
+            self._note_unsent(who, item_of(text), "replaced")
         self.texts[content_hash(text.encode()).hex()] = text
         if who == "console":  # it replaces all versions of a conflict
             ended += self._versions_at(path)
@@ -205,6 +199,12 @@ class _Run:
             saved.write_text(text)
             saved.replace(file)
         self.model.write(who, text, ended)
+
+    def _note_unsent(self, who: str, item: str, action: str) -> None:
+        """A file that is renamed and replaced between two syncs looks like a copy to a client."""
+        self.unsent[who].add((item, action))
+        if {(item, "renamed"), (item, "replaced")} <= self.unsent[who]:
+            self.model.vanish(who, item, is_copied=True)
 
     def _versions_at(self, path: str) -> list[str]:
         listed = self._list(self.nodes[0], self.nodes[0].key)
@@ -225,12 +225,17 @@ class _Run:
     def _move(self, who: str, items: list[str], path: str, to: str) -> None:
         self._log(f"{who} moves {'+'.join(items)} from {path} to {to}")
         parent = self._parent_item(who, to)
+        if who == "old":  # it uploads conflict copies as new files
+            inside = {at: text for at, text in self._files(who).items() if at.startswith(path)}
+            self.model.copied |= {
+                item_of(text) for at, text in inside.items() if "(conflict" in at
+            }
         if who == "console":
             self._console("PATCH", f"/files{self.top}/{path}", json={"to": f"{self.top}/{to}"})
         else:
             (self.base / who / "folder" / path).rename(self.base / who / "folder" / to)
-        self.unsent_renames[who].update(items)
         for item in items:
+            self._note_unsent(who, item, "renamed")
             self.model.leave(item, path.rpartition("/")[2])
             self.model.put(who, item, parent, to.rpartition("/")[2])
 
@@ -308,7 +313,7 @@ class _Run:
 
     def _sync(self, who: str) -> int:
         """Sync a laptop, and return how many changes that made."""
-        self.unsent_renames.pop(who, None)
+        self.unsent.pop(who, None)
         if who == "old":
             self._sync_released()
             changes = 0
