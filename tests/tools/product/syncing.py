@@ -139,6 +139,10 @@ def _judge(
     server, disk = world.observe(laptop.node), laptop.tree()
     on_server, on_disk = versions_in(server), versions_in(disk)
     anywhere = hashes_of(on_server | on_disk)
+    # A rename takes along the edit with which someone else has replaced the renamed version.
+    anywhere |= hashes_of(laptop.removed & model.acknowledged) - hashes_of(
+        versions_in(server_before)
+    )
     if lost := {
         one for one in new if one[0] not in anywhere and not world.is_overruled(laptop.node, one)
     }:

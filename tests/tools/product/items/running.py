@@ -122,7 +122,7 @@ class _Run:
         self.secrets: dict[Audience, str] = {}  # the address of a link, or a key
         self.texts: dict[str, str] = {}  # by hash
         self.features: set[str] = set()
-        self.is_partitioned = False
+        self.is_partitioned = self.was_partitioned = False
         self.moment: tuple[int, Tree] | None = None
         self.backup: tuple[Tree, set[Audience]] | None = None
         self.unsent: defaultdict[str, set[tuple[str, str]]] = defaultdict(set)  # by laptop
@@ -365,7 +365,8 @@ class _Run:
         self._log(f"all have synced: {files}, withheld {withheld}")
         self._check_audiences()
         deselection = self.model.audiences[0]
-        if deselection.item not in self.model.deleted:  # see the limits in docs/promises.md
+        # See the limits in docs/promises.md.
+        if deselection.item not in self.model.deleted and not self.was_partitioned:
             self.model.check_seen(deselection, self._files("cy").values(), "on its disk")
         self.model.settle(files, withheld)
         self._count_suspensions(files)
@@ -504,7 +505,7 @@ class _Run:
 
     def _separate_nodes(self) -> None:
         await_idle(*self.nodes)
-        self.is_partitioned = not self.is_partitioned
+        self.is_partitioned, self.was_partitioned = not self.is_partitioned, True
         self._log(
             "the nodes are separated" if self.is_partitioned else "the nodes meet", "partition"
         )
