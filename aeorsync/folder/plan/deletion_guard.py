@@ -294,6 +294,9 @@ class DeletionGuard:
             )
         state.total = self._count_synced_files() - len(regenerable)
         routine = moves.keys() | regenerable
+        if self._context.stats.moved:  # `stages.follow` may have found held files at new paths
+            settled = state.held.waiting.intersection(self._context.stats.synced_paths)
+            routine |= settled - self._ledger.synced_states(settled).keys()
         earlier = recent.deletions(side, young_since_ms=self._now_ms - _YOUNG_DELETION_WINDOW_MS)
         return SideFacts(
             planned=[
