@@ -219,7 +219,8 @@ def test_a_widened_mode_is_not_sent_to_an_older_node(
     config = SyncCalls.blob_config
 
     async def of_older_node(self: SyncCalls) -> ConfigReply:
-        return replace(await config(self), exact_modes=False, items=False)
+        self._config = replace(await config(self), exact_modes=False, items=False)
+        return self._config
 
     share_private(a, b)
     monkeypatch.setattr(SyncCalls, "blob_config", of_older_node)
