@@ -140,6 +140,7 @@ class Editor:
             return
         (self._root / target).parent.mkdir(parents=True, exist_ok=True)
         if move_new(self._root / source, self._root / target):
+            self._model.moved(source, target)
             self._arrived(target, came_from=source)
 
     def rename_folder(self) -> None:
@@ -153,8 +154,7 @@ class Editor:
             self._note(f"rename folder {source} -> {target}")
             for path, leaf in walk(self._root / target).items():
                 if leaf.content and TEMP_PREFIX not in path:
-                    self._taken(leaf.content, f"{source}/{path}")
-                    self._born(leaf.content, f"{target}/{path}")
+                    self._carried(leaf.content, f"{source}/{path}", f"{target}/{path}")
 
     def delete_folder(self) -> None:
         """Delete a folder with all that is in it."""
@@ -216,8 +216,7 @@ class Editor:
                 self._arrived(aside, came_from=path)
             for inner, leaf in walk(self._root / aside).items():
                 if leaf.content and TEMP_PREFIX not in inner:
-                    self._taken(leaf.content, f"{path}/{inner}")
-                    self._born(leaf.content, f"{aside}/{inner}")
+                    self._carried(leaf.content, f"{path}/{inner}", f"{aside}/{inner}")
 
     def swept(self) -> None:
         """Tell the model what arrived in folders after they were thrown away.
@@ -315,8 +314,12 @@ class Editor:
         leaf = leaf_at(self._root / target)
         self._note(f"rename {came_from} -> {target} {leaf}")
         if leaf is not None and leaf.content:
-            self._taken(leaf.content, came_from)
-            self._born(leaf.content, target)
+            self._carried(leaf.content, came_from, target)
+
+    def _carried(self, content: str, source: str, target: str) -> None:
+        self._taken(content, source)
+        self._born(content, target)
+        self._model.carried(content, original_of(source), original_of(target))
 
     def _born(self, content: str, path: str) -> None:
         self._model.born(content, original_of(path))

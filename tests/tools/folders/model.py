@@ -10,7 +10,8 @@ content that it overwrites, deletes or moves away. Once all folders are idle:
 
 Concurrent changes to one path have no order, so the model does not check cases with two valid
 outcomes. Content may be present or absent if it was written twice at one path, or if someone
-changed its modification time or mode.
+changed its modification time or mode. Edits and deletions follow a concurrent rename, so content
+that someone overwrote or deleted at one path need not stay where someone else has moved it.
 """
 
 import re
@@ -34,6 +35,8 @@ class Model:
     touched: set[Instance] = field(default_factory=set)
     known: set[str] = field(default_factory=lambda: {EMPTY})
     moves: list[tuple[str, str]] = field(default_factory=list)
+    removals: Counter[Instance] = field(default_factory=Counter)  # the ends that were no moves
+    sources: dict[Instance, str] = field(default_factory=dict)
     log: deque[str] = field(default_factory=lambda: deque(maxlen=20_000))
     began: float = field(default_factory=time.monotonic)
 
@@ -57,6 +60,21 @@ class Model:
         """Somebody who saw a content at a path overwrote it, deleted it or moved it away."""
         self.note("  ", f"ended: {content} at {path}")
         self.alive.discard((content, path))
+        self.removals[content, path] += 1
+        if not self.births[content, path]:  # it has followed a rename to this path
+            self.alive -= {(content, earlier) for earlier in self._earlier_paths(path)}
+            self.touched |= {(content, earlier) for earlier in self._earlier_paths(path)}
+
+    def carried(self, content: str, source: str, target: str) -> None:
+        """The last end of a content was a move to another path."""
+        self.removals[content, source] -= 1
+        self.sources[content, target] = source
+
+    def _was_removed_before_a_move(self, content: str, path: str) -> bool:
+        earlier = [path]
+        while (source := self.sources.get((content, earlier[-1]))) and source not in earlier:
+            earlier.append(source)
+        return any(self.removals[content, source] > 0 for source in earlier[1:])
 
     def touch(self, content: str, path: str) -> None:
         """Somebody changed times or bits of it."""
@@ -64,7 +82,7 @@ class Model:
         self.touched.add((content, path))
 
     def moved(self, source: str, target: str) -> None:
-        """A folder got another name; what arrives in it meanwhile arrives under that."""
+        """A file or folder got another name; what arrives in it meanwhile arrives under that."""
         self.moves.append((source, target))
 
     def wrong(self, seen: Seen) -> list[str]:
@@ -75,6 +93,7 @@ class Model:
         copies = [(content, path) for path, some in seen.copies.items() for content in some]
         present = {content for content, _ in places} | {content for content, _ in copies}
         lost = {(c, p) for c, p in self.alive if c not in present}
+        lost = {instance for instance in lost if not self._was_removed_before_a_move(*instance)}
         return [
             *(f"lost: {content} of {path}" for content, path in sorted(lost)),
             *(f"foreign bytes: {c} at {p}" for c, p in places + copies if c not in self.known),
@@ -118,20 +137,18 @@ class Model:
 
     def _may_be_at(self, content: str, path: str) -> bool:
         """Whether it was written there, or in a folder that was there before it was renamed."""
-        if content == EMPTY:
-            return True
-        seen: set[str] = set()
-        waiting = [path]
-        while waiting:
-            at = waiting.pop()
-            # What looks like a copy may be a file of its own by now, with copies of its own.
-            if self.births[content, at] or self.births[content, original_of(at)]:
-                return True
-            seen.add(at)
+        # What looks like a copy may be a file of its own by now, with copies of its own.
+        return content == EMPTY or any(
+            self.births[content, at] or self.births[content, original_of(at)]
+            for at in self._earlier_paths(path)
+        )
+
+    def _earlier_paths(self, path: str) -> list[str]:
+        """Return a path, and those from which renames lead to it."""
+        paths = [path]
+        for later in paths:  # the list grows
             for source, target in self.moves:
-                if at.startswith(f"{target}/"):
-                    before = source + at[len(target) :]
-                    if before not in seen:
-                        seen.add(before)
-                        waiting.append(before)
-        return False
+                before = source + later[len(target) :]
+                if f"{later}/".startswith(f"{target}/") and before not in paths:
+                    paths.append(before)
+        return paths
