@@ -135,7 +135,7 @@ def rename_all(context: PassContext, renames: list[Rename]) -> None:
             above = list(local.path_and_ancestors(rename.target))
             in_the_way = [by_disk_path[path] for path in above if path in by_disk_path]
             blockers += in_the_way
-            is_carried = any(path in by_disk_path for path in _ancestors(rename.disk_path))
+            is_carried = any(p in by_disk_path for p in local.ancestor_folders([rename.disk_path]))
             if not (in_the_way or is_carried or targets.intersection(above[1:])):
                 ready.append(rename)
         failed.update(r for r in ready if not _rename(context, r, r.target, renames))
@@ -148,10 +148,6 @@ def rename_all(context: PassContext, renames: list[Rename]) -> None:
     for rename, path in reversed(parked):
         if rename.disk_path != rename.target:
             _rename(context, rename, path, renames)
-
-
-def _ancestors(path: str) -> Iterator[str]:
-    return local.path_and_ancestors(local.parent(path))
 
 
 def _rename(context: PassContext, rename: Rename, to: str, renames: list[Rename]) -> bool:
@@ -177,7 +173,7 @@ def _rename(context: PassContext, rename: Rename, to: str, renames: list[Rename]
 
 def _make_parents(context: PassContext, path: str) -> None:
     """Create the missing directories above a path, with the permissions that the server has."""
-    for parent in sorted(_ancestors(path)):
+    for parent in sorted(local.ancestor_folders([path])):
         if context.root.fingerprint(parent) != FOLDER_FINGERPRINT:
             state = remote.decode(context.ledger.pending_at(parent) or b"")
             with context.root.open_parent(parent) as (folder, name):

@@ -25,7 +25,6 @@ from typing import Final
 
 from aeorsync.core import temporary_names
 from aeorsync.core.hashing import content_hash
-from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Content, Kind, Vector, Version
 from aeorsync.storage.commit.draft import Draft
@@ -43,7 +42,7 @@ _AHEAD_MS: Final = 1_000
 
 def new_identity(draft: Draft, path: TreePath) -> int:
     """Return the identity for an entry created at a path now."""
-    last = _winning_version(draft, path)
+    last = move_records.winning_version(draft, to_key(path))
     is_taken = last is not None and 0 <= last.created - draft.now_ms < _AHEAD_MS
     return last.created + 1 if last is not None and is_taken else draft.now_ms
 
@@ -59,7 +58,7 @@ def find_saved_file(
     draft: Draft, source: TreePath, version: Version, target: TreePath
 ) -> Version | None:
     """Return the file that a move of ``version`` saves; None if the move is a rename."""
-    there = _winning_version(draft, target)
+    there = move_records.winning_version(draft, to_key(target))
     if there is None or not version.kind == there.kind == Kind.FILE:
         return None
     is_temporary = temporary_names.is_temporary_for(source, target)
@@ -133,7 +132,7 @@ def forward_restored(draft: Draft, restored: Iterable[tuple[TreePath, TreePath]]
     ``restored`` has each restored path, and the path from whose history its state was taken.
     """
     for path, source in restored:
-        winner = _winning_version(draft, path)
+        winner = move_records.winning_version(draft, to_key(path))
         if winner is None or winner.deleted:
             continue
         location = items.locate(draft.view, Reference(source, winner.created))
@@ -174,15 +173,9 @@ def _write_record(draft: Draft, key: bytes | None, state: PathState) -> None:
         draft.write_leading_tombstone(key, state)
 
 
-def _winning_version(draft: Draft, path: TreePath) -> Version | None:
-    """Return the winning version at a path, which may be a tombstone."""
-    entry = draft.entry(to_key(path))
-    return None if entry is None else visible_versions(entry).winner
-
-
 def _recent_tombstone(draft: Draft, path: TreePath) -> Version | None:
     """Return the tombstone of a file that this key deleted or moved within `SAVE_WINDOW_MS`."""
-    tombstone = _winning_version(draft, path)
+    tombstone = move_records.winning_version(draft, to_key(path))
     if tombstone is None or not tombstone.deleted or tombstone.kind != Kind.FILE:
         return None
     is_recent = abs(draft.now_ms - tombstone.updated) <= SAVE_WINDOW_MS

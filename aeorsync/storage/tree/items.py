@@ -15,7 +15,6 @@ from enum import Enum, auto
 from typing import Final, NamedTuple, Protocol
 
 from aeorsync.core import temporary_names
-from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Entry, Version
 from aeorsync.storage.tree import move_records
@@ -76,7 +75,7 @@ def forwarding_key(reference: Reference) -> bytes | None:
 
 def forwarding_record(tree: TreeReader, reference: Reference) -> Version | None:
     """Return the winning version of an item's forwarding record."""
-    return _winner(tree, forwarding_key(reference))
+    return move_records.winning_version(tree, forwarding_key(reference))
 
 
 def live_identities(entry: Entry | None) -> set[int]:
@@ -87,7 +86,7 @@ def live_identities(entry: Entry | None) -> set[int]:
 
 def identity_at(tree: TreeReader, path: TreePath) -> int | None:
     """Return the identity of the item that readers see at a path, or None if there is none."""
-    winner = _winner(tree, to_key(path))
+    winner = move_records.winning_version(tree, to_key(path))
     if winner is not None and not winner.deleted:
         return winner.created
     return IMPLICIT if tree.has_inside(to_key(path)) else None
@@ -153,7 +152,9 @@ def _hop_of_older_node(tree: TreeReader, reference: Reference) -> _Hop | None:
     move = move_records.moved_to(tree, reference.path)
     if move is not None and move.source_created == reference.created:
         return _Hop(Reference(move.target, move.target_created), move.when_ms, move.is_file)
-    record = _winner(tree, move_records.record_key(reference.path, move_records.TO))
+    record = move_records.winning_version(
+        tree, move_records.record_key(reference.path, move_records.TO)
+    )
     if record is None or record.created != reference.created or not record.target.startswith("/"):
         return None
     return _Hop(_target_of(record), record.updated, is_file=True)
@@ -180,8 +181,3 @@ def _fate(tree: TreeReader, reference: Reference) -> Fate:
 
 def _target_of(record: Version) -> Reference:
     return Reference(TreePath(record.target), record.mtime // move_records.NS_PER_MS)
-
-
-def _winner(tree: TreeReader, key: bytes | None) -> Version | None:
-    entry = None if key is None else tree.entry(key)
-    return None if entry is None else visible_versions(entry).winner

@@ -90,14 +90,14 @@ def moves_into(view: View, path: TreePath) -> Iterator[Move]:
 
 def moved_to(entries: EntryReader, path: TreePath) -> Move | None:
     """Return the move that left a tombstone at a path; None if it is live or was deleted."""
-    gone = _winning_version(entries, to_key(path))
+    gone = winning_version(entries, to_key(path))
     if gone is None or not gone.deleted or gone.is_purge:
         return None
     for record, other, is_own in _list_move_records(entries, path, TO):
         if is_own and record.created != gone.created:
             continue
         created = record.mtime // NS_PER_MS if is_own else gone.created
-        there = _winning_version(entries, to_key(other))
+        there = winning_version(entries, to_key(other))
         if there is None or there.created != created or there.is_purge:
             continue
         if there.deleted:
@@ -170,13 +170,14 @@ def _list_move_records(
         if one == ROOT:
             break
         key = record_key(one, name)
-        record = None if key is None else _winning_version(entries, key)
+        record = None if key is None else winning_version(entries, key)
         if record is not None and record.target.startswith("/"):
             found.append((record, TreePath(record.target + path[len(one) :]), one == path))
         one = parent(one)
     return sorted(found, key=lambda item: item[0].stamp, reverse=True)
 
 
-def _winning_version(entries: EntryReader, key: bytes) -> Version | None:
-    entry = entries.entry(key)
+def winning_version(entries: EntryReader, key: bytes | None) -> Version | None:
+    """Return the winning version at a key, which may be a tombstone."""
+    entry = None if key is None else entries.entry(key)
     return None if entry is None else visible_versions(entry).winner
