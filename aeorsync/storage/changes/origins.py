@@ -1,6 +1,6 @@
 """Assigns identities to the changes of a commit, as reported by a synced folder.
 
-A synced folder sends a rename as a deletion and a new path. An `PathOrigin` states that both are
+A synced folder sends a rename as a deletion and a new path. A `PathOrigin` states that both are
 the same entry, or that the entry under an existing name is new. Origins do not affect the content
 that is written.
 
@@ -55,14 +55,7 @@ def apply_batch_with_origins(
     of_directories = [one for one in origins if one.path not in puts]
     file_moves = list(_file_moves(draft, of_files, puts, access))
     moved = [*_directory_moves(draft, of_directories, file_moves, changes), *file_moves]
-    accepted = {move.target for move in moved}
-    copied = [
-        (origin.source, visible_versions(entry).winner.created, origin.path)
-        for origin in origins
-        if origin.source and origin.path not in accepted
-        if access.may(origin.source, Op.READ) and access.may(origin.path, Op.CREATE)
-        if (entry := draft.entry(to_key(origin.source)))  # it may have been deleted meanwhile
-    ]
+    copied = list(_copies(draft, origins, moved, access))
     created = dict(expected)
     created |= {one.path: file_identity.new_identity(draft, one.path) for one in of_files}
     created |= {move.target: move.target_created for move in moved}
@@ -80,14 +73,29 @@ def apply_batch_with_origins(
     for path, identity in directories.items():  # those that the batch has created
         file_identity.set_identity(draft, path, identity)
     file_identity.record_moves(draft, [move for move in moved if _is_move_applied(draft, move)])
-    for source, identity, target in copied:
-        is_moved = items.locate(draft, Reference(source, identity)).reference.path != source
-        if not is_moved and (visible := draft.live(target)):
+    for (source, identity), target in copied:
+        if visible := draft.live(target):
             copy = Move(source, target, identity, visible.winner.created)
             file_identity.forward(draft, copy, is_copy=True)
     for path in replaced:
         on_replaced(path)
     return outcome
+
+
+def _copies(
+    draft: Draft, origins: Sequence[PathOrigin], moved: Sequence[Move], access: Access
+) -> Iterator[tuple[Reference, TreePath]]:
+    """Yield the refused moves of the items that are still at their paths, or deleted there."""
+    sources, targets = {move.source for move in moved}, {move.target for move in moved}
+    for origin in origins:
+        source = origin.source
+        if source is None or source in sources or origin.path in targets:
+            continue
+        entry = draft.entry(to_key(source))
+        if entry and access.may(source, Op.READ) and access.may(origin.path, Op.CREATE):
+            reference = Reference(source, visible_versions(entry).winner.created)
+            if items.locate(draft, reference).reference.path == source:
+                yield reference, origin.path
 
 
 def _file_moves(

@@ -194,7 +194,7 @@ def carry_vacant_denials(rules: RuleList, before: TreeReader, after: TreeReader)
     denials = dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_denial)
     denied, added = {item.path for item in denials}, list[KeyRule]()
     for item in denials:
-        directory = _directory_of_vacant(item, before)
+        directory = _directory_of_vacant(item, before, after)
         if directory is not None:
             path = items.locate(after, directory).reference.path + item.path[len(directory.path) :]
             if path not in denied:
@@ -205,15 +205,19 @@ def carry_vacant_denials(rules: RuleList, before: TreeReader, after: TreeReader)
     return (*added, *rules)
 
 
-def _directory_of_vacant(item: BoundItem, tree: TreeReader) -> Reference | None:
-    """Return the nearest directory above a denied path, unless the denied item exists anywhere."""
+def _directory_of_vacant(
+    item: BoundItem, before: TreeReader, after: TreeReader
+) -> Reference | None:
+    """Return the directory that was above a denied path, unless its item lives on or has moved."""
     path, reference = TreePath(item.path), _reference(item)
-    if items.identity_at(tree, path) is not None or temporary_names.is_temporary(path):
+    if temporary_names.is_temporary(path):
         return None
-    if reference is not None and items.locate(tree, reference).reference != reference:
-        return None
+    if reference is not None:
+        location = items.locate(after, reference)
+        if location.fate is Fate.LIVE or location.reference != reference:
+            return None
     for directory in ancestors(path):
-        if (created := items.identity_at(tree, directory)) is not None:
+        if (created := items.identity_at(before, directory)) is not None:
             return Reference(directory, created)
     return None
 

@@ -109,6 +109,18 @@ def test_the_denial_of_a_deleted_folder_moves_with_its_parent(call):
     )
 
 
+def test_the_denial_of_a_folder_that_a_restore_deletes_moves_back_with_its_parent(call):
+    put(call, "/docs/team/open")
+    before = now(call)
+    move(call, "/docs/team", "/docs/crew")
+    put(call, "/docs/crew/hr/pay")
+    eve = Holder(call, {"/docs/crew/hr": NONE, "/docs": READ}, ["/docs/crew/hr"])
+    call.json("POST", "/versions/restore/docs", json={"at": before})
+    put(call, "/docs/team/hr/bonus")  # as a computer does that was offline
+    assert eve.read("/docs/team/hr/bonus") is None
+    assert eve.read("/docs/team/open") == "/docs/team/open"
+
+
 def test_a_denied_file_survives_any_number_of_saves_through_temporary_names(call):
     put(call, "/docs/pay", "/docs/open")
     eve = Holder(call, {"/docs/pay": NONE, "/docs": READ}, ["/docs/pay"])
