@@ -46,6 +46,7 @@ class NodeProcess:
     """A running ``aeorsync start`` process and the details that it printed at startup."""
 
     module = "tests.support.node_probe"
+    source = ROOT
     _probe: socket.socket | None = None
 
     def __init__(self, data: Path, *flags: str, port: int = 0, **environment: str) -> None:
@@ -75,7 +76,7 @@ class NodeProcess:
         with probe_end, self.log_file.open("ab") as log:
             self.process = subprocess.Popen(
                 [*command, *self.flags],
-                cwd=ROOT,  # where Python finds the module
+                cwd=self.source,  # where Python finds the module
                 stdin=probe_end,
                 stdout=subprocess.PIPE,
                 stderr=log,

@@ -80,7 +80,7 @@ def _options() -> argparse.Namespace:
         help="run the model of renames, shares and restores instead",
     )
     parser.add_argument(
-        "--released", type=Path, metavar="DIR", help="with --items: the source of an older client"
+        "--released", type=Path, metavar="DIR", help="with --items: the source of an older version"
     )
     parser.add_argument("--no-shrink", action="store_true", help="do not shrink failing scripts")
     return parser.parse_args()

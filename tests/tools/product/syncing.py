@@ -294,7 +294,6 @@ def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] |
             hides |= any(is_within(one, source) for one in omitted)
             is_certain = is_current and not hides and partly is None
             if target is not None:
-                link.must_work &= not any(is_within(path, source) for path in link.paths)
                 link.renamed(source, target, is_certain=is_certain)
             else:
                 link.deleted(source, laptop.name, is_certain=is_certain)

@@ -1,7 +1,8 @@
 """Runs random renames, name reuse, shares and restores against real nodes, and the `model`.
 
 Two laptops act on their own disks and sync when they like, so their work crosses. The console acts
-on a node. A laptop of a released version, if there is one, syncs before and after each action.
+on a node. A laptop of a released version, if there is one, syncs before and after each action. The
+second node is then of that version too, and this laptop uses it.
 After every change on a node, each link, guest and denied key tries to read everything.
 """
 
@@ -30,7 +31,7 @@ from aeorsync.folder.model.options import DeleteLimit, Options
 from tests.support.api.public_links import CURL
 from tests.support.commands.machines import accept
 from tests.support.idle import await_idle
-from tests.support.nodes import NodeProcess, pair, pause
+from tests.support.nodes import NodeProcess, await_peer_connections, pair, pause
 from tests.support.synced_folders import SyncedFolder
 from tests.tools.product.items.model import (
     MARKER,
@@ -46,7 +47,8 @@ from tests.tools.product.model import InvariantError
 LENGTH: Final = 30
 FEATURES: Final = (
     *("edit", "create", "rename", "move", "archive", "delete", "link", "guest", "denial"),
-    *("root rename", "restore", "backup", "partition", "lagging node", "released client"),
+    *("root rename", "restore", "backup", "partition", "lagging node"),
+    *("released client", "released node"),
 )
 _WEIGHTS: Final = {"edit": 4, "create": 3, "rename": 3, "move": 2, "archive": 5, "delete": 1}
 _NAMES: Final = {"D": "abcde", "F": "uvwxy"}
@@ -69,6 +71,17 @@ class ItemsResult:
     shares: Counter[str] = field(default_factory=Counter)
 
 
+class _ReleasedNode(NodeProcess):
+    """A peer that runs the source of an earlier version, which has no probe for `await_idle`."""
+
+    module = "aeorsync"
+
+    def __init__(self, data: Path, source: Path, first: NodeProcess) -> None:
+        self.source = source
+        super().__init__(data, *first.join_flags, PYTHONPATH=str(source))
+        self.key = first.key
+
+
 def run_items(
     base: Path, seed: int, length: int = LENGTH, released: Path | None = None
 ) -> ItemsResult:
@@ -77,10 +90,15 @@ def run_items(
     with ExitStack() as stack:
         base.mkdir(parents=True)
         stack.callback(shutil.rmtree, base)
-        if rng.random() < 0.35:
+        is_pair = rng.random() < 0.35
+        released = released if rng.random() < 0.25 else None
+        if is_pair and released is None:
             nodes = list(stack.enter_context(pair(base)))
         else:
             nodes = [stack.enter_context(NodeProcess(base / "node"))]
+            if is_pair and released is not None:
+                nodes.append(stack.enter_context(_ReleasedNode(base / "peer", released, nodes[0])))
+                await_peer_connections(*nodes)
         try:
             _Run(base, nodes, rng, result, released, stack).run(length)
         except InvariantError as error:
@@ -107,13 +125,15 @@ class _Run:
         stack: ExitStack,
     ) -> None:
         self.base, self.nodes, self.rng, self.result = base, nodes, rng, result
-        self.released = released if rng.random() < 0.25 else None
+        self.released = released
+        self.current = [node for node in nodes if not isinstance(node, _ReleasedNode)]
+        self.has_released_node_moved = False
         self.model, self.top, self.numbers = ItemModel(), "/docs", itertools.count(1)
         self.http = stack.enter_context(httpx.Client(trust_env=False, verify=False))  # noqa: S501
         options = Options(max_delete=_NO_LIMIT)
         self.laptops = {
             "ada": SyncedFolder(base / "ada", nodes[0], self.top, options),
-            "bob": SyncedFolder(base / "bob", nodes[-1], self.top, options),
+            "bob": SyncedFolder(base / "bob", self.current[-1], self.top, options),
         }
         deselecting = Options(max_delete=_NO_LIMIT, exclude=("/a/b/",))
         self.cy = SyncedFolder(base / "cy", nodes[0], self.top, deselecting)
@@ -226,6 +246,7 @@ class _Run:
         self._log(f"{who} moves {'+'.join(items)} from {path} to {to}")
         parent = self._parent_item(who, to)
         if who == "old":  # it uploads conflict copies as new files
+            self.has_released_node_moved = True
             inside = {at: text for at, text in self._files(who).items() if at.startswith(path)}
             self.model.copied |= {
                 item_of(text) for at, text in inside.items() if "(conflict" in at
@@ -311,6 +332,12 @@ class _Run:
 
     # Syncing
 
+    def _await_nodes(self) -> None:
+        if self.nodes != self.current and not self.is_partitioned:
+            for node in self.nodes:
+                self._request(node, node.key, "POST", "/sync/trigger?force_activate=true")
+        await_idle(*self.current)
+
     def _sync(self, who: str) -> int:
         """Sync a laptop, and return how many changes that made."""
         self.unsent.pop(who, None)
@@ -331,7 +358,8 @@ class _Run:
         return changes
 
     def _sync_released(self) -> None:
-        node, home = self.nodes[0], self.base / "old"
+        node, home = self.nodes[-1], self.base / "old"
+        self._await_nodes()
         (home / "folder").mkdir(parents=True, exist_ok=True)
         command = [sys.executable, "-m", "aeorsync", "sync", home / "folder", node.url + self.top]
         variables = {"PATH": os.environ["PATH"], "HOME": str(home), "AEORSYNC_KEY": node.key}
@@ -343,6 +371,7 @@ class _Run:
             check=False,
         )
         self._log(f"old syncs: exit code {done.returncode}", "released client")
+        self._await_nodes()
         if done.returncode not in {0, 30}:
             raise InvariantError("convergence", "the released client", str(done.stderr[-300:]))
 
@@ -351,7 +380,7 @@ class _Run:
         if self.is_partitioned:
             self._separate_nodes()
         for _ in range(5):
-            await_idle(*self.nodes)
+            self._await_nodes()
             if not sum(map(self._sync, (*self.laptops, "cy"))):
                 break
         else:
@@ -437,9 +466,18 @@ class _Run:
 
     def _check_audiences(self) -> None:
         if len(self.nodes) > 1 and not self.is_partitioned:
-            await_idle(*self.nodes)
+            self._await_nodes()
         for audience, (number, node) in itertools.product(self.secrets, enumerate(self.nodes, 1)):
+            if node not in self.current:
+                if self._is_beyond_released_node(audience):
+                    continue
+                self.features.add("released node")
             self.model.check_seen(audience, self._visit(node, audience), f"on node {number}")
+
+    def _is_beyond_released_node(self, audience: Audience) -> bool:
+        """Whether a limit of older nodes applies: they suspend nothing, and store no moves."""
+        is_uncertain = audience.item in self.model.deleted or audience in self.excused
+        return audience.kind != "link" and (self.has_released_node_moved or is_uncertain)
 
     def _count_suspensions(self, files: dict[str, str]) -> None:
         """Check that each share of an item that was never deleted still works."""
@@ -504,7 +542,7 @@ class _Run:
             self._sync(self.rng.choice(list(self.laptops)))
 
     def _separate_nodes(self) -> None:
-        await_idle(*self.nodes)
+        self._await_nodes()
         self.is_partitioned, self.was_partitioned = not self.is_partitioned, True
         self._log(
             "the nodes are separated" if self.is_partitioned else "the nodes meet", "partition"
@@ -512,11 +550,11 @@ class _Run:
         pause(*self.nodes, is_paused=self.is_partitioned)
         self.model.is_disrupted = True
         self.excused |= dict.fromkeys(self.secrets, "after a partition")
-        if self.is_partitioned and self.rng.random() < 0.4:
+        if self.is_partitioned and self.rng.random() < 0.4 and len(self.current) > 1:
             self._act()
             self._sync("ada")
             self._log("ada changes to the second node", "lagging node")
-            self.laptops["ada"].node = self.nodes[1]
+            self.laptops["ada"].node = self.current[-1]
         elif not self.is_partitioned:
             self.laptops["ada"].node = self.nodes[0]
             self._check_audiences()
