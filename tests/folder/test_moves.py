@@ -415,3 +415,16 @@ def test_a_new_directory_is_not_mixed_with_one_that_was_moved_to_its_name(a, b):
     b.write("2025/taxes", "mine")
     sync(b, a)
     assert a.texts == b.texts == {"2025/contract": "edited", "2025 (2)/taxes": "mine"}
+
+
+def test_a_renamed_file_is_not_taken_for_an_old_version_of_a_path_that_it_once_had(a, b):
+    create_and_sync(a, b, "offer")
+    move_on_server(a, "offer", "sent")
+    move_on_server(a, "sent", "offer")
+    a.sync()
+    a.write("sent", "another one")
+    a.sync()
+    b.move("offer", "sent")
+    b.write("offer", "the next one")
+    sync(b, a, b)
+    assert sorted(a.texts.values()) == ["another one", "offer", "the next one"]

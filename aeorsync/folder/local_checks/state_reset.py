@@ -203,6 +203,8 @@ async def adopt_outdated_files(
         if _is_file(found)
         and (path in new or _may_be_outdated(found, remote_states, is_rolled_back=is_rolled_back))
     }
+    if files and not is_rolled_back:
+        files = _without_renamed(files, local_changes, remote_states)
     if not files:
         return remaining, {}
     # An unrecorded conflict copy may be left over from a resolved conflict.
@@ -218,6 +220,27 @@ async def adopt_outdated_files(
         remaining[path] = replace(files[path], content=one, is_unread=False)
     deletions = await record_as_outdated(context, remaining, older, remote_states)
     return remaining, deletions
+
+
+def _without_renamed(
+    files: Mapping[str, LocalChange],
+    local_changes: Mapping[str, LocalChange],
+    remote_states: Mapping[str, remote.RemoteState | None],
+) -> dict[str, LocalChange]:
+    """Leave out the files that the user has moved from a path where the server still has them.
+
+    The pass removes such a file from its old path, so it must not be replaced at the new one.
+    """
+    left = {
+        change.synced.fingerprint[:3]
+        for path, change in local_changes.items()
+        if change.synced and remote_states.get(path, change) is not None
+    }
+    return {
+        path: change
+        for path, change in files.items()
+        if change.synced or not (change.fingerprint and change.fingerprint[:3] in left)
+    }
 
 
 async def record_as_outdated(
