@@ -285,6 +285,25 @@ def test_a_link_follows_moves_made_through_a_node_unaware_of_it(
         assert [one["path"] for one in history["earlier_paths"]] == ["/docs/delivery/photo"]
 
 
+@pytest.mark.parametrize("name", ["pay", "new"])
+def test_a_write_that_crosses_the_rename_of_a_folder_is_denied_with_it(tmp_path, name):
+    with pair(tmp_path) as (here, there):
+        here.put("/docs/hr/pay")
+        here.put("/docs/menu")
+        await_idle(here, there)
+        pause(here, there, is_paused=True)
+        there.put(f"/docs/hr/{name}", b"secret")
+        here.request_json("PATCH", "/files/docs/hr", json={"to": "/docs/people"})
+        rules = [{"/docs/people": "--------"}, {"/docs/people/**": "--------"}, {"**": "-r--l---"}]
+        key = here.post("/auth/keys", rules=rules, follow=["/docs/people"])["key"]
+        pause(here, there, is_paused=False)
+        await_idle(here, there)
+        for node in (here, there):
+            assert node.read(f"/docs/hr/{name}") == b"secret"
+            assert node.request("GET", f"/files/docs/hr/{name}", key).status_code == 404
+            assert node.request("GET", "/files/docs/menu", key).status_code == 200
+
+
 def test_a_link_follows_an_empty_directory(a: Person) -> None:
     (a.path / "inbox").mkdir()
     a.sync()

@@ -11,6 +11,9 @@ another identity, which suspends its links and grants until their owner resumes 
 
 The second node cannot recognize a new file that was written after the new folder was made. The
 first one can, so the suspension begins when both have synced.
+
+A write that crosses a plain rename stays at the old path. `find_strays` reports it, so that a
+denial of the new path can cover it.
 """
 
 from collections.abc import Callable, Iterator
@@ -53,6 +56,28 @@ def separate(draft: Draft, is_bound: Callable[[bytes], bool]) -> None:
                 mixed.add(from_key(folder))
     for path in sorted(mixed):
         file_identity.set_identity(draft, path, file_identity.new_identity(draft, path))
+
+
+def find_strays(draft: Draft, *, in_directories: bool) -> dict[Reference, TreePath]:
+    """Return what the merged changes leave at the old path of a moved item, with its new path.
+
+    These are edited files and, if ``in_directories``, the moved directories that get new files.
+    """
+    left, checked = set[Reference](), {b""}
+    for key in draft.peer_merged_keys:
+        entry = None if is_system_key(key) else draft.entry(key)
+        if entry is not None and len(entry.versions) > 1:
+            left.update(Reference(from_key(key), c) for c in items.live_identities(entry))
+        above = key.rpartition(b"\0")[0]
+        if not (entry and in_directories and above not in checked and any(_arrivals(draft, key))):
+            continue
+        while above not in checked and (directory := draft.entry(above)):
+            checked.add(above)
+            if live_versions(directory) is None:
+                left.add(Reference(from_key(above), directory.versions[0].created))
+            above = above.rpartition(b"\0")[0]
+    strays = {stray: items.moved_path(draft, stray) for stray in sorted(left)}
+    return {stray: path for stray, path in strays.items() if path != stray.path}
 
 
 def _arrivals(draft: Draft, key: bytes) -> Iterator[Version]:

@@ -6,7 +6,7 @@ move also stores the new paths in that commit, for older nodes, which know only 
 """
 
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from typing import TypeVar
 
@@ -23,10 +23,10 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records import bound_rules
 from aeorsync.storage.records.bound_rules import RuleList, Suspension
-from aeorsync.storage.records.json_records import RecordStore
+from aeorsync.storage.records.json_records import RecordEditor, RecordStore
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree import items
-from aeorsync.storage.tree.items import TreeReader
+from aeorsync.storage.tree.items import Reference, TreeReader
 from aeorsync.storage.tree.views import View
 
 R = TypeVar("R", KeyRecord, UserRecord)
@@ -120,6 +120,9 @@ class Bindings:
             self._read_dependencies(draft.view)
         if draft.peer_merged_keys:
             crossed_writes.separate(draft, self.depends_on)
+            if strays := crossed_writes.find_strays(draft, in_directories=bool(self._dependents)):
+                self._deny_strays(self._keys.edit(draft), strays)
+                self._deny_strays(self._users.edit(draft), strays)
             return 0
         edited = self._dependents and [key for key in draft.edited if key in self._dependents]
         if not edited:
@@ -127,6 +130,15 @@ class Bindings:
         with self._lock:
             paths = set().union(*(self._dependents[key] for key in edited))
         return sum(self._store(draft, path) for path in sorted(paths))
+
+    def _deny_strays(self, records: RecordEditor[R], strays: Mapping[Reference, TreePath]) -> None:
+        with suppress(CorruptError):
+            for record_name in records.names():
+                if stored := records.get(record_name):
+                    record = self._follow(stored, records.draft)
+                    new = _map_lists(record, lambda rules: bound_rules.deny_strays(rules, strays))
+                    if new != record:
+                        records.put(record_name, new)
 
     def store_all(self, draft: Draft) -> None:
         """Store the moves that other nodes made, before their forwarding records expire."""

@@ -14,7 +14,7 @@ Only moves are stored. A suspension follows from the tree of each node, so it en
 the item returns, and nodes with different trees do not overwrite each other's records. Blocking.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple, TypeAlias
 
@@ -220,6 +220,22 @@ def _directory_of_vacant(
         if (created := items.identity_at(before, directory)) is not None:
             return Reference(directory, created)
     return None
+
+
+def deny_strays(rules: RuleList, strays: Mapping[Reference, TreePath]) -> RuleList:
+    """Deny what stayed at an old path, if its item has moved to a denied one."""
+    denied = {TreePath(rule.item.path) for rule in rules if rule.item and rule.is_denial}
+
+    def is_denied(path: TreePath) -> bool:
+        return not denied.isdisjoint((path, *ancestors(path)))
+
+    added = (
+        KeyRule(glob, NO_FLAGS, BoundItem(stray.path))
+        for stray, moved_to in strays.items()
+        if is_denied(moved_to) and not is_denied(stray.path)
+        for glob in _globs(stray.path)
+    )
+    return (*dict.fromkeys(added), *rules)
 
 
 def bind_newcomers(rules: RuleList, tree: TreeReader, lost: Collection[BoundItem]) -> RuleList:

@@ -114,6 +114,14 @@ def locate(tree: TreeReader, reference: Reference) -> Location:
     return location._replace(fate=Fate.DELETED if is_set_aside else _fate(tree, current))
 
 
+def moved_path(tree: TreeReader, reference: Reference) -> TreePath:
+    """Return where an item was moved, even if another node has kept it alive at its old path."""
+    record = forwarding_record(tree, reference)
+    if record is None or record.executable or not record.target.startswith("/"):
+        return reference.path
+    return locate(tree, _target_of(record)).reference.path
+
+
 def destinations(tree: TreeReader, reference: Reference) -> Iterator[Reference]:
     """Yield every reference to which an item or its content was moved, by any node."""
     waiting, visited = [reference], {reference}
