@@ -104,7 +104,7 @@ def release_withheld(world: World, laptop: Laptop) -> None:
     disk = laptop.tree()
     for problem in laptop.status()["problems"]:
         path = problem["path"].strip("/")
-        if problem["why"] == "withheld" and kind_at(disk, path) == "file":
+        if "To upload it: " in problem["message"] and kind_at(disk, path) == "file":
             content = disk.tree[path].content
             del world.model.secrets[content]
             _, *words = shlex.split(problem["message"].partition("To upload it: ")[2])
@@ -112,6 +112,13 @@ def release_withheld(world: World, laptop: Laptop) -> None:
             laptop.released = content, path
             world.cover(laptop.route, (), "ignore-rules")
             return
+
+
+def release_left_behind(laptop: Laptop) -> None:
+    """Follow the advice for work whose folder someone has replaced by a shared one."""
+    for problem in laptop.status()["problems"] if laptop.unsent else ():
+        if advice := problem["message"].partition("To upload it to the new folder: ")[2]:
+            laptop.account.require(*shlex.split(advice)[1:])
 
 
 def sleep(_: World, laptop: Laptop) -> None:

@@ -43,6 +43,7 @@ from tests.tools.product import (
 )
 from tests.tools.product.drawing import StepGenerator, draw_features
 from tests.tools.product.frozen import check_frozen_paths
+from tests.tools.product.laptop_steps import release_left_behind
 from tests.tools.product.merges import await_merges
 from tests.tools.product.model import InvariantError, versions_in
 from tests.tools.product.mounted_laptop import MountedLaptop
@@ -186,6 +187,7 @@ def _finish(world: World) -> None:
     for _ in range(_FINAL_ROUNDS):
         for name in world.laptops:
             _perform(world, ["sync", name])
+            release_left_behind(world.laptops[name])
         differences = [
             f"{laptop.name}: {one}"
             for laptop in world.laptops.values()
