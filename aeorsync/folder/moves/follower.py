@@ -306,12 +306,18 @@ class Follower:
             path for top in outermost for path in unsent.find_ignored(self._context, selected, top)
         ]
 
-    def _remember_moves(self) -> None:
+    def _remember_moves(self, adopted: Collection[str] = ()) -> None:
         moves = [
             RememberedMove(target, path, self._displaced[path][0], arrived_as)
             for path, target in self._targets.items()
             if target != path and (arrived_as := self._locations[path].created) is not None
         ]
+        # A directory that was renamed here is uploaded as if it had been its successor.
+        moves += (
+            RememberedMove(path, path, created, reported)
+            for path, (created, reported) in self._displaced.items()
+            if path in adopted and reported is not None
+        )
         self._ledger.items.remember_moves(moves, self._context.began_ns)
 
     # What cannot follow
@@ -336,7 +342,7 @@ class Follower:
                 adopted.append(path)
         with ledger.transaction(durable=bool(shared)):
             withheld = unsent.withhold_left_behind(self._context, self._changes, shared)
-            self._remember_moves()
+            self._remember_moves(adopted=moved.keys() & adopted)
             ledger.items.store(here)
             ledger.items.adopt(adopted)
             ledger.items.disown(disowned)

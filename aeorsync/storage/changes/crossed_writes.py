@@ -96,6 +96,8 @@ def _predates(draft: Draft, key: bytes, version: Version, folder_key: bytes) -> 
     folder = visible.winner
     if folder.node != draft.node or not folder.vector:  # it had no predecessor
         return False
+    if folder.created not in items.live_identities(draft.entry(folder_key)):
+        return False  # the peer has replaced it in turn, as a restore does
     record = items.forwarding_record(draft, Reference(from_key(key), version.created))
     has_left = record is not None and not record.executable and record.updated <= folder.created
     return has_left or version.updated < folder.created

@@ -24,7 +24,7 @@ from aeorsync.storage.changes.operations import FileState
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of
 from aeorsync.storage.tree import items
-from aeorsync.storage.tree.items import Reference
+from aeorsync.storage.tree.items import Fate, Reference
 from aeorsync.storage.tree.move_records import Move
 
 
@@ -85,7 +85,7 @@ def apply_batch_with_origins(
 def _copies(
     draft: Draft, origins: Sequence[PathOrigin], moved: Sequence[Move], access: Access
 ) -> Iterator[tuple[Reference, TreePath]]:
-    """Yield the refused moves of the items that are still at their paths, or deleted there."""
+    """Yield the refused moves of the items that are still at their paths, or were deleted."""
     sources, targets = {move.source for move in moved}, {move.target for move in moved}
     for origin in origins:
         source = origin.source
@@ -94,8 +94,9 @@ def _copies(
         entry = draft.entry(to_key(source))
         if entry and access.may(source, Op.READ) and access.may(origin.path, Op.CREATE):
             reference = Reference(source, visible_versions(entry).winner.created)
-            if items.locate(draft, reference).reference.path == source:
-                yield reference, origin.path
+            location = items.locate(draft, reference)
+            if location.reference.path == source or location.fate is Fate.DELETED:
+                yield location.reference, origin.path
 
 
 def _file_moves(

@@ -16,7 +16,7 @@ from aeorsync.core.merge import (
     replaced_versions,
     visible_versions,
 )
-from aeorsync.core.versions import Entry, Version, covers
+from aeorsync.core.versions import Entry, Kind, Version, covers
 from aeorsync.storage.commit.arrivals import (
     ArrivalReader,
     ArrivalTime,
@@ -33,7 +33,8 @@ def superseded_versions(before: Entry, after: Entry) -> list[Version]:
     """Return the versions that a local change supersedes and that must be retained."""
     if len(before.versions) == len(after.versions) == 1:
         [old], [new] = before.versions, after.versions
-        if _has_same_state(old, new):
+        is_other_directory = old.kind == Kind.DIRECTORY and old.created != new.created
+        if _has_same_state(old, new) and not is_other_directory:
             return [old] if old.deleted and not new.deleted and not old.is_purge else []
         return [] if old.is_purge or discarded_versions(before, after) else [old]
     found = replaced_versions(before, after)

@@ -121,6 +121,31 @@ def test_the_denial_of_a_folder_that_a_restore_deletes_moves_back_with_its_paren
     assert eve.read("/docs/team/open") == "/docs/team/open"
 
 
+def commit_origins(call: NodeClient, folders: list[str], *origins: dict[str, str]) -> None:
+    body = {"folders": [{"path": path} for path in folders], "origins": origins}
+    call.json("POST", "/blobs/commit", json=body)
+
+
+def test_a_denial_covers_an_offline_rename_of_a_folder_that_was_moved_and_then_deleted(call):
+    put(call, "/docs/hr/pay", "/docs/open")
+    eve = Holder(call, {"/docs/hr": NONE, "/docs": READ}, ["/docs/hr"])
+    move(call, "/docs/hr", "/docs/old")
+    delete(call, "/docs/old")
+    commit_origins(call, ["/docs/people"], {"path": "/docs/people", "source": "/docs/hr"})
+    put(call, "/docs/people/pay")
+    assert (eve.read("/docs/people/pay"), eve.read("/docs/open")) == (None, "/docs/open")
+
+
+def test_a_restore_resumes_the_grant_of_a_folder_that_a_client_replaced_in_place(call):
+    put(call, "/docs/client/plan")
+    guest = Holder(call, {"/docs/client": READ}, ["/docs/client"])
+    before = now(call)
+    commit_origins(call, ["/docs/client"], {"path": "/docs/client"})
+    assert suspensions(call) == [("/docs/client", "replaced")]
+    call.json("POST", "/versions/restore/docs", json={"at": before})
+    assert (guest.read("/docs/client/plan"), suspensions(call)) == ("/docs/client/plan", [])
+
+
 def test_a_denied_file_survives_any_number_of_saves_through_temporary_names(call):
     put(call, "/docs/pay", "/docs/open")
     eve = Holder(call, {"/docs/pay": NONE, "/docs": READ}, ["/docs/pay"])
