@@ -16,6 +16,7 @@ import msgspec
 from starlette.responses import Response
 
 from aeorsync.api.cluster.peers import peer_states
+from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
@@ -366,6 +367,7 @@ def _peer_status_word(peer: PeerState) -> str:
 @_with_console_errors
 async def add_node(call: Call) -> Json[Outcome]:
     """Add a peer connection, or update the connection with that name."""
+    permissions.reject_administrator(call, "add a node")
     request = await call.body(NodeRequest)
     if not (request.name and request.address):
         raise BadRequestError("Name and address are required")

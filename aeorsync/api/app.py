@@ -33,10 +33,13 @@ from aeorsync.api import blobs, commits, conflicts, events, items
 from aeorsync.api.accounts import (
     device_revocation,
     devices,
+    folder_access,
     invitations,
     keys,
     logins,
+    passwords,
     people,
+    shares,
     suspensions,
     users,
 )
@@ -59,6 +62,7 @@ from aeorsync.api.cluster import (
     placement,
     policies,
     port_mapping,
+    public_address,
     push,
     roles,
     seen_versions,
@@ -114,7 +118,8 @@ from aeorsync.storage.content.files import LostChunkError
 API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
     endpoint
     for module in (
-        *(health, logins, keys, invitations, devices, device_revocation, users, people),
+        *(health, logins, keys, invitations, devices, device_revocation, users),
+        *(folder_access, people, shares, passwords),
         *(downloads, uploads, changes, batch, fetch, zip_download),
         *(queries, trash, symlinks, search),
         *(
@@ -132,7 +137,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
-        *(addresses, port_mapping, suspensions),
+        *(addresses, port_mapping, public_address, suspensions),
         *(
             metrics,
             stats,

@@ -117,6 +117,8 @@ def _needs_leader(node: Node, endpoint: Endpoint, scope: Scope) -> bool:
     if any(name in _LEADER_ONLY_HEADERS for name, _ in scope["headers"]):
         return True
     query = scope["query_string"]
+    if b"thumbnail" in query:  # a purge clears only the leader's cache
+        return True
     return b"consistency=" in query and Query(query).text("consistency") is not None
 
 

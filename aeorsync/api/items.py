@@ -128,6 +128,7 @@ def _may_see(access: rules.Access, path: TreePath) -> bool:
 def _shared_with_others(node: Node, caller: Caller) -> set[TreePath]:
     now_ms, accounts = node.wall.now_ms(), node.accounts
     keys = (key for key in accounts.all() if key.is_usable(now_ms))
-    others = [key for key in keys if (key.device or key.key_id) != caller.key_id]
+    own = {caller.key_id, caller.user if caller.login else None}
+    others = [key for key in keys if (key.device or key.key_id) not in own]
     users = [accounts.bindings.current(user) for user in accounts.users.all()]
     return set().union(*map(shared_paths, others), *map(shared_paths, users))

@@ -20,6 +20,7 @@ _COMMAND_MODULES: Final = {
     "Files on a server": {
         "login": "admin.login",
         "logout": "admin.login",
+        "password": "people.password",
         "ls": "files.listing",
         "tree": "files.listing",
         "find": "files.find",
@@ -48,6 +49,7 @@ _COMMAND_MODULES: Final = {
     "Local folders": {
         "invite": "devices.invite",
         "accept": "devices.accept",
+        "add": "devices.add",
         "devices": "devices.command",
         "sync": "sync.command",
         "mount": "mount.command",
@@ -83,6 +85,29 @@ _COMMAND_MODULES: Final = {
     },
 }
 """The module of each command, in the order of the help."""
+_FIRST_COMMANDS: Final = {
+    "Start here": {
+        "invite": "Add a person, a computer or a phone.",
+        "accept": "Use an invitation.",
+        "login": "Sign in with your name and password.",
+        "add": "Keep a folder in sync.",
+        "share": "Share with a person, or by link.",
+        "console": "Open your files in a browser.",
+    },
+    "Every day": {
+        "sync": "Check on synced folders, pause them, or sync once.",
+        "history": "List the earlier versions of a file or folder.",
+        "restore": "Bring back what was deleted or overwritten.",
+        "conflicts": "Choose between edits that were made at the same time.",
+        "devices": "List your devices, and revoke a lost one.",
+        "password": "Set your password.",
+        "mount": "Show all files, and download them on demand.",
+        "desktop": "Show the sync status in the tray.",
+        "service": "Start, stop or check the background service.",
+    },
+}
+"""What ``aeorsync --help`` shows. It fits 24 lines."""
+_SHOWS_ALL: Final = "aeorsync.shows_all"
 _MEANT_COMMANDS: Final = {
     "pause": "aeorsync sync pause",
     "resume": "aeorsync sync resume",
@@ -140,8 +165,25 @@ class _RootGroup(Group):
                 self.add_command(_LazyCommand(name, module, rich_help_panel=panel))
         self.add_command(_LazyCommand("snapshot", "admin.snapshots", hidden=True))
 
+    def format_help(self, ctx: Any, formatter: Any) -> None:  # noqa: ANN401
+        """Write the short help, or the whole one for ``aeorsync help all``."""
+        if ctx.meta.get(_SHOWS_ALL):
+            super().format_help(ctx, formatter)
+            return
+        for title, summaries in _FIRST_COMMANDS.items():
+            rows = (f"  {name:<11}{summary}\n" for name, summary in summaries.items())
+            formatter.write(f"{title}:\n{''.join(rows)}\n")
+        formatter.write("Help for one command:  aeorsync COMMAND --help\n")
+        formatter.write("All commands:          aeorsync help all\n")
+
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:  # noqa: ANN401
         """Find the command that the first argument names."""
+        if args[0] == "help" and not ctx.resilient_parsing:
+            if args[1:] in ([], ["all"]):
+                ctx.meta[_SHOWS_ALL] = args[1:] == ["all"]
+                typer.echo(ctx.get_help())
+                raise typer.Exit
+            args = [*args[1:], "--help"]
         if args[0] in _MEANT_COMMANDS and not ctx.resilient_parsing:
             ctx.fail(f"No such command {args[0]!r}. Did you mean {_MEANT_COMMANDS[args[0]]!r}?")
         return super().resolve_command(ctx, args)

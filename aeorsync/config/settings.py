@@ -43,7 +43,12 @@ from aeorsync.config.values import (
     parse_url,
     read_env_variable,
 )
-from aeorsync.core.addresses import SrvService, is_loopback
+from aeorsync.core.addresses import (
+    DEFAULT_ACME_DIRECTORY,
+    DEFAULT_PUBLIC_PORT,
+    SrvService,
+    is_loopback,
+)
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
@@ -128,6 +133,9 @@ class Settings(msgspec.Struct, frozen=True):
     # Base URL of public links, or None to use the URL of the request.
     share_url: str | None = None
     search: bool = True  # whether the node builds a search index on first use
+    thumbnails: bool = True  # whether the node decodes images to make thumbnails
+    public_port: int = DEFAULT_PUBLIC_PORT  # the port with the trusted certificate
+    acme_directory: str = DEFAULT_ACME_DIRECTORY  # the certificate authority that issues it
     # Whether the user agreed to merge two clusters by joining; only a flag can set it.
     merge: bool = False
     name: str = ""  # display name; empty for the host name
@@ -351,6 +359,10 @@ def _build_settings(given: Mapping[str, RawValue]) -> Settings:
         share_url=values.parse_optional_url(given["share_url"]),
         announce=values.parse_switch(given["announce"]),
         search=values.parse_auto(given["search"]),
+        thumbnails=values.parse_auto(given["thumbnails"]),
+        public_port=values.parse_int(given["public_port"], 1, 65_535),
+        acme_directory=values.parse_optional_url(given["acme_directory"])
+        or DEFAULT_ACME_DIRECTORY,
         cluster_ca=values.parse_optional_path(given["cluster_ca"]),
         replica_only=values.parse_optional_switch(given["replica_only"]),
         reject_local_writes=values.parse_optional_switch(given["reject_local_writes"]),

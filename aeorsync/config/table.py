@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from aeorsync.core.addresses import DEFAULT_ACME_DIRECTORY, DEFAULT_PUBLIC_PORT
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S
 
 WEEK: Final = 7 * 24 * 3600
@@ -277,6 +278,28 @@ SETTINGS: Final = (
         default="auto",
         help="With auto, the first search builds an index, which is then kept up to date.",
         metavar="auto|off",
+    ),
+    Setting(
+        name="thumbnails",
+        toml="storage.thumbnails",
+        default="auto",
+        help="With auto, the node makes thumbnails on request, and keeps up to 1 GB of them.",
+        metavar="auto|off",
+    ),
+    Setting(
+        name="public_port",
+        toml="server.public_port",
+        default=str(DEFAULT_PUBLIC_PORT),
+        help="Port for browsers, once `aeorsync addresses public` has given the node a name.",
+        metavar="PORT",
+        kind=int,
+    ),
+    Setting(
+        name="acme_directory",
+        toml="server.acme_directory",
+        default=DEFAULT_ACME_DIRECTORY,
+        help="The certificate authority for that name.",
+        metavar="URL",
     ),
     Setting(
         name="trusted_proxies",

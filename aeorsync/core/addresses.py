@@ -12,6 +12,8 @@ from aeorsync.errors import BadRequestError
 
 DEFAULT_PORT: Final = 6830
 """The default port of a node."""
+DEFAULT_PUBLIC_PORT: Final = 6843
+DEFAULT_ACME_DIRECTORY: Final = "https://acme-v02.api.letsencrypt.org/directory"
 _MAX_ADDRESS: Final = 2048
 _WEBSOCKET_SCHEMES: Final = {"ws": "http", "wss": "https"}
 """Maps WebSocket schemes, which other servers use in node addresses, to HTTP schemes."""

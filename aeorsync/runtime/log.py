@@ -26,7 +26,14 @@ for _name in _hidden:
 HANDLER_NAME: Final = "aeorsync"
 
 # These libraries log every request they make, with its URL, or every event they send.
-_VERBOSE_LOGGERS: Final = ("httpcore", "httpx", "sse_starlette", "uvicorn.error")
+_VERBOSE_LOGGERS: Final = (
+    "acme",
+    "httpcore",
+    "httpx",
+    "sse_starlette",
+    "urllib3",
+    "uvicorn.error",
+)
 _LOGGERS_WITH_HANDLERS: Final = ("uvicorn", "uvicorn.access", "uvicorn.error")
 
 

@@ -21,9 +21,10 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.versions import Content, Kind, Version, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.worker import CPU_LIMIT_S, WorkerExitedError
 from aeorsync.search import formats
 from aeorsync.search.database import DUE_SLOW_RETRY, Counts, ExtractionState, PendingText
-from aeorsync.search.worker import CPU_LIMIT_S, IndexerExitedError, IndexerProcess
+from aeorsync.search.worker import IndexerProcess
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
@@ -207,7 +208,7 @@ class IndexUpdater:
         except CorruptError:
             self._postpone(wanted)
             return 0
-        except IndexerExitedError as error:
+        except WorkerExitedError as error:
             if self._worker.is_closed:
                 raise
             if is_hard:

@@ -21,9 +21,10 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
 from aeorsync.runtime.system.interface.files import FileInUseError
+from aeorsync.runtime.worker import WorkerExitedError
 from aeorsync.search import database, formats
 from aeorsync.search.index_updater import RETRY_DELAY_MS, IndexUpdater
-from aeorsync.search.worker import IndexerExitedError, IndexerProcess
+from aeorsync.search.worker import IndexerProcess
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 
@@ -220,7 +221,7 @@ class SearchService:
             if not has_more or began >= self._counted + _COUNT_S:
                 await blocking.run(self._updater.refresh_counts)
                 self._counted = began
-        except IndexerExitedError as error:
+        except WorkerExitedError as error:
             if self._worker.is_closed:
                 return False
             self._problem = error.message

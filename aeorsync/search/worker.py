@@ -1,126 +1,33 @@
-"""Starts the indexer process on demand and sends requests to it."""
+"""Starts the indexer process (`search.process`) on demand and sends requests to it."""
 
-import errno
-import os
-import subprocess
-import sys
-import threading
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Any, Final
-
-import msgspec
+from typing import Any
 
 from aeorsync.errors import UnavailableError
-from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.system import files, processes
-
-CALL_TIMEOUT_S: Final = 600.0
-"""The wall-clock timeout of one call, in seconds."""
-CPU_LIMIT_S: Final = 30.0
-"""The CPU time limit of one call, in seconds. On a busy machine this may take minutes."""
-LENGTH_PREFIX_SIZE: Final = 4
-_PIECE: Final = 1 << 20
-_LOCK_POLL_S: Final = 0.02
-_EXIT_TIMEOUT_S: Final = 5.0
-_MAX_STDERR_CHARS: Final = 300
-_clock: Final = SystemClock()
+from aeorsync.runtime.system import files
+from aeorsync.runtime.worker import WorkerProcess
 
 
-def encode_frame(message: object) -> bytes:
-    """Encode a message with a length prefix."""
-    data = msgspec.msgpack.encode(message)
-    return len(data).to_bytes(LENGTH_PREFIX_SIZE) + data
-
-
-class IndexerExitedError(UnavailableError):
-    """The indexer exited or was killed during a call. The next call starts a new process."""
-
-
-class IndexerProcess:
+class IndexerProcess(WorkerProcess):
     """A handle to the indexer process. Thread-safe, with one call at a time."""
 
     def __init__(self, path: Path) -> None:
         """Initialize the handle without starting the process. ``path`` is the index file."""
+        super().__init__("aeorsync.search.process", str(path))
         self.path = path
-        self._process: subprocess.Popen[bytes] | None = None
-        self._stderr_fd = -1
-        """The read end of the process's stderr pipe."""
-        self._has_begun = False
         self._file: tuple[int, int] | None = None
-        self._lock = threading.RLock()
-        self.is_closed = False  # whether the worker was closed permanently
 
-    def call(
-        self,
-        name: str,
-        *arguments: object,
-        timeout_s: float = CALL_TIMEOUT_S,
-        work_s: float = CPU_LIMIT_S,
-    ) -> Any:  # noqa: ANN401
-        """Call a method of `service.index.SearchIndex`, with a timeout and a CPU time limit.
+    def call(self, name: str, *arguments: object, **limits: float) -> Any:  # noqa: ANN401
+        """Call a method of `search.index.SearchIndex`.
 
-        Raises `IndexerExitedError` if the process crashed or timed out. Raises `UnavailableError`
-        after a disk error, in which case nothing was changed.
+        Raises `UnavailableError` after a disk error, in which case nothing was changed.
         """
         with self._lock:
-            process = self._get_or_start_process()
-            try:
-                response = _exchange(process, encode_frame((name, arguments, work_s)), timeout_s)
-            except OSError as error:
-                if isinstance(error, ConnectionError):  # exiting: let it write its error
-                    with suppress(subprocess.TimeoutExpired):
-                        process.wait(_EXIT_TIMEOUT_S)
-                had_begun, stderr_output = self._has_begun, self.stop()
-                if stderr_output and not had_begun:
-                    raise IndexerExitedError(
-                        f"its process does not start: {stderr_output}"
-                    ) from error
-                raise IndexerExitedError(
-                    f"{error} ({stderr_output})" if stderr_output else str(error)
-                ) from error
-            self._has_begun = True
-            result, failure = msgspec.msgpack.decode(response)
+            result, failure = super().call(name, *arguments, **limits)
             if failure is not None:
                 raise UnavailableError(f"the search index cannot be written: {failure}")
             self._file = self._file or _file_identity(self.path)
             return result
-
-    def stop(self) -> str:
-        """Stop the process. Unfinished work is redone later.
-
-        Returns the last line of its stderr, if it exited by itself.
-        """
-        with self._lock:
-            process, self._process = self._process, None
-            if process is None:
-                return ""
-            process.kill()
-            process.communicate()
-            with os.fdopen(self._stderr_fd, "rb") as stderr_output:
-                lines = stderr_output.read().decode(errors="replace").split("\n")
-            return next(
-                (line.strip()[:_MAX_STDERR_CHARS] for line in lines[::-1] if line.strip()), ""
-            )
-
-    def close(self) -> None:
-        """Stop the process permanently. A call in progress fails."""
-        self.is_closed = True
-        while not self._lock.acquire(timeout=_LOCK_POLL_S):
-            if (process := self._process) is not None:
-                process.kill()
-        try:
-            self.stop()
-        finally:
-            self._lock.release()
-
-    @contextmanager
-    def stopped(self) -> Iterator[None]:
-        """Stop the process, and start no other within the block."""
-        with self._lock:
-            self.stop()
-            yield
 
     def stop_if_file_is_lost(self) -> None:
         """Stop the process if its index file was deleted or replaced.
@@ -131,16 +38,6 @@ class IndexerProcess:
             self.stop()
             self._file = None
 
-    def _get_or_start_process(self) -> subprocess.Popen[bytes]:
-        if self.is_closed:
-            raise IndexerExitedError("this node is shutting down")
-        if self._process is None:
-            # -P keeps the working directory off the import path.
-            command = [sys.executable, "-P", "-m", "aeorsync.search.process", str(self.path)]
-            self._has_begun = False
-            self._process, self._stderr_fd = processes.start_worker(command)
-        return self._process
-
 
 def _file_identity(path: Path) -> tuple[int, int] | None:
     try:
@@ -148,35 +45,3 @@ def _file_identity(path: Path) -> tuple[int, int] | None:
     except FileNotFoundError:
         return None
     return found.st_dev, found.st_ino
-
-
-def _exchange(process: subprocess.Popen[bytes], message: bytes, timeout_s: float) -> bytes:
-    """Send a request and return the response.
-
-    Raises `OSError` if the process has exited or does not respond in time.
-    """
-    assert process.stdin is not None  # noqa: S101  # for the type checker
-    rest = memoryview(message)
-    while rest:
-        try:
-            rest = rest[process.stdin.write(rest[:_PIECE]) or 0 :]
-        except OSError as error:  # Windows reports a closed pipe as EINVAL
-            raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE)) from error
-    until = _clock.monotonic() + timeout_s
-    return _receive(process, int.from_bytes(_receive(process, LENGTH_PREFIX_SIZE, until)), until)
-
-
-def _receive(process: subprocess.Popen[bytes], size: int, until: float) -> bytes:
-    data = bytearray()
-    while len(data) < size:
-        timeout_s = max(0.0, until - _clock.monotonic())
-        try:
-            piece = processes.read_from_worker(process, size - len(data), timeout_s)
-        except TimeoutError:
-            text = "it took too long"
-            raise TimeoutError(text) from None
-        if not piece:
-            text = "it made the reader crash, or took too much time or memory"
-            raise ConnectionResetError(text)
-        data += piece
-    return bytes(data)

@@ -30,7 +30,7 @@ from aeorsync.config.settings import Exit, Settings
 from aeorsync.core.addresses import is_loopback
 from aeorsync.core.paths import TreePath
 from aeorsync.core.schedule import next_run_ms
-from aeorsync.errors import AeorError, StartupError
+from aeorsync.errors import AeorError, StartupError, UnavailableError
 from aeorsync.runtime import blocking, resources
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.bus import Bus
@@ -47,6 +47,7 @@ from aeorsync.storage.maintenance.purging import PurgeWorker
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.tasks import CronItem
 from aeorsync.storage.signing_key import JOINED, fingerprint
+from aeorsync.thumbnails.service import Thumbnails
 
 if TYPE_CHECKING:
     from aeorsync.storage.shared.store import SharedStore
@@ -127,6 +128,8 @@ class BackgroundServices:
         supervisor.start("purges", partial(process_purges_periodically, node.repository, purging))
         if node.search is not None:
             supervisor.start("search", node.search.run)
+        if node.thumbnails is not None:
+            supervisor.start("thumbnails", node.thumbnails.run)
 
     def _create_purge_worker(self) -> PurgeWorker:
         """Return the object that carries out this node's part of purges. Blocking."""
@@ -137,6 +140,11 @@ class BackgroundServices:
             else node.search.remove_index
         )
 
+        def clear_copies() -> None:
+            remove_search_index()
+            if node.thumbnails is not None:
+                node.thumbnails.clear()
+
         def passes(node_id: int, path: str) -> bool:
             connections = tuple(
                 node.member.connections.all.values()
@@ -145,9 +153,7 @@ class BackgroundServices:
                 node_id, path, [connection.record for connection in connections]
             )
 
-        return PurgeWorker(
-            node.repository, node.files.collector, node.wall, remove_search_index, passes
-        )
+        return PurgeWorker(node.repository, node.files.collector, node.wall, clear_copies, passes)
 
 
 def open_search(
@@ -158,6 +164,16 @@ def open_search(
         return SearchService(data.repository, bus, wall, settings.data)
     database.remove(settings.data / database.FILE_NAME)
     return None
+
+
+def open_thumbnails(settings: Settings, data: OpenedData) -> Thumbnails | None:
+    """Return the thumbnails of a node, or None if they are switched off. Blocking."""
+    disk_space = data.repository.store.disk_space
+    thumbnails = Thumbnails(settings.data, lambda: not disk_space.is_low)
+    if not settings.thumbnails or settings.shared:  # this process may have missed a purge
+        with contextlib.suppress(UnavailableError):
+            thumbnails.clear()
+    return thumbnails if settings.thumbnails else None
 
 
 def process_url(settings: Settings, port: int, client_address: str | None) -> str:

@@ -64,10 +64,16 @@ from aeorsync.server.addresses import (
     own_metadata,
     own_url,
 )
-from aeorsync.server.background import BackgroundServices, create_srv_discovery, open_search
+from aeorsync.server.background import (
+    BackgroundServices,
+    create_srv_discovery,
+    open_search,
+    open_thumbnails,
+)
 from aeorsync.server.joining import Joiner
 from aeorsync.server.open_data import OpenedData, open_data, peer_token
 from aeorsync.server.port_mapper import PortMapper
+from aeorsync.server.public_address import PublicAddress
 from aeorsync.server.reload import Reloader, SettingsReader
 from aeorsync.server.tls import NodeTls
 from aeorsync.server.web_server import WebServer, listen, listen_on_cluster_port, make_server
@@ -260,6 +266,7 @@ async def _start(
     own_addresses = OwnAddresses(settings.advertise_url, has_cluster_certificate=settings.tls)
     port_mapper = PortMapper(settings, port, data.repository, own_addresses.set_mapped_url, wall)
     await port_mapper.load()
+    public = PublicAddress(settings, data.repository, web, own_addresses, port_mapper, wall)
     node = Node(
         repository=data.repository,
         tree=data.repository,
@@ -288,6 +295,8 @@ async def _start(
         leader=LeaderTracker(data.repository.catch_up),
         forwarder=Forwarder(tls.trust),
         search=open_search(settings, data, bus, wall),
+        thumbnails=await blocking.run(open_thumbnails, settings, data),
+        public_address=public,
         sharing=PublicLinkSettings(settings.share, settings.share_url),
     )
     supervisor = Supervisor()
@@ -296,6 +305,9 @@ async def _start(
     await tls.start(member.roster, port, wall)
     await blocking.run(remove_unfinished_imports, folder.path)  # leftovers of the last run
     await BackgroundServices(node, data, settings, srv, supervisor).start(port, restart)
+    await public.load()
+    supervisor.start("public address", public.run)
+    supervisor.start("public port mapping", public.mapper.run)
     gate.open(node)
     supervisor.start("certificate", tls.renew_periodically)
     supervisor.start("port mapping", port_mapper.run)
@@ -330,6 +342,8 @@ async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
     node.files.collector.stop()
     if node.search is not None:
         node.search.close()
+    if node.thumbnails is not None:
+        node.thumbnails.close()
     while supervisor.names:  # the leader may start more in the meantime
         await supervisor.stop(supervisor.names[-1])
     await node.member.stop()

@@ -173,11 +173,13 @@ class PortMapper:
         wall: WallClock,
         *,
         locate: Callable[[str], Gateway] = locate_gateway,
+        stored_as: LocalRecord[MappingRecord] = RECORD,
     ) -> None:
         """``publish`` receives the node's URL on the internet, or None, after every attempt."""
         self._host = settings.host
         self._port = port
         self._store = store
+        self._stored_as = stored_as
         self._publish = publish
         self._wall = wall
         self._locate = locate
@@ -196,7 +198,7 @@ class PortMapper:
 
     async def load(self) -> None:
         """Read the stored state, and publish the URL from before the restart."""
-        stored = await blocking.run(RECORD.read, self._store)
+        stored = await blocking.run(self._stored_as.read, self._store)
         if stored is not None:
             self._record = stored
         if self._record.enabled:
@@ -218,8 +220,10 @@ class PortMapper:
         async with self._lock:
             await self._reconcile()
 
-    async def set_enabled(self, *, enabled: bool) -> PortMappingStatus:
+    async def set_enabled(self, *, enabled: bool, external_port: int = 0) -> PortMappingStatus:
         """Turn port mapping on or off, and return the first result.
+
+        ``external_port`` is the port to ask for when it is turned on, if that matters.
 
         Raises:
             ConflictError: The node's settings do not allow port mapping.
@@ -230,7 +234,8 @@ class PortMapper:
             before = self._record
             if enabled != before.enabled:
                 nonce = before.nonce or randomness.token_bytes(NONCE_SIZE)
-                await self._save(replace(before, enabled=enabled, nonce=nonce))
+                port = external_port or before.external_port
+                await self._save(replace(before, enabled=enabled, nonce=nonce, external_port=port))
                 self._status = PortMappingStatus(
                     enabled=enabled, state="pending" if enabled else "off"
                 )
@@ -397,7 +402,7 @@ class PortMapper:
 
     async def _save(self, record: MappingRecord) -> None:
         if record != self._record:
-            await blocking.run(RECORD.write, self._store, record)
+            await blocking.run(self._stored_as.write, self._store, record)
             self._record = record
 
 

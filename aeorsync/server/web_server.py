@@ -10,7 +10,7 @@ import contextlib
 import errno
 import socket
 import ssl
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import ExitStack, aclosing, contextmanager
 from functools import partial
 from typing import cast
@@ -47,6 +47,9 @@ _CANCEL_SECONDS = 5
 _POLL_SECONDS = 0.05
 _ADDRESS_UNAVAILABLE_ERRNOS = (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT)
 
+ContextChooser = Callable[[socket.socket], Awaitable[ssl.SSLContext]]
+"""Returns the TLS context for a connection that has just been accepted."""
+
 log = get_logger(__name__)
 
 
@@ -62,22 +65,30 @@ class WebServer:
 
     async def start(self, listeners: Iterable[socket.socket]) -> None:
         """Serve on duplicates of the sockets, so that clients queue on them after `stop`."""
-        loop = asyncio.get_running_loop()
         for listener in listeners:
             copy = listener.dup()
             if self.config.ssl is None:
                 self._closers.append(await network.serve(copy, self._protocol_factory, BACKLOG))
             else:
-                copy.settimeout(0)
-                copy.listen(BACKLOG)
-                self._closers.append(loop.create_task(self._accept(copy)).cancel)
+                self._closers.append(self.serve_tls(copy, None).cancel)
 
-    async def _accept(self, listener: socket.socket) -> None:
+    def serve_tls(
+        self, listener: socket.socket, choose: ContextChooser | None
+    ) -> asyncio.Task[None]:
+        """Accept TLS connections until the task is cancelled, and then close the listener.
+
+        ``choose`` replaces the node's own certificate.
+        """
+        listener.settimeout(0)
+        listener.listen(BACKLOG)
+        return asyncio.create_task(self._accept(listener, choose))
+
+    async def _accept(self, listener: socket.socket, choose: ContextChooser | None) -> None:
         loop = asyncio.get_running_loop()
         with listener:
             async with aclosing(network.accept_connections(listener)) as connections:
                 async for sock in connections:
-                    handshake = loop.create_task(self._perform_tls_handshake(sock))
+                    handshake = loop.create_task(self._perform_tls_handshake(sock, choose))
                     self._handshakes[handshake] = loop.time()
                     handshake.add_done_callback(self._handshakes.pop)
                     await self._wait_for_handshake_slot()
@@ -92,12 +103,19 @@ class WebServer:
                 oldest.cancel()
             await asyncio.wait([oldest], timeout=_POLL_SECONDS)
 
-    async def _perform_tls_handshake(self, sock: socket.socket) -> None:
+    async def _perform_tls_handshake(
+        self, sock: socket.socket, choose: ContextChooser | None
+    ) -> None:
+        try:
+            context = self.config.ssl if choose is None else await choose(sock)
+        except asyncio.CancelledError:
+            sock.close()
+            raise
         with contextlib.suppress(OSError):  # no TLS, untrusted certificate, or disconnect
             await asyncio.get_running_loop().connect_accepted_socket(
                 self._protocol_factory,
                 sock,
-                ssl=self.config.ssl,
+                ssl=context,
                 ssl_shutdown_timeout=_TLS_CLOSING_SECONDS,
             )
 

@@ -25,6 +25,7 @@ class DeviceFolder(msgspec.Struct, frozen=True, kw_only=True):
         cause: Why the folder is in this state, for programs; empty if it is simply in sync.
         reason: The same for people.
         last_in_sync: When the device last reported it as in sync; null if it never did.
+        is_granted: False for a folder that a login syncs because its person has access to it.
     """
 
     path: str
@@ -34,6 +35,7 @@ class DeviceFolder(msgspec.Struct, frozen=True, kw_only=True):
     cause: str = Cause.NO_REPORT.value
     reason: str = ""
     last_in_sync: int | None = None
+    is_granted: bool = True
 
 
 class DeviceItem(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,6 +53,8 @@ class DeviceItem(msgspec.Struct, frozen=True, kw_only=True):
         system: Its operating system, such as ``Linux`` or ``macOS``; null if it never reported.
         version: Its version of aeorsync; null if it never reported.
         last_contact: When its last report arrived; null if it never reported.
+        kind: What uses the key. Only computers report the states of their folders.
+        is_login: Whether it has all shares of its person. Its ``folders`` are those that it syncs.
     """
 
     id: UUID
@@ -64,6 +68,8 @@ class DeviceItem(msgspec.Struct, frozen=True, kw_only=True):
     system: str | None = None
     version: str | None = None
     last_contact: int | None = None
+    kind: Literal["computer", "browser", "app"] = "computer"
+    is_login: bool = False
 
 
 class DevicesReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -79,17 +85,18 @@ class DevicesReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RevokedItem(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that was made with a device and ends with it.
+    """Something that was made with a device.
 
     Attributes:
         kind: A public ``link``, an API ``key``, another ``device``, or a ``folder`` that the
-            revoked device granted to a device that remains.
+            revoked device granted to a device that remains. What stays is a ``device`` or the
+            ``share`` of a person, who is named.
         id: Id of the key. For a folder, id of the device that loses it.
         name: Label of the key. For a folder, name of the device that loses it.
         path: The path of a link or folder. Null if there is none or the caller may not see it.
     """
 
-    kind: Literal["link", "key", "device", "folder"]
+    kind: Literal["link", "key", "device", "folder", "share"]
     id: UUID
     name: str | None
     path: str | None = None
@@ -109,6 +116,7 @@ class DeviceRevoked(msgspec.Struct, frozen=True, kw_only=True):
             ``keeps_made`` is true.
         hidden: Number of further such items, which the caller may not see.
         keeps_made: Whether the items in ``made`` stay valid.
+        kept: The shares and logins that were made on the device. They belong to people, and stay.
     """
 
     revoked: bool
@@ -120,3 +128,4 @@ class DeviceRevoked(msgspec.Struct, frozen=True, kw_only=True):
     made: tuple[RevokedItem, ...]
     hidden: int
     keeps_made: bool
+    kept: tuple[RevokedItem, ...] = ()

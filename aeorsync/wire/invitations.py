@@ -88,6 +88,7 @@ class InvitationGrant(msgspec.Struct, frozen=True, kw_only=True):
     authority: str  # the cluster's CA certificate (PEM)
     addresses: tuple[str, ...] = ()  # base URLs at which the node can be reached, best first
     is_device: bool = False  # whether `key` is a device key. It may be one of `device_keys`.
+    is_login: bool = False  # whether that device has all shares of a person
 
 
 def local_folder_name(path: TreePath) -> str:

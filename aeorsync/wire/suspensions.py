@@ -27,7 +27,7 @@ class SuspensionItem(msgspec.Struct, frozen=True):
     """Access that is suspended until its owner resumes it, or until its item returns.
 
     Attributes:
-        id: The id of the link, key or user, or of the device's grant.
+        id: The id of the link, key or user, or of the device's grant or the user's share.
         holder: What is suspended.
         label: The title of the link, or the name of the device, key or user.
         path: The path of the shared or denied item.

@@ -34,6 +34,7 @@ from aeorsync.adapters.harper.bodies import (
 )
 from aeorsync.api.cluster.joining import require_joiner
 from aeorsync.api.cluster.peers import peer_states
+from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import read_password
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
@@ -141,6 +142,7 @@ async def configure_cluster(call: Call, operation: ConfigureCluster) -> Done:
 
 async def _connect(call: Call, operation: ClusterNodeTerms, terms: PeerSettings) -> int:
     """Connect to a node and return its ID. A node without a cluster joins this cluster."""
+    permissions.reject_administrator(call, "add a node")
     node, name = call.node, _requested_node_name(operation)
     revoked = [parse_serial(one) for one in operation.revoked_certificates]
     if operation.start_time is not None:
@@ -284,6 +286,7 @@ def _format_date(at_ms: int) -> str | None:
 
 async def set_routes(call: Call, operation: SetRoutes) -> RoutesSet:
     """Connect to nodes. Existing peer connections are unchanged."""
+    permissions.reject_administrator(call, "add a node")
     reply = RoutesSet("cluster routes successfully set", [], [])
     for route, address in [(one, _route_to_url(call, one)) for one in operation.routes]:
         connection = _peer_at_address(call, address)

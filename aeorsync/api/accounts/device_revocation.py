@@ -10,7 +10,10 @@ from uuid import UUID
 
 from aeorsync.api.accounts.key_visibility import (
     may_see_grant,
+    may_see_share,
+    owned_folders,
     revocable_ids,
+    usernames,
     visible_device_keys,
     visible_folders,
 )
@@ -119,7 +122,21 @@ def _prepare(
         made=items,
         hidden=len(made) - len(items),
         keeps_made=request.keeps_made,
+        kept=tuple(_describe_kept(node, caller, plan.kept, revocable)),
     )
+
+
+def _describe_kept(
+    node: Node, caller: Caller, kept: Sequence[KeyRecord], revocable: Collection[UUID]
+) -> Iterator[RevokedItem]:
+    """Yield the shares and logins that the caller may see."""
+    owned, names = owned_folders(node.accounts, caller), usernames(node.accounts)
+    for key in kept:
+        person = names.get(key.user_id)
+        if key.is_share and may_see_share(caller, owned, key):
+            yield RevokedItem(kind="share", id=key.key_id, name=person, path=key.folder or None)
+        elif key.login and key.key_id in revocable:
+            yield RevokedItem(kind="device", id=key.key_id, name=f"{key.label} ({person})")
 
 
 def _grants_of_folder(

@@ -4,7 +4,8 @@
     --------------                 -------
     a root key without rules       all devices
     another key of root            itself, and the devices that it invited
-    a key of another user          the devices of that user
+    a person's login               that person's logins, app passwords and guests
+    a key of another user          the devices of that user, without the logins
 
 Of each device, it sees only the folders that it may see itself. The same rules apply to computers
 that sync with an ordinary key. The states come from reports (`api.state.device_status`).
@@ -16,6 +17,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.api.accounts.key_visibility import (
+    may_write,
     revocable_ids,
     usernames,
     visible_device_keys,
@@ -25,6 +27,7 @@ from aeorsync.api.state.device_status import client_statuses, granted_folder_sta
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
 from aeorsync.core.auth.tokens import ROOT
+from aeorsync.core.paths import TreePath
 from aeorsync.wire.device_reports import ClientStatus
 from aeorsync.wire.devices import DeviceFolder, DeviceItem, DevicesReply
 
@@ -45,13 +48,13 @@ def _describe_devices(node: Node, caller: Caller) -> DevicesReply:
     """Return the devices and other sync clients that a caller may see. Blocking."""
     clients = client_statuses(node, caller.access)
     items = [
-        _with_status(device, [one for one in clients if one.key_id == device.id])
+        _with_status(node, device, [one for one in clients if one.key_id == device.id])
         for device in visible_devices(node, caller)
     ]
     return DevicesReply(items=items, clients=_visible_clients(node, caller, clients))
 
 
-def _with_status(device: DeviceItem, clients: Sequence[ClientStatus]) -> DeviceItem:
+def _with_status(node: Node, device: DeviceItem, clients: Sequence[ClientStatus]) -> DeviceItem:
     """Return a device with what the clients that use its key have reported."""
 
     def with_state(folder: DeviceFolder) -> DeviceFolder:
@@ -64,13 +67,33 @@ def _with_status(device: DeviceItem, clients: Sequence[ClientStatus]) -> DeviceI
             last_in_sync=status.last_in_sync,
         )
 
-    device = replace(device, folders=tuple(map(with_state, device.folders)))
+    folders = (*device.folders, *_synced_folders(node, device, clients))
+    device = replace(device, folders=tuple(map(with_state, folders)))
     if not clients:
         return device
     latest = max(clients, key=lambda client: client.last_contact)
     return replace(
         device, system=latest.system, version=latest.version, last_contact=latest.last_contact
     )
+
+
+def _synced_folders(
+    node: Node, device: DeviceItem, clients: Sequence[ClientStatus]
+) -> list[DeviceFolder]:
+    """Return the folders that a login syncs without a grant of its own. Blocking."""
+    key = node.accounts.by_id(device.id) if device.is_login and clients else None
+    if key is None:
+        return []
+    synced = {TreePath(folder.path) for client in clients for folder in client.folders}
+    return [
+        DeviceFolder(
+            path=path,
+            may_write=may_write(node.accounts, key, path),
+            expires_at=key.expires_at,
+            is_granted=False,
+        )
+        for path in sorted(synced - {folder.path for folder in device.folders})
+    ]
 
 
 def _visible_clients(
@@ -108,6 +131,12 @@ def visible_devices(node: Node, caller: Caller) -> list[DeviceItem]:
             folders=visible_folders(
                 accounts, caller, [one for one in grants if one.device == device.key_id]
             ),
+            kind="app"
+            if device.login == "app"
+            else "browser"
+            if device.in_browser
+            else "computer",
+            is_login=bool(device.login),
         )
         for device in visible_device_keys(known, caller, revocable)
         if device.is_usable(now)

@@ -9,20 +9,28 @@ for a folder grants access to nothing else. Only root can create a code that let
 because a node receives the signing key.
 
 A machine that asks for it becomes a device (`core.auth.devices`): it gets a grant for the folder,
-and a key only if it has no device key of the invitation's user yet.
+and a key only if it has no device key of the invitation's user yet. A code with ``sign_in`` makes
+the machine a login of a person instead (`core.auth.people`).
 """
 
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from typing import Annotated, Final
 from uuid import UUID
 
 import msgspec
+from msgspec import UNSET
 
 from aeorsync.api.accounts.bound_paths import bind_rules
 from aeorsync.api.accounts.key_visibility import may_write, visible_keys
 from aeorsync.api.accounts.keys import new_key_owner, parent_key_id
-from aeorsync.api.accounts.people import owner_for_person
+from aeorsync.api.accounts.new_devices import (
+    Machine,
+    key_template,
+    machine_name,
+    sign_in_machine,
+    unused_label,
+)
+from aeorsync.api.accounts.people import SignInTerms, owner_for_person, prepare_sign_in
 from aeorsync.api.address_list import find_outside_url
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import base_url
@@ -38,7 +46,6 @@ from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import check_username
-from aeorsync.core.labels import replace_unprintable
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -53,7 +60,6 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import new_key
 from aeorsync.wire import limits
 from aeorsync.wire.invitations import (
-    MAX_DEVICE_KEYS,
     HelloReply,
     HelloRequest,
     InvitationGrant,
@@ -66,7 +72,6 @@ from aeorsync.wire.invitations import (
 _LOOPBACK: Final = ("localhost", "127.", "[::1]")
 _JOIN_TOKEN_LIFETIME_S: Final = 15 * 60
 """Lifetime of the token with which a node joins, in seconds."""
-_DEFAULT_MACHINE_NAME: Final = "computer"
 routes = Routes()
 
 
@@ -74,7 +79,8 @@ class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     """A request to create an invitation.
 
     Attributes:
-        path: The folder that the new key can access.
+        path: The folder that the new key can access. Defaults to ``/``. With ``sign_in``, a folder
+            to share with the person, and to sync instead of their own.
         may_write: Whether the key can write to the folder.
         user_id: The user that the key will belong to. Only root may name another user.
         is_for_node: Whether the invitation lets a node join instead. Only root may set this.
@@ -87,9 +93,13 @@ class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
             Defaults to the maximum.
         with_history: Whether the key sees the folder's deleted files and past versions from before
             the invitation.
+        sign_in: Whether the code signs ``person`` in, with all of their folders. Only that person
+            or an administrator may set this. A missing person is created.
+        is_admin: With ``sign_in``: whether the person becomes an administrator.
+        has_folder: With ``sign_in``: whether a new person gets a folder of their name.
     """
 
-    path: str = "/"
+    path: str | None = None
     may_write: bool = True
     user_id: UUID | None = None
     is_for_node: bool = False
@@ -97,6 +107,9 @@ class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     person: str | None = None
     expires_in_days: Annotated[int, msgspec.Meta(ge=1, le=delegation.MAX_DAYS)] | None = None
     with_history: bool = False
+    sign_in: bool = False
+    is_admin: bool = False
+    has_folder: bool = True
 
 
 class InvitationMade(msgspec.Struct, frozen=True):
@@ -110,6 +123,8 @@ class InvitationMade(msgspec.Struct, frozen=True):
         expires_at: When the invitation expires if it is not used.
         outside_command: The command to run in another network. Null if the node has no outside
             address, if ``command`` already uses it, or if the request named an address.
+        link: The URL that uses the code in a browser. Null for a node invitation.
+        person: The person whom the code signs in, or null.
     """
 
     code: str
@@ -118,6 +133,8 @@ class InvitationMade(msgspec.Struct, frozen=True):
     url: str
     expires_at: int
     outside_command: str | None = None
+    link: str | None = None
+    person: str | None = None
 
 
 class InvitationState(msgspec.Struct, frozen=True):
@@ -146,34 +163,91 @@ class InvitationState(msgspec.Struct, frozen=True):
 )
 async def create_invitation(call: Call) -> Json[InvitationMade]:
     """Create a single-use invitation code for a key with at most the caller's permissions."""
-    node, caller = call.node, call.caller
+    node = call.node
     request = await call.body(InvitationRequest)
     if node.is_auth_disabled:
         raise ConflictError("authentication is disabled on this node, so no API key is needed")
-    path, user_id = paths.parse(request.path), new_key_owner(caller, request.user_id)
     person = None if request.person is None else check_username(request.person)
     if person is not None and request.user_id is not None:
         raise BadRequestError("specify person or user_id, not both")
+    if not request.sign_in and (request.is_admin or not request.has_folder):
+        raise BadRequestError("is_admin and has_folder need sign_in")
+    url = await _reachable_url(call, request.address)
+    outside = await find_outside_url(node) if request.address is None else None
+    if request.sign_in:
+        terms, person = await _sign_in_terms(call, request, person)
+    else:
+        terms = await _folder_terms(call, request, person)
+    created = node.invitations.create(terms, node.wall.monotonic())
+    browser_url = (request.address is None and node.own_addresses.public_url) or url
+    reply = InvitationMade(
+        code=str(created.code),
+        command=_guest_command(url, created),
+        path=None if terms.is_for_node else terms.path,
+        url=url,
+        expires_at=node.wall.now_ms() + LIFETIME_S * 1000,
+        outside_command=_guest_command(outside, created) if outside and outside != url else None,
+        link=None if terms.is_for_node else f"{browser_url}/console/#sign-in={created.code}",
+        person=person if terms.signs_in else None,
+    )
+    return json_response(reply, 201, NO_STORE)
+
+
+async def _sign_in_terms(
+    call: Call, request: InvitationRequest, name: str | None
+) -> tuple[InvitationTerms, str]:
+    """Prepare the person of a code. Return its terms, and the name as the person spells it."""
+    if name is None or request.is_for_node:
+        raise BadRequestError("a code that signs in needs a person, and is not for a node")
+    if request.path is None and (request.expires_in_days or not request.may_write):
+        raise BadRequestError("expires_in_days and may_write apply to a path; specify one")
+    wanted = SignInTerms(
+        name=name,
+        path=None if request.path is None else paths.parse(request.path),
+        may_write=request.may_write,
+        days=request.expires_in_days,
+        with_history=request.with_history,
+        is_admin=request.is_admin,
+        has_folder=request.has_folder,
+    )
+    user, path = await prepare_sign_in(call, wanted)
+    terms = InvitationTerms(
+        path=path,
+        may_write=request.may_write,
+        user_id=user.user_id,
+        is_for_node=False,
+        inviter_key_id=call.caller.key_id,
+        login_id=call.caller.login_id,
+        signs_in=True,
+        is_for_other=user.user_id != call.caller.user,
+    )
+    return terms, user.username
+
+
+async def _folder_terms(
+    call: Call, request: InvitationRequest, person: str | None
+) -> InvitationTerms:
+    """Return the terms of a code for one folder, or for a node."""
+    node, caller = call.node, call.caller
+    path = paths.parse(paths.ROOT if request.path is None else request.path)
+    user_id = new_key_owner(caller, request.user_id)
     if request.is_for_node:
         if person is not None or request.expires_in_days is not None:
             raise BadRequestError("an invitation for a node has no person and no expiry")
         permissions.reject_peer(call, "cannot invite a node")
-        if not caller.is_root:
+        if caller.login or not caller.is_root:
             raise DeniedError(
                 "only a root key without rules can invite a node, because a node receives all keys"
             )
     else:
         permissions.require_folder_access(call, path)
-    parent_id, rules = caller.key_id, devices.folder_rules(path, may_write=request.may_write)
+    rules = devices.folder_rules(path, may_write=request.may_write)
     # Bound now, because the folder may be renamed before the code is used.
     rules = await blocking.run(bind_rules, node, rules, {path}, with_history=request.with_history)
-    if not caller.is_root:
-        parent_id = await blocking.run(parent_key_id, node, caller, rules)
-    url = await _reachable_url(call, request.address)
-    outside = await find_outside_url(node) if request.address is None else None
+    parent_id = await blocking.run(parent_key_id, node, caller, rules)
     if person is not None:  # last, because it may create a user
         user_id = await owner_for_person(call, person, path, may_write=request.may_write)
-    terms = InvitationTerms(
+    return InvitationTerms(
         path=path,
         may_write=request.may_write,
         rules=rules,
@@ -182,18 +256,9 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         inviter_key_id=caller.key_id,
         grant_id=None if parent_id == caller.key_id else parent_id,
         days=request.expires_in_days,
-        guest_name=None if caller.is_root else person,
+        guest_name=person if user_id == caller.user else None,
+        login_id=caller.login_id,
     )
-    created = node.invitations.create(terms, node.wall.monotonic())
-    reply = InvitationMade(
-        code=str(created.code),
-        command=_guest_command(url, created),
-        path=None if terms.is_for_node else path,
-        url=url,
-        expires_at=node.wall.now_ms() + LIFETIME_S * 1000,
-        outside_command=_guest_command(outside, created) if outside and outside != url else None,
-    )
-    return json_response(reply, 201, NO_STORE)
 
 
 @routes.add("GET", "/invitations/{number}", access=Access.USER, errors=(NotFoundError,))
@@ -248,7 +313,8 @@ async def redeem_invitation(call: Call) -> Json[RedeemReply]:
         node.count_failed_login(call.request.scope)
         raise
     guest = parse_body(plain, Invitee, is_lenient=True)
-    admission = await admit_guest(node, found, guest, by=request.exchange)
+    machine = Machine(guest.name, guest.device_keys)
+    admission = await admit_guest(node, found, guest, machine, by=request.exchange)
     grant = InvitationGrant(
         key=admission.key,
         key_id=None if admission.record is None else admission.record.key_id,
@@ -259,6 +325,7 @@ async def redeem_invitation(call: Call) -> Json[RedeemReply]:
         authority=(await blocking.run(get_cluster_ca, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
         is_device=admission.record is not None and admission.record.is_device,
+        is_login=found.terms.signs_in,
     )
     return json_response(RedeemReply(secret.encrypt(msgspec.json.encode(grant))), headers=NO_STORE)
 
@@ -278,13 +345,16 @@ async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
         raise UnauthorizedError(
             f"{error.message}; to create a new code: aeorsync invite"
         ) from error
-    admission = await admit_guest(node, found, Invitee(name), by=randomness.token_hex(16))
+    guest, browser = Invitee(name, is_device=True), Machine.browser(call, name)
+    admission = await admit_guest(node, found, guest, browser, by=randomness.token_hex(16))
     if admission.record is None:  # `admit_guest` rejects this case
         raise UnauthorizedError("this code is for a node")
     return admission.record
 
 
-async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) -> Admission:
+async def admit_guest(
+    node: Node, found: Invitation, guest: Invitee, machine: Machine, by: str
+) -> Admission:
     """Redeem an invitation, creating its key or join token.
 
     ``by`` identifies the request, so that a retry receives the same result.
@@ -303,7 +373,12 @@ async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) ->
 
     async def create_credential() -> Admission:
         keys = await blocking.run(_keys_visible_to_inviter, node, terms)
-        name = _machine_name(guest.name, terms.guest_name)
+        if terms.signs_in:
+            text, login = await sign_in_machine(
+                node, machine, terms.user_id, terms.login_id, may_reset=terms.is_for_other
+            )
+            return Admission(login.label or "", text, login)
+        name = machine_name(guest.name, terms.guest_name)
         if terms.is_for_node:
             now = node.wall.now_ms() // 1000
             token = tokens.mint(
@@ -314,14 +389,18 @@ async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) ->
                 key_id=terms.inviter_key_id,
             )
             return Admission(name, token, None)
-        record = _guest_key_record(node, terms, _unused_label(name, keys))
+        record = msgspec.structs.replace(
+            key_template(node, terms.user_id, unused_label(name, keys), terms.days),
+            rules=terms.rules,
+            made_on=terms.login_id or UNSET,
+        )
         by = Intent(
             author=dots.NO_AUTHOR
             if terms.inviter_key_id is None
             else dots.author_mark_of_key(terms.inviter_key_id)
         )
         if guest.is_device:
-            return await _admit_device(node, terms, guest, record, by)
+            return await _admit_device(node, terms, machine, record, by)
         text, record = new_key(record)
         adding = await blocking.run(node.accounts.add, record, terms.parent_key_id, by)
         created = await blocking.await_result(adding)
@@ -331,34 +410,17 @@ async def admit_guest(node: Node, found: Invitation, guest: Invitee, by: str) ->
 
 
 async def _admit_device(
-    node: Node, terms: InvitationTerms, guest: Invitee, template: KeyRecord, by: Intent
+    node: Node, terms: InvitationTerms, machine: Machine, template: KeyRecord, by: Intent
 ) -> Admission:
     """Grant the folder to the guest's device, which is created if the guest has none."""
-    existing = await blocking.run(_find_device, node, guest.device_keys, terms.user_id)
-    if existing is None:
-        text, record = new_key(template)
-        # Only the grant expires early, so that it does not limit the device's later folders.
-        expires_at = delegation.expiry_ms(record.created_at, delegation.MAX_DAYS)
-        device = devices.as_device_key(msgspec.structs.replace(record, expires_at=expires_at))
-    else:
-        text, device = existing
+    existing = await blocking.run(machine.find_device, node, terms.user_id)
+    text, device = existing or machine.new_device(template)
     grant = devices.as_grant(new_key(template)[1], device.key_id, terms.path)
     new_device = device if existing is None else None
     await blocking.await_result(
         await blocking.run(node.accounts.add_grant, grant, new_device, terms.parent_key_id, by)
     )
-    return Admission(device.label or _machine_name(guest.name), text, device)
-
-
-def _find_device(node: Node, texts: Sequence[str], user_id: UUID) -> tuple[str, KeyRecord] | None:
-    """Return the first valid device key of a user. Other keys may be shared, so never grow."""
-    for text in texts[:MAX_DEVICE_KEYS]:
-        with suppress(UnauthorizedError):
-            found = node.accounts.find(text)
-            is_own_device = found is not None and found.is_device and found.user_id == user_id
-            if found is not None and is_own_device and found.is_usable(node.wall.now_ms()):
-                return text, found
-    return None
+    return Admission(device.label or machine_name(machine.name), text, device)
 
 
 def _may_write(node: Node, terms: InvitationTerms, record: KeyRecord | None) -> bool:
@@ -375,7 +437,10 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
     known: Sequence[KeyRecord] = node.accounts.all()
     if terms.parent_key_id is not None:
         inviter = node.accounts.by_id(terms.parent_key_id)
-        if inviter is None or not inviter.is_usable(now):
+        # A code for another person lasts only while its maker is an administrator.
+        access = inviter and terms.is_for_other and node.accounts.access(inviter)
+        has_lost_role = terms.is_for_other and not (access and access.is_unrestricted)
+        if inviter is None or not inviter.is_usable(now) or has_lost_role:
             raise UnauthorizedError(
                 "the API key that created this code has expired or was revoked"
             )
@@ -383,39 +448,6 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
             caller = Caller(inviter.user_id, key_id=terms.inviter_key_id)
             known = visible_keys(node, caller).records
     return [one for one in known if one.is_usable(now)]
-
-
-def _guest_key_record(node: Node, terms: InvitationTerms, label: str) -> KeyRecord:
-    """Return the record of the new key. `new_key` assigns its id."""
-    now = node.wall.now_ms()
-    return KeyRecord(
-        key_id=ROOT,
-        key_hash="0" * 64,
-        user_id=terms.user_id,
-        created_at=now,
-        expires_at=delegation.expiry_ms(now, terms.days or delegation.MAX_DAYS),
-        label=label,
-        rules=terms.rules,
-    )
-
-
-def _machine_name(requested: str, person: str | None = None) -> str:
-    """Return a printable name for a person's machine, short enough to append a number."""
-    room = delegation.MAX_LABEL - 8 - (len(f"{person} ()") if person else 0)
-    # Cutting may split an emoji sequence, which leaves an unprintable character.
-    shown = replace_unprintable(replace_unprintable(requested).strip()[:room])
-    name = shown or _DEFAULT_MACHINE_NAME
-    return f"{person} ({name})" if person else name
-
-
-def _unused_label(name: str, keys: Iterable[KeyRecord]) -> str:
-    """Return a label that none of the keys has: ``laptop``, then ``laptop 2`` and so on."""
-    taken, number = {one.label for one in keys}, 1
-    label = name
-    while label in taken:
-        number += 1
-        label = f"{name} {number}"
-    return label
 
 
 def _find_invitation(call: Call) -> Invitation:

@@ -4,6 +4,7 @@
     --------------                         ------------------------------
     a key without rules or bounds          all keys of its user
     a key with rules or bounds             itself, and the keys that were created with it
+    a person's login                       all keys of its user
     root, without rules                    by id, and under ``admin``: any key
 
 A key that the caller may not see is reported as missing. A root key with rules is rejected under
@@ -43,6 +44,7 @@ from aeorsync.api.accounts.replies import (
     UserName,
     UserNames,
 )
+from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
@@ -94,7 +96,7 @@ routes = Routes()
     parameters=(IDEMPOTENCY_KEY,),
 )
 async def create_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
-    """Create an API key with at most the caller's permissions, or a public link."""
+    """Create an API key with at most the caller's permissions, an app password or a link."""
     request = await call.body(KeyRequest)
     if request.public_link is not None:
         return await create_public_link(call, request)
@@ -109,7 +111,7 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
         key=text,
         label=record.label,
         expires_at=record.expires_at,
-        rules=without_items(record.rules),
+        rules=() if record.login else without_items(record.rules),
         user_id=record.user_id,
         created_at=record.created_at,
         warnings=delegation.rule_warnings(record.rules) or UNSET,
@@ -302,16 +304,39 @@ async def issue_key(
             expires_at=delegation.expiry_ms(now, days, minutes),
             label=delegation.check_label(request.label),
             rules=await read_bound_rules(node, request.rules or (), request.follow),
+            made_on=caller.login_id or UNSET,
         )
     )
     if link is not None:
         record = await as_public_link(call, record, link)
-    parent_id = await blocking.run(parent_key_id, node, caller, record.rules)
+    if caller.login and not record.rules and user_id == caller.user:
+        record, parent_id = _as_app_password(caller, request, record), None
+    else:
+        if caller.login and not record.rules:
+            record = _as_key_of_user(call, record)
+        parent_id = await blocking.run(parent_key_id, node, caller, record.rules)
     return await call.commit(
         lambda by: node.accounts.add(record, parent_id, by),
         lambda created: reply(text, created),
         blocks=True,
     )
+
+
+def _as_app_password(caller: Caller, request: KeyRequest, record: KeyRecord) -> KeyRecord:
+    """Convert the record of a key without rules into a login for an app."""
+    if caller.login != "person":
+        raise DeniedError("an app password cannot create another one")
+    if request.expires_in_days is None and request.expires_in_minutes is None:
+        expires_at = delegation.expiry_ms(record.created_at, delegation.MAX_DAYS)
+        record = msgspec.structs.replace(record, expires_at=expires_at)
+    return msgspec.structs.replace(devices.as_device_key(record), login="app")
+
+
+def _as_key_of_user(call: Call, record: KeyRecord) -> KeyRecord:
+    """Limit a key without rules to those of its user, although an administrator bounds it."""
+    if record.user_id == ROOT:
+        permissions.reject_administrator(call, "create a root key")
+    return msgspec.structs.replace(record, leans_on_user=True)
 
 
 def parent_key_id(node: Node, caller: Caller, rules: Sequence[KeyRule]) -> UUID | None:
@@ -320,6 +345,8 @@ def parent_key_id(node: Node, caller: Caller, rules: Sequence[KeyRule]) -> UUID 
     key = None if caller.key_id is None else accounts.by_id(caller.key_id)
     if key is None or not key.is_device:
         return caller.key_id
+    if key.login and (user := accounts.users.get(key.user_id)) and user.rules:
+        return caller.key_id  # these rules include all of the person's shares
     wanted = KeyAccess.from_rule_lists([[(rule.glob, rule.permitted) for rule in rules]])
     return devices.choose_grant(
         [(one, accounts.access(one) or NOTHING) for one in accounts.valid_grants(key)],
@@ -332,7 +359,9 @@ def new_key_owner(caller: Caller, wanted: UUID | None) -> UUID:
     user_id = caller.user if wanted is None else wanted
     if user_id != caller.user and not caller.is_root:
         raise DeniedError("only root can create keys for other users")
-    if caller.access.is_nobody or (caller.key_id is None and not caller.is_root):
+    if (caller.access.is_nobody and not caller.login) or (
+        caller.key_id is None and not caller.is_root
+    ):
         raise DeniedError("this key has no permissions, so it cannot grant any")
     return user_id
 
@@ -364,7 +393,7 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
         ConflictError: The key is stored in an identity file, or it is a public link to be
             transferred whose creator has no permissions.
     """
-    changes: dict[str, object] = {}
+    changes, is_login = dict[str, object](), call.caller.login is not None
     if patch.label is not UNSET:
         changes["label"] = delegation.check_label(patch.label)
     rules = await read_bound_rules(call.node, patch.rules or (), patch.follow)
@@ -397,6 +426,8 @@ async def update_key(call: Call, key_id: UUID, patch: KeyPatch) -> Json[KeyUpdat
             bounds = tuple(dict.fromkeys((*old.bounds, *filter(None, limits))))
             return msgspec.structs.replace(old, **changes, bounds=bounds)
         new = msgspec.structs.replace(old, **changes)
+        has_lost_rules = bool(old.rules) and not new.rules and not new.is_device
+        new = _as_key_of_user(call, new) if has_lost_rules and (old.made_on or is_login) else new
         return msgspec.structs.replace(new, rules=keep_bindings(new.rules, old.rules))
 
     if not changes:
@@ -449,12 +480,14 @@ def key_items(
             else _displayed_rules(caller, record),
             bounds=tuple(map(without_items, record.bounds)) if shows_bounds else (),
             follow=followed_paths(record.rules) or UNSET,
-            made_by=record.made_by and holders.get(record.made_by, record.made_by),
+            made_by=record.ends_with
+            or (record.made_by and holders.get(record.made_by, record.made_by)),
             is_current=record.key_id == caller.key_id,
             public_link=UNSET
             if record.public_link is None
             else link_item(node, base, record, record.public_link, caller.access),
             is_device=record.is_device or UNSET,
+            login=record.login,
         )
         for record in records
     ]

@@ -6,7 +6,7 @@ that created it.
 
 from contextlib import suppress
 from functools import partial
-from typing import Final, Literal
+from typing import Literal
 from uuid import UUID
 
 import msgspec
@@ -19,11 +19,12 @@ from aeorsync.core import paths
 from aeorsync.core.auth import delegation, public_links
 from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
+from aeorsync.core.auth.people import MAX_PASSWORD_LENGTH
 from aeorsync.core.auth.public_links import DEFAULT_UPLOAD_BYTES, PublicLink
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
-from aeorsync.runtime import blocking, passwords
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit import path_state
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.bound_rules import is_shared_item, merged_identities
@@ -32,7 +33,6 @@ from aeorsync.storage.tree.items import IMPLICIT
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
-MAX_PASSWORD_LENGTH: Final = 256  # characters
 LinkStatus = Literal["open", "resting", "ended"]
 
 
@@ -118,7 +118,8 @@ class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
 
 def link_base_url(call: Call) -> str:
     """Return the base URL at which people reach public links."""
-    return call.node.sharing.url or url_for_other_machines(call)
+    node = call.node
+    return node.sharing.url or node.own_addresses.public_url or url_for_other_machines(call)
 
 
 async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkRequest) -> KeyRecord:
@@ -143,7 +144,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
         merged=merged,
         title=title,
         hand_in=request.hand_in,
-        password_hash=await blocking.run(passwords.hash_password, password) if password else None,
+        password_hash=await node.limits.hasher.hash(password) if password else None,
         downloads=request.downloads,
         space=request.space or DEFAULT_UPLOAD_BYTES,
     )

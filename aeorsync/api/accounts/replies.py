@@ -10,7 +10,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.accounts.public_links import PublicLinkItem, PublicLinkRequest
 from aeorsync.api.web.replies import ListReply
-from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.core.auth.api_keys import KeyRule, LoginKind
 
 
 class KeyRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -21,7 +21,8 @@ class KeyRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
         expires_in_days: Lifetime in days, clamped to the range 1 to 3650. Defaults to 730.
         expires_in_minutes: Lifetime in minutes instead of days, from one minute to ten years.
         rules: Ordered rules, each an object that maps one glob to its flags. Without rules, the
-            key is limited only by its user and by the key that creates it.
+            key is limited only by its user and by the key that creates it. A login then creates
+            an app password, which has all of its person's shares, and lasts 3650 days by default.
         user_id: The user that the key will belong to. Only root may name another user.
         public_link: Creates a public link instead, valid for 30 days by default. A link has no key
             text, and can be used only through its URL.
@@ -124,6 +125,7 @@ class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
         public_link: Details of the public link. Absent for ordinary keys.
         is_device: True for the key of a device, and absent otherwise. Its ``rules`` summarize the
             folders that the caller may see.
+        login: ``person`` for a signed-in device, ``app`` for an app password, and else absent.
         follow: The paths whose rules follow a file or folder. Absent if there are none.
     """
 
@@ -140,6 +142,7 @@ class KeyItem(msgspec.Struct, frozen=True, kw_only=True):
     is_current: bool
     public_link: PublicLinkItem | UnsetType = UNSET
     is_device: bool | UnsetType = UNSET
+    login: LoginKind | UnsetType = UNSET
     follow: tuple[str, ...] | UnsetType = UNSET
 
 

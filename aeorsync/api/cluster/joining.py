@@ -22,6 +22,7 @@ async def join_other_cluster(call: Call) -> Json[JoiningReply]:
 def require_joiner(call: Call) -> ClusterJoiner:
     """Return the service that joins clusters, after checking that the caller is no peer."""
     permissions.reject_peer(call, "cannot make a node join")
+    permissions.reject_administrator(call, "make a node join")
     if call.node.joiner is None:
         raise UnavailableError("this node cannot join another cluster while it runs")
     return call.node.joiner

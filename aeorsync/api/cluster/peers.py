@@ -122,6 +122,7 @@ async def with_peer_names(node: Node, peers: Iterable[PeerState]) -> list[PeerSt
 )
 async def add_peer(call: Call) -> Json[PeerState]:
     """Add a peer connection. Adding an existing connection has no further effect."""
+    permissions.reject_administrator(call, "add a node")
     request = await call.body(PeerRequest)
     if not request.address:
         raise BadRequestError("a peer needs an address")
@@ -183,6 +184,7 @@ async def admit_joining_node(call: Call) -> Json[JoinReply]:
     """Admit a node to the cluster. The node receives the signing key and becomes a peer."""
     node = call.node
     permissions.reject_peer(call, "cannot join")
+    permissions.reject_administrator(call, "add a node")
     address = call.request.client.host if call.request.client is not None else "unknown"
     for window in node.limits.joins:
         window.count_attempt(address, node.wall.monotonic())

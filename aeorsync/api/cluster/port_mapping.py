@@ -28,7 +28,10 @@ async def set_port_mapping(call: Call) -> Json[PortMappingStatus]:
     """
     request = await call.body(PortMappingRequest)
     if (mapper := call.node.port_mapper) is not None:
-        return json_response(await mapper.set_enabled(enabled=request.enabled))
+        status = await mapper.set_enabled(enabled=request.enabled)
+        if call.node.public_address is not None:
+            await call.node.public_address.follow_port_mapping()
+        return json_response(status)
     if request.enabled:
         raise ConflictError(f"Port mapping was not turned on. {_WITHOUT_SERVER.unavailable}")
     return json_response(_WITHOUT_SERVER)

@@ -10,6 +10,7 @@ import msgspec
 from starlette.requests import ClientDisconnect
 
 from aeorsync.api.cluster.members import register_calling_node, require_may_sync
+from aeorsync.api.request import permissions
 from aeorsync.api.web.endpoint import Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.push import read_offer
 from aeorsync.errors import BadRequestError, ConflictError, StaleError, TooLargeError
@@ -37,6 +38,7 @@ routes = Routes()
 )
 async def accept_offer(call: Call) -> Json[OfferReply]:
     """Accept a page of entries from a peer, or list the chunks that are needed first."""
+    permissions.reject_administrator(call, "act as a node")
     await require_may_sync(call)
     await register_calling_node(call)
     offer = await read_offer(_read_frames(call, MAX_FRAME))

@@ -13,6 +13,9 @@ from starlette.responses import Response
 from aeorsync import __version__
 from aeorsync.api.accounts.invitations import redeem_code
 from aeorsync.api.accounts.logins import require_valid_key, verify_login_key
+from aeorsync.api.accounts.new_devices import Machine
+from aeorsync.api.accounts.passwords import sign_in_with_password
+from aeorsync.api.accounts.people import CurrentPerson, describe_person
 from aeorsync.api.request.authenticator import ANONYMOUS
 from aeorsync.api.request.credentials import base_url, format_cookie
 from aeorsync.api.state.node import Caller
@@ -41,17 +44,21 @@ routes = Routes()
 
 
 class SignIn(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The credentials for signing in. Set either ``key`` or ``link``.
+    """The credentials for signing in. Set one of ``key``, ``link`` and ``username``.
 
     Attributes:
         key: A full API key, or an invitation code.
         link: The text after ``#sign-in=`` in a single-use sign-in link, or an invitation code.
-        name: The device name, used as the label of the key that an invitation code creates.
+        name: The name of the device that a code or a password creates.
+        username: The name of a person.
+        password: That person's password.
     """
 
     key: str = ""
     link: str = ""
     name: str = ""
+    username: str = ""
+    password: str = ""
 
 
 class Session(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,13 +68,15 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
         username: The user that the key belongs to.
         label: Label of the key.
         key_id: Id of the key. Null if authentication is disabled.
-        is_root: Whether the key is a root key without rules.
+        is_root: Whether the key is a root key without rules, or an administrator's login.
         expires_at: When the key, and with it the session, expires. Null if it never does.
         node_url: Base URL at which others reach the node. If unknown, the URL that the browser
             used.
         node_id: Id of the node.
         node_name: Name of the node.
         version: Software version of the node.
+        person: The person who is signed in, without a name for any other key.
+        public_url: The URL at which the node has a trusted certificate, or null.
     """
 
     username: str | None
@@ -79,6 +88,8 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
     node_id: int
     node_name: str | None
     version: str
+    person: CurrentPerson
+    public_url: str | None
 
 
 @routes.add(
@@ -94,10 +105,13 @@ async def sign_in(call: Call) -> Json[Session]:
     request = await call.body(SignIn, limits.MAX_LOGIN_JSON)
     if node.is_auth_disabled:
         return await _session_response(call, Caller(ROOT))
-    if bool(request.key) == bool(request.link):
-        raise BadRequestError("signing in requires either an API key or a sign-in link")
+    if sum(map(bool, (request.key, request.link, request.username))) != 1:
+        raise BadRequestError("signing in requires either a name, an API key or a sign-in link")
     credential = request.key or request.link
-    if looks_like_code(credential):
+    if request.username:
+        browser = Machine.browser(call, request.name)
+        _, record = await sign_in_with_password(call, request.username, request.password, browser)
+    elif looks_like_code(credential):
         record = await redeem_code(call, credential, request.name)
     else:
         record = await (
@@ -111,7 +125,9 @@ async def sign_in(call: Call) -> Json[Session]:
     access = await blocking.run(node.accounts.access, record)
     if access is None:
         raise UnauthorizedError("The user of this API key was deactivated or deleted")
-    caller = Caller(record.user_id, key_id=record.key_id, access=access)
+    caller = Caller(
+        record.user_id, key_id=record.key_id, access=access, login=record.login or None
+    )
     reply = await _session_response(call, caller)
     reply.headers["Set-Cookie"] = format_cookie(call.request.scope, token.text)
     return reply
@@ -152,8 +168,9 @@ async def show_session(call: Call) -> Json[Session | None]:
 )
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""
-    if call.caller.session is not None:
-        await blocking.await_result(call.node.accounts.sessions.revoke(call.caller.session))
+    session, key_id = call.caller.session, call.caller.key_id
+    if session is not None and key_id is not None:
+        await blocking.await_result(call.node.accounts.sign_out(session, key_id))
     return Response(status_code=204, headers={"Set-Cookie": format_cookie(call.request.scope, "")})
 
 
@@ -170,6 +187,8 @@ async def _session_response(call: Call, caller: Caller) -> Json[Session]:
         node_id=call.node.member.node_id,
         node_name=(await blocking.run(call.node.member.node_names)).get(call.node.member.node_id),
         version=__version__,
+        person=await blocking.run(describe_person, call.node, caller),
+        public_url=call.node.own_addresses.public_url,
     )
     return json_response(reply, headers=NO_STORE)
 

@@ -24,6 +24,7 @@ from aeorsync.api.bodies.streaming import (
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import LISTING_PARAMETERS, ListingOptions, list_folder
 from aeorsync.api.files.resolve import ResolvedEntry
+from aeorsync.api.files.thumbnails import THUMBNAIL, requested_side, thumbnail_response
 from aeorsync.api.past_versions import missing_chunks
 from aeorsync.api.request import etag_headers
 from aeorsync.api.request.etag_headers import (
@@ -47,6 +48,7 @@ from aeorsync.api.web.endpoint import (
     Routes,
     json_response,
 )
+from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import LinkReply, Listing
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
@@ -188,8 +190,8 @@ async def list_root(call: Call) -> Response:
     summary="Get the headers of `GET /files/{path}`, without the body.",
     access=Access.USER,
     extra_statuses=(304,),
-    errors=(PreconditionError,),
-    parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS),
+    errors=(PreconditionError, MediaTypeError),
+    parameters=(*_QUERY_PARAMETERS, THUMBNAIL, *READ_CONDITIONS),
     revisions=Revisions.ALL,
     response_headers=FILE_HEADERS,
 )
@@ -199,15 +201,16 @@ async def list_root(call: Call) -> Response:
     summary="List a folder.",
     access=Access.USER,
     reply=Listing,
-    parameters=_QUERY_PARAMETERS,
+    errors=(MediaTypeError,),
+    parameters=(*_QUERY_PARAMETERS, THUMBNAIL),
     revisions=Revisions.ALL,
 )
 @routes.add(
     "GET",
     "/files/{path:path}",
     access=Access.USER,
-    errors=(PreconditionError, BadRangeError),
-    parameters=(*_QUERY_PARAMETERS, *READ_CONDITIONS, *RANGE_HEADERS),
+    errors=(PreconditionError, BadRangeError, MediaTypeError),
+    parameters=(*_QUERY_PARAMETERS, THUMBNAIL, *READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
     extra_statuses=(206, 304),
     revisions=Revisions.ALL,
@@ -215,7 +218,20 @@ async def list_root(call: Call) -> Response:
 )
 async def get(call: Call) -> Response:
     """Download a file. A folder is listed, as if its path had a trailing slash."""
-    return await _read_with_recovery(call.node, ReadRequest.read(call, call.raw_path))
+    request = ReadRequest.read(call, call.raw_path)
+    if side := requested_side(call):
+        return await thumbnail_response(call, side, partial(_find_version, call.node, request))
+    return await _read_with_recovery(call.node, request)
+
+
+def _find_version(node: Node, request: ReadRequest) -> tuple[Node, Version | None]:
+    """Return the version that a read would return, and the node at its revision. Blocking."""
+    with node.tree.view() as view:
+        if request.version is not None:
+            node, _, version = _find_requested_version(node, view, request, request.version)
+            return node, version
+        visible = _find_entry(view, request).visible
+    return node, None if visible is None else visible.winner
 
 
 async def read_path(call: Call, path: TreePath) -> Response:

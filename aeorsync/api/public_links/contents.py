@@ -23,6 +23,7 @@ from aeorsync.api.files import resolve
 from aeorsync.api.files.downloads import ReadRequest, build_read_response
 from aeorsync.api.files.listing import HIDDEN_PREFIX, ListingOptions
 from aeorsync.api.files.resolve import ResolvedEntry
+from aeorsync.api.files.thumbnails import requested_side, thumbnail_response
 from aeorsync.api.files.zip_download import archive_response
 from aeorsync.api.public_links.transfers import ResumableResponse, RevocableResponse
 from aeorsync.api.public_links.visits import LinkVisit, count_download, not_shared_error
@@ -262,11 +263,18 @@ async def send_contents(visit: LinkVisit) -> Response:
     call, node = visit.call, visit.call.node
     is_head = call.request.method == "HEAD"
     query = Query.from_call(call)
-    is_preview = bool(query.all_values("preview"))
+    side = requested_side(call)
+    is_preview = bool(side or query.all_values("preview"))
     if is_preview and visit.link.downloads is not None:
         raise DeniedError("previews are unavailable because this link has a download limit")
     found = await blocking.run(_resolve_in_new_view, visit)
     name = paths.name(found.requested_path) or visit.link.title
+    if side:
+        version = None if found.visible is None else found.visible.winner
+        thumbnail = await thumbnail_response(call, side, lambda: (node, version))
+        thumbnail.headers.update(SECURITY_HEADERS)
+        _note_view(visit)
+        return thumbnail
     if found.kind == Kind.DIRECTORY:
         if is_head:
             archive = Response(media_type="application/zip")

@@ -21,6 +21,7 @@ from typing import Final
 from starlette.responses import Response
 
 from aeorsync.api.console.pages import LINK_ASSETS_PREFIX, PAGE_HEADERS
+from aeorsync.api.files.thumbnails import THUMBNAIL
 from aeorsync.api.public_links import contents
 from aeorsync.api.public_links.contents import DownloadAddress, SharedReply
 from aeorsync.api.public_links.visits import (
@@ -33,6 +34,7 @@ from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VA
 from aeorsync.api.request.paging import PAGING_PARAMETERS
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.web.endpoint import ATTACHMENT, Access, Call, Json, Parameter, Routes
+from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.public_links import UNTITLED
 from aeorsync.errors import (
     AeorError,
@@ -54,6 +56,7 @@ _OPEN_LINK_PARAMETERS: Final = (
         "download", {"type": "boolean"}, "Download the file, or the folder as a ZIP archive."
     ),
     Parameter("preview", {"type": "boolean"}, "Return the file for a preview on the page."),
+    THUMBNAIL,
     Parameter(
         "pass", _STRING_SCHEMA, "The token that continues a download that was already counted."
     ),
@@ -95,7 +98,7 @@ routes = Routes()
     _LINK_ROUTE,
     summary="Get the headers of `GET /s/{path}`, without the body.",
     access=Access.OPEN,
-    errors=(*_ERRORS, PreconditionError),
+    errors=(*_ERRORS, PreconditionError, MediaTypeError),
     parameters=_OPEN_LINK_PARAMETERS,
     extra_statuses=(304,),
     ignores_unknown_parameters=True,
@@ -107,7 +110,7 @@ routes = Routes()
     access=Access.OPEN,
     reply=SharedReply,
     media=("text/html", "*/*"),
-    errors=(*_ERRORS, PreconditionError, BadRangeError),
+    errors=(*_ERRORS, PreconditionError, BadRangeError, MediaTypeError),
     parameters=_OPEN_LINK_PARAMETERS,
     extra_statuses=(206, 304),
     ignores_unknown_parameters=True,
@@ -149,7 +152,7 @@ def _select_responder(call: Call) -> Callable[[LinkVisit], Awaitable[Response]] 
     """Return the function that builds the requested response, or None for the page."""
     query = Query.from_call(call)
     fields = call.headers()
-    if query.all_values("download") or query.all_values("preview"):
+    if any(map(query.all_values, ("download", "preview", "thumbnail"))):
         return contents.send_contents
     accept = fields.get(b"accept", b"")
     if b"application/json" in accept and b"text/html" not in accept:

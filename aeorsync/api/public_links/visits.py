@@ -91,7 +91,9 @@ class LinkVisit:
     def download_key(self) -> DownloadKey:
         """The key under which an unfinished download of this path is recorded."""
         digest = blake3(self.subpath.encode()).digest()
-        return DownloadKey(self.key.key_id, digest, _client_address(self.call))
+        return DownloadKey(
+            self.key.key_id, digest, credentials.client_address(self.call.request.scope)
+        )
 
     def create_access_token(self, purpose: str) -> str:
         """Return a new access token for this link."""
@@ -187,11 +189,6 @@ def _invalid_link_error() -> LinkExpiredError:
     return LinkExpiredError("this link is no longer valid; ask the sender for a new link")
 
 
-def _client_address(call: Call) -> str:
-    address, _ = call.request.scope.get("client") or ("unknown", 0)
-    return str(address)
-
-
 def _find_unfinished_download(visit: LinkVisit) -> UnfinishedDownload | None:
     """Return the download that a request resumes, or restarts after it was interrupted."""
     node = visit.call.node
@@ -254,7 +251,11 @@ async def _check_password(visit: LinkVisit) -> tuple[str, ...]:
         raise UnauthorizedError("this link requires a password; ask the sender for it")
     password = credentials.read_password(encoded).encode("latin-1").decode(errors="replace")
     if not await node.limits.link_passwords.check(
-        visit.key.key_id, stored, password, _client_address(call), node.wall.monotonic()
+        visit.key.key_id,
+        stored,
+        password,
+        credentials.client_address(scope),
+        node.wall.monotonic(),
     ):
         raise UnauthorizedError("the password for this link is incorrect")
     secure = "; Secure" if scope.get("scheme") == "https" else ""

@@ -29,6 +29,7 @@ from urllib.parse import SplitResult, urlsplit
 
 from starlette.types import Scope
 
+from aeorsync.core.addresses import is_loopback
 from aeorsync.core.auth.serials import parse_serial
 from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
 from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
@@ -124,6 +125,24 @@ def base_url(scope: Scope) -> str:
     """Return the URL at which the browser reaches this node, without a trailing slash."""
     host = dict(scope["headers"]).get(b"host", b"").decode("latin-1")
     return f"{_scheme(scope)}://{host}"
+
+
+def client_address(scope: Scope) -> str:
+    """Return the address of the client, as reported by any trusted proxy."""
+    address, _ = scope.get("client") or ("unknown", 0)
+    return str(address)
+
+
+def require_encryption(scope: Scope) -> None:
+    """Reject a request with a password that has crossed a network unencrypted."""
+    # In a container, a request for localhost comes from another address.
+    url = _split_url(base_url(scope).encode("latin-1"))
+    hosts = client_address(scope).removeprefix("::ffff:"), (url and url.hostname) or ""
+    if _scheme(scope) != "https" and not any(map(is_loopback, hosts)):
+        raise DeniedError(
+            "passwords need an encrypted connection; use an invitation code, or start the node "
+            "with --tls auto"
+        )
 
 
 def _is_same_origin_request(scope: Scope) -> bool | None:

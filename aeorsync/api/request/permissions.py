@@ -3,7 +3,7 @@
     permissions.require(call, path, Op.READ)      one operation on a path
     permissions.require_enter(call, path)         listing a folder
     permissions.require_any(call, path, ops)      at least one of several operations
-    permissions.require_person(call, "cannot …")  an action for people, never for other nodes
+    permissions.reject_peer(call, "cannot …")     an action for people, never for other nodes
 
 `core.auth.access` defines the meaning of rules. `storage.changes.permissions` checks again in the
 writer thread, which knows whether a write creates or updates.
@@ -53,6 +53,17 @@ def reject_peer(call: Call, reason: str) -> None:
     """
     if call.caller.is_peer and not call.node.is_auth_disabled:
         raise DeniedError(f"a token with scope sync {reason}; use a root key")
+
+
+def reject_administrator(call: Call, action: str) -> None:
+    """Reject a login for an action that hands over the cluster's key or its accounts.
+
+    Revoking a stolen login could not undo such an action.
+    """
+    if call.caller.login:
+        raise DeniedError(
+            f"only a root key can {action}; nothing was changed. Do this on the server"
+        )
 
 
 def require_folder_access(call: Call, folder: TreePath) -> None:

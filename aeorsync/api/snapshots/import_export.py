@@ -21,7 +21,7 @@ from starlette.responses import Response, StreamingResponse
 
 from aeorsync.api.bodies.streaming import BlockingFileReader, next_batch, stream_in_threads
 from aeorsync.api.operations.jobs import publish_event
-from aeorsync.api.request import revision
+from aeorsync.api.request import permissions, revision
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.snapshots.snapshots import commit_snapshot_operation, fetch_snapshot
 from aeorsync.api.state.node import Node
@@ -216,6 +216,8 @@ async def import_(call: Call) -> Json[ImportReply]:
     """Import an exported file by merging its entries into the tree."""
     query = Query.from_call(call)
     system = query.flag("system")
+    if system:
+        permissions.reject_administrator(call, "import accounts")
     query.flag("force")
     query.flag("promote")
     if query.choice("mode", ("merge", "restore"), "merge") == "restore":

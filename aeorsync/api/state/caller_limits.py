@@ -19,17 +19,16 @@ from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from types import TracebackType
 from typing import Any, Final, Self, TypeVar
-from uuid import UUID
 
-from blake3 import blake3
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive
 
+from aeorsync.api.state.attempts import LinkPasswords, PasswordHasher, PersonPasswords, RateLimit
 from aeorsync.api.state.link_usage import LinkUsageBuffer
 from aeorsync.api.state.path_index import PathIndex
 from aeorsync.core.auth.access import Access
-from aeorsync.errors import OverloadedError, RateLimitedError, TooLargeError
-from aeorsync.runtime import blocking, passwords, randomness
+from aeorsync.errors import OverloadedError, TooLargeError
+from aeorsync.runtime import blocking
 from aeorsync.wire import limits
 from aeorsync.wire.limits import MIB
 
@@ -52,13 +51,6 @@ MAX_WALKS_PER_CALLER: Final = 64
 _MAX_TOTAL_WALKS: Final = 8 * MAX_WALKS_PER_CALLER
 
 
-MAX_RATE_LIMITED_NAMES = 10_000
-
-
-_PASSWORD_WINDOW_S: Final = 60
-_MAX_CACHED_PASSWORDS: Final = 1000
-
-
 class Limits:
     """The resource limits and rate limits of a node."""
 
@@ -76,10 +68,13 @@ class Limits:
         )
         # Requests to join by address, in a minute and in an hour.
         self.joins = (RateLimit(5, 60), RateLimit(30, 3600))
-        self.link_passwords = LinkPasswords()
+        self.hasher = PasswordHasher()
+        self.link_passwords = LinkPasswords(self.hasher)
+        self.person_passwords = PersonPasswords(self.hasher)
         self.link_usage = LinkUsageBuffer()
         self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)  # by API key
         self.walks = WalkLimit()
+        self.thumbnails = WalkLimit("thumbnails")
 
 
 # Memory
@@ -205,7 +200,8 @@ class WalkLimit:
     needs no slot, as long as its caller has only a few of them (`inline_row_limit`).
     """
 
-    def __init__(self) -> None:
+    def __init__(self, what: str = "listings") -> None:
+        self._what = what  # names the work in errors
         self._running = Counter[bytes]()
         self._short_walks = Counter[bytes]()
         self._short_lock = threading.Lock()
@@ -239,7 +235,7 @@ class WalkLimit:
         """
         count = self._walk_counts.get(owner, 0)
         if count >= MAX_WALKS_PER_CALLER or sum(self._walk_counts.values()) >= _MAX_TOTAL_WALKS:
-            raise OverloadedError("this node has too many listings queued; try again")
+            raise OverloadedError(f"this node has too many {self._what} queued; try again")
         self._walk_counts[owner] = count + 1
         try:
             work = self.run_continuation(walk, owner)
@@ -311,86 +307,3 @@ async def _wait_for_disconnect(receive: Receive) -> bool:
         if (await receive())["type"] == "http.disconnect":
             return True
     return False
-
-
-# Attempts
-
-
-class RateLimit:
-    """A sliding-window rate limit, held in memory and used on a single event loop.
-
-    Each name may make ``limit`` attempts in any window. Beyond ``max_names``, the least recently
-    used name is evicted.
-    """
-
-    def __init__(
-        self, limit: int, window_s: float, max_names: int = MAX_RATE_LIMITED_NAMES
-    ) -> None:
-        self._limit = limit
-        self._window_s = window_s
-        self._max_names = max_names
-        # Ordered from least to most recently used.
-        self._times: dict[str, deque[float]] = {}
-
-    def count_attempt(self, name: str, now: float) -> None:
-        """Count one attempt, unless it is rejected. ``now`` is in monotonic seconds.
-
-        Raises:
-            RateLimitedError: The window is full.
-        """
-        self.require_capacity(name, now)
-        self._times[name].append(now)
-
-    def require_capacity(self, name: str, now: float) -> None:
-        """Raise `RateLimitedError` if the window is full, without counting an attempt."""
-        times = self._times.pop(name, None) or deque()
-        while times and times[0] <= now - self._window_s:
-            times.popleft()
-        self._times[name] = times
-        if len(self._times) > self._max_names:
-            del self._times[next(iter(self._times))]
-        if len(times) >= self._limit:
-            wait = int(times[0] + self._window_s - now) + 1
-            raise RateLimitedError(f"too many attempts; try again in {wait} seconds", wait)
-
-
-class LinkPasswords:
-    """Verifies the passwords of public links, one at a time. Used on a single event loop.
-
-    A correct password is cached and not counted again, so that many people can open a link at the
-    same time. Other attempts are limited to ten per minute per address, and thirty per minute per
-    link. Beyond a limit the correct password is refused too, and nothing is counted. Any
-    difference would tell the caller which guess was right.
-    """
-
-    def __init__(self) -> None:
-        self._by_address = RateLimit(10, _PASSWORD_WINDOW_S)
-        self._by_link = RateLimit(30, _PASSWORD_WINDOW_S)
-        self._lock = asyncio.Lock()
-        self._key = randomness.token_bytes(32)
-        self._verified: dict[bytes, None] = {}
-
-    async def check(
-        self, key_id: UUID, stored: str, password: str, address: str, now: float
-    ) -> bool:
-        """Whether a password matches a link's ``stored`` hash. ``now`` is in monotonic seconds.
-
-        Raises:
-            RateLimitedError: There were too many attempts.
-        """
-        self._by_address.require_capacity(address, now)
-        self._by_link.require_capacity(str(key_id), now)
-        name = blake3(f"{stored}\0{password}".encode(errors="replace"), key=self._key).digest()
-        if name in self._verified:
-            return True
-        self._by_address.count_attempt(address, now)
-        self._by_link.count_attempt(str(key_id), now)
-        async with self._lock:
-            is_correct = name in self._verified or await blocking.run(
-                passwords.verify_password, password, stored
-            )
-        if is_correct:
-            self._verified[name] = None
-            if len(self._verified) > _MAX_CACHED_PASSWORDS:
-                del self._verified[next(iter(self._verified))]
-        return is_correct

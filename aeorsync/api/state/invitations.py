@@ -45,6 +45,9 @@ class InvitationTerms(msgspec.Struct, frozen=True):
     days: int | None = None  # how long the access lasts; None for the maximum
     guest_name: str | None = None  # the invited person, if the key will belong to someone else
     rules: tuple[KeyRule, ...] = NO_RIGHTS  # the rules for `path`, bound to that folder
+    login_id: UUID | None = None  # the inviter's key, if that is a login
+    signs_in: bool = False  # whether the machine becomes a login; `path` is then only synced
+    is_for_other: bool = False  # whether an administrator signs in another person
 
     @property
     def parent_key_id(self) -> UUID | None:

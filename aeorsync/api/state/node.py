@@ -27,7 +27,7 @@ from aeorsync.cluster.push import PushReceiver
 from aeorsync.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.core import dots
 from aeorsync.core.auth.access import EVERYTHING, Access
-from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.api_keys import KeyRecord, LoginKind
 from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.remote.forwarding import Forwarder
@@ -38,11 +38,14 @@ from aeorsync.runtime.concurrency.call_batcher import CallBatcher
 from aeorsync.search.service import SearchService
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.records.people import People
 from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import Revision
+from aeorsync.thumbnails.service import Thumbnails
 from aeorsync.wire.peers import JoiningReply, JoiningRequest
 from aeorsync.wire.port_mapping import PortMappingStatus
+from aeorsync.wire.public_address import PublicAddressRequest, PublicAddressStatus
 
 T = TypeVar("T")
 
@@ -63,6 +66,7 @@ class Caller:
     # `api_keys.derive_holder_secret` the key that was sent; empty for a caller with a token or a
     # cookie.
     secret: bytes = field(default=b"", repr=False, compare=False)
+    login: LoginKind | None = None  # set if the key has the shares of its user
 
     @property
     def quota_account(self) -> bytes:
@@ -81,8 +85,13 @@ class Caller:
 
     @property
     def is_root(self) -> bool:
-        """Whether the caller is root; a key with rules never is."""
-        return self.user == ROOT and self.access.is_unrestricted
+        """Whether the caller is root or an administrator; a key with rules never is."""
+        return (self.user == ROOT or self.login == "person") and self.access.is_unrestricted
+
+    @property
+    def login_id(self) -> UUID | None:
+        """The id of the caller's key, if that is a login."""
+        return self.key_id if self.login else None
 
 
 class ClusterJoiner(Protocol):
@@ -101,6 +110,20 @@ class PortMappingSwitch(Protocol):
 
     async def set_enabled(self, *, enabled: bool) -> PortMappingStatus:
         """Turn port mapping on or off, and return the first result."""
+
+
+class PublicAddressSwitch(Protocol):
+    """Serves browsers with a trusted certificate; see `server.public_address`."""
+
+    @property
+    def status(self) -> PublicAddressStatus:
+        """The name, its certificate and the last failure."""
+
+    async def change(self, request: PublicAddressRequest) -> PublicAddressStatus:
+        """Set or remove the name, and return the first result."""
+
+    async def follow_port_mapping(self) -> None:
+        """Open or close the router's port for the name, after port mapping was switched."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -188,6 +211,8 @@ class Node:
     # Peer connections discovered by SRV records. None if not configured.
     srv_peers: SrvPeerDiscovery | None = None
     search: SearchService | None = None  # the search index; None if search is disabled
+    thumbnails: Thumbnails | None = None  # None if they are turned off
+    public_address: PublicAddressSwitch | None = None  # None where no server listens on a port
     sharing: PublicLinkSettings = field(default_factory=PublicLinkSettings)
     # Host names by which root callers reached the node over HTTPS.
     seen_hosts: set[str] = field(default_factory=set)
@@ -198,6 +223,11 @@ class Node:
     def is_current_tree(self) -> bool:
         """Whether the request is for the current tree."""
         return self.tree is self.repository
+
+    @property
+    def people(self) -> People:
+        """The shares, logins and passwords among the accounts."""
+        return People(self.accounts)
 
     @property
     def cluster(self) -> str:

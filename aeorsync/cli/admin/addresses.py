@@ -1,5 +1,6 @@
 """``aeorsync addresses``: lists and changes the addresses at which devices reach a cluster."""
 
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import urlencode
 
@@ -14,6 +15,11 @@ from aeorsync.cli.admin.port_mapping import (
     SwitchArgument,
     render_mapping,
 )
+from aeorsync.cli.admin.public_address import (
+    CERTIFICATE_DEADLINE_S,
+    render_public_address,
+    request_certificate,
+)
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, CommandError, JsonResponse
 from aeorsync.cli.output.text import aligned_lines, print_lines
@@ -24,11 +30,13 @@ from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.addresses import ROLE_FULL
 from aeorsync.wire.port_mapping import MAPPING_ROUTE
+from aeorsync.wire.public_address import PUBLIC_ROUTE
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.addresses import AddedAddress, AddressList, ClusterAddress
     from aeorsync.wire.port_mapping import PortMappingStatus
+    from aeorsync.wire.public_address import PublicAddressStatus
 
 EPILOG: Final = """\
 Examples:
@@ -42,6 +50,8 @@ aeorsync addresses remove home.example.org
 aeorsync addresses try 203.0.113.7
 
 aeorsync addresses map on
+
+aeorsync addresses public home.example.org
 """
 AddressArgument = Annotated[
     str,
@@ -104,6 +114,50 @@ def map_port(switch: SwitchArgument = None, *, caller: RequestOptions) -> None:
         raise CommandError(text, is_reported=True)
 
 
+@addresses.command("public", epilog=EPILOG)
+def public(
+    name: Annotated[
+        str | None,
+        typer.Argument(metavar="[NAME|off]", help="Your DNS name. Omit it to show the state."),
+    ] = None,
+    *,
+    dns: Annotated[
+        bool,
+        typer.Option(
+            "--dns",
+            help="Prove the name through your DNS provider, whose update URL is read from a "
+            "prompt or standard input.",
+        ),
+    ] = False,
+    port: Annotated[
+        int | None,
+        typer.Option(min=1, max=65_535, help="With --dns: the outside port. (default: 6843)"),
+    ] = None,
+    yes: Annotated[
+        bool, typer.Option("-y", "--yes", help="Agree to the terms of the certificate authority.")
+    ] = False,
+    caller: RequestOptions,
+) -> None:
+    """Get a certificate that browsers and phones trust, for links and the console.
+
+    Forward port 443 of the name to port 6843 of the node first, or use --dns. If there is no
+    certificate, the exit code is 1 and the node keeps trying.
+    """
+    if name in {None, "off"} and (dns or port):
+        raise CommandError("--dns and --port need a NAME", Exit.USAGE)
+    send = partial(_request, caller, "PUT", PUBLIC_ROUTE, deadline_s=CERTIFICATE_DEADLINE_S)
+    if name is None:
+        response = _request(caller, "GET", PUBLIC_ROUTE)
+    elif name == "off":
+        response = send({"name": None})
+    else:
+        response = request_certificate(send, name, port, dns=dns, yes=yes)
+    status = cast("JsonOf[PublicAddressStatus]", response)
+    caller.show(status, render_public_address)
+    if status["reason"]:
+        raise CommandError(status["reason"], is_reported=True)
+
+
 @addresses.command("try", epilog=EPILOG)
 def try_address(address: AddressArgument, *, caller: RequestOptions) -> None:
     """Verify an address of your cluster, and remember it on this device.
@@ -152,7 +206,8 @@ def _request(
         return caller.request(method, path, body, deadline_s=deadline_s)
     except CommandError as error:
         if isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__):
-            text = f"{caller.node.url} runs an older version without addresses. Upgrade it first"
+            what = "trusted certificates" if path == PUBLIC_ROUTE else "addresses"
+            text = f"{caller.node.url} runs an older version without {what}. Upgrade it first"
             raise CommandError(text, Exit.NOT_FOUND) from error
         raise
 

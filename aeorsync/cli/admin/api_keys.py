@@ -31,6 +31,7 @@ from aeorsync.cli.devices.revocation import revoke_device
 from aeorsync.cli.node_requests import CommandError, escape_json
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import make_table, print_lines
+from aeorsync.cli.people.requests import is_signed_in
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
@@ -143,14 +144,16 @@ def create(
     """Create an API key and show it once.
 
     The new key never has more permissions than the key that creates it. A key without rules has
-    all of its user's permissions. For root that means full access, so confirm with --root.
+    all of its user's permissions. For root that means full access, so confirm with --root. For a
+    person who is signed in, it is an app password, such as for WebDAV.
     """
     api_rules = rules.to_api_rules() or []
     if root and (api_rules or user is not None):
         raise CommandError("--root cannot be combined with rules or --user", Exit.USAGE)
     node = caller.node
     should_confirm = not (api_rules or user is not None or root) and sys.stdin.isatty()
-    if (root or should_confirm) and list_all_users_keys(node) is not None:
+    is_login = not (api_rules or user is not None) and is_signed_in(node)
+    if (root or should_confirm) and not is_login and list_all_users_keys(node) is not None:
         question = (
             "Without --read, --write or another rule, the key has full access. Create a root key?"
         )
@@ -274,6 +277,8 @@ def _keys_table(keys: "list[JsonOf[KeyItem]]", now: int) -> Table:
 def _format_permissions(key: "JsonOf[KeyItem]") -> str:
     """Return the rules of a key, one on each line."""
     lines = [format_rules(key["rules"])] if key["rules"] else []
+    if key.get("login"):
+        return "an app password" if key["login"] == "app" else "signed in"
     if key.get("is_device"):
         lines.insert(0, "a device's folders")
     if key["bounds"]:

@@ -237,7 +237,8 @@ def emergency_reset(
     folder.check_initialized()
     with closing(open_repository(folder, new_node_id())) as repository:
         confirm(
-            f"Revoke all root keys of {data}, here and on every node of its cluster?",
+            f"Revoke all root keys and administrators of {data}, here and on every node of its "
+            "cluster?",
             assume_yes=yes,
         )
         text, revoked = Accounts(repository).reset_root(SystemClock().now_ms())

@@ -21,6 +21,7 @@ from aeorsync.cli.node_requests import (
 )
 from aeorsync.cli.output.text import make_table, print_json, print_lines
 from aeorsync.cli.path_syntax import expand_home
+from aeorsync.cli.people.password import offer_password, sign_in
 from aeorsync.cli.server_options import shell_server_options
 from aeorsync.config import values
 from aeorsync.config.profiles import check_name
@@ -50,6 +51,8 @@ if TYPE_CHECKING:
 EPILOG: Final = """\
 Examples:
 
+aeorsync login nas.local --user Ada
+
 aeorsync login nas.local
 
 aeorsync login https://files.example:6830
@@ -58,8 +61,9 @@ aeorsync login http://localhost:6830 --profile work < key.txt
 
 aeorsync ls / --profile work
 
-The key is read from a prompt or from standard input. A code from aeorsync
-invite also works. The key is stored in ~/.config/aeorsync, readable only by you.
+The password is read from a prompt or from standard input. Without --user, a code
+from aeorsync invite or an API key is read instead. The login is stored in
+~/.config/aeorsync, readable only by you.
 """
 LOGOUT_EPILOG: Final = """\
 Examples:
@@ -74,7 +78,7 @@ commands = Commands()
 
 
 @commands.command("login", epilog=EPILOG)
-def login(
+def login(  # its options
     url: Annotated[
         str | None,
         typer.Argument(
@@ -82,6 +86,9 @@ def login(
         ),
     ] = None,
     *,
+    person: Annotated[
+        str | None, typer.Option("--user", metavar="NAME", help="Your name on the server.")
+    ] = None,
     key: Annotated[
         str | None,
         typer.Option(
@@ -112,10 +119,10 @@ def login(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Verify a server URL and API key, and store them for later commands."""
+    """Sign in with your name and password."""
     if list_all:
         others = {"URL": url, "--key": key, "--profile": profile, "--cluster-ca": cluster_ca}
-        others["--fingerprint"] = fingerprint
+        others |= {"--fingerprint": fingerprint, "--user": person}
         reject_incompatible_flags("aeorsync login --list", others)
         _list_logins(as_json=as_json)
         return
@@ -131,7 +138,8 @@ def login(
     is_url = "://" in given.text or not given.text
     if is_url:
         values.parse_url(given)
-    secret = (_read_secret() if key is None else key).strip()
+    reject_incompatible_flags("--user", {"--key": person and key})
+    secret = "" if person is not None else (_read_secret() if key is None else key).strip()
     # Imported here: HTTP takes a while to load, and usage errors do not need it.
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
@@ -146,6 +154,8 @@ def login(
 
         address = values.parse_url(given) if is_url else find_https_url(given.text)
         node = _target_from_api_key(address, secret, cluster_ca, fingerprint)
+        if person is not None:
+            node = sign_in(address, node.cluster_ca, person)
     version = _verify_login(node)
     if profile is None:
         _preserve_replaced_profile(name, node)
@@ -157,7 +167,10 @@ def login(
         print_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
         return
     print_lines(Text(f"logged in to {node.url} (aeorsync {version})"))
-    print_lines(Text(f"the key is stored as profile {name} in {file}", "dim"))
+    if name != DEFAULT_PROFILE or (person is None and not looks_like_code(secret)):
+        print_lines(Text(f"the key is stored as profile {name} in {file}", "dim"))
+    if looks_like_code(secret):
+        offer_password(node)
 
 
 def _target_from_api_key(

@@ -48,10 +48,11 @@ def render_mapping(status: "JsonOf[PortMappingStatus]") -> list[RenderableType]:
     elif status["enabled"] and status["reason"] and not status["unavailable"]:
         paragraphs.append("The node tries again every minute. To stop: aeorsync addresses map off")
     for paragraph in filter(None, paragraphs):
-        lines += [Text(), Text(_wrap(paragraph))]
+        lines += [Text(), Text(wrap_paragraph(paragraph))]
     return lines
 
 
-def _wrap(paragraph: str) -> str:
+def wrap_paragraph(paragraph: str) -> str:
+    """Break a paragraph into lines that fit the terminal."""
     width = shutil.get_terminal_size().columns
     return textwrap.fill(paragraph, width, break_long_words=False, break_on_hyphens=False)

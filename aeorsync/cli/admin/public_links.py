@@ -1,11 +1,10 @@
-"""``aeorsync share``: creates public links for downloading or uploading without a key.
+"""``aeorsync share``: shares with a person (`cli.people.shares`), or by a public link.
 
     https://files.example/s/q7Rk2mVx9TzWc4HnYb8LpA    view and download, until 21 January
 
 A link is an API key, so ``aeorsync keys`` lists it and ``aeorsync keys revoke`` revokes it.
 """
 
-import sys
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Annotated, Final, cast
@@ -22,13 +21,19 @@ from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
 from aeorsync.cli.output.tables import format_time_ago
-from aeorsync.cli.output.text import aligned_lines, format_count, local_datetime, print_lines
+from aeorsync.cli.output.text import aligned_lines, format_count, print_lines
 from aeorsync.cli.path_arguments import resolve_path
+from aeorsync.cli.people.shares import (
+    PersonOptions,
+    format_day,
+    list_shares,
+    render_shares,
+    share_with_person,
+)
 from aeorsync.cli.private.opening import require_unencrypted_path
+from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
-from aeorsync.core.text import decode_text
-from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -38,6 +43,10 @@ if TYPE_CHECKING:
 
 EPILOG: Final = """\
 Examples:
+
+aeorsync share /photos --with Bo --edit
+
+aeorsync share /photos --with Bo --stop
 
 aeorsync share /photos
 
@@ -50,8 +59,6 @@ aeorsync share --list
 aeorsync keys revoke 'Photos for the yearbook'
 """
 _THIS_MACHINE: Final = "on this machine"
-_MAX_PASSWORD_BYTES: Final = 1024  # bytes that are read
-_SHOW_TIME_WITHIN_MS: Final = 86_400_000  # an expiry this close is shown with its time
 _CREATED_LINK_FIELDS: Final = ("url", "key_id", "path", "title", "hand_in", "expires_at")
 
 commands = Commands()
@@ -75,7 +82,7 @@ class LinkOptions:
     ] = None
     days: Annotated[
         int | None,
-        typer.Option(min=1, max=3650, help="Days until the link expires. (default: 30)"),
+        typer.Option(min=1, max=3650, help="Days until it ends. (default: 30 for a link)"),
     ] = None
     minutes: Annotated[
         int | None, typer.Option(min=1, help="Minutes until the link expires, instead of --days.")
@@ -105,7 +112,7 @@ class LinkOptions:
             "path": path,
             "hand_in": self.upload,
             "title": self.title,
-            "password": _ask_password() if self.password else None,
+            "password": read_secret_line("Password", is_new=True) if self.password else None,
             "downloads": self.downloads,
             "space": None if self.quota is None else parse_size(self.quota, "--quota"),
         }
@@ -127,19 +134,35 @@ def share(
         ),
     ] = None,
     *,
+    person: PersonOptions,
     wish: LinkOptions,
-    is_list: Annotated[bool, typer.Option("--list", help="List existing links.")] = False,
+    is_list: Annotated[bool, typer.Option("--list", help="List shares and links.")] = False,
     caller: RequestOptions,
 ) -> None:
-    """Create a public link for viewing, downloading or uploading files without a key."""
-    if is_list == (path is not None) or (is_list and wish != LinkOptions()):
+    """Share with a person, or by link.
+
+    A person gets the file or folder on all of their devices at once. Without --with, the command
+    creates a public link, for viewing, downloading or uploading without signing in.
+    """
+    has_options = (wish, person) != (LinkOptions(), PersonOptions())
+    if is_list == (path is not None) or (is_list and has_options):
         raise CommandError("specify a path to share, or --list on its own", Exit.USAGE)
+    if person != PersonOptions() and (person.name is None or wish != LinkOptions(days=wish.days)):
+        text = "--edit, --stop and --with-history need --with, and only --days also applies to it"
+        raise CommandError(text, Exit.USAGE)
     if path is None:
         keys = [key for key in list_visible_keys(caller.node)["items"] if "public_link" in key]
         summaries = [_link_summary(key) for key in keys]
-        caller.show({"items": summaries}, lambda _: _render_link_list(escape_json(keys)))
+        shares = list_shares(caller.node)
+        caller.show(
+            {"items": summaries, "shares": shares} if shares else {"items": summaries},
+            lambda _: [*render_shares(escape_json(shares)), *_render_link_list(escape_json(keys))],
+        )
         return
     target = resolve_path(path, caller)
+    if person.name is not None:
+        share_with_person(target, person.name, person, wish.days, caller)
+        return
     require_unencrypted_path(
         target, "nodes cannot decrypt it for a public link; see aeorsync private invite"
     )
@@ -150,15 +173,6 @@ def share(
     caller.show(shown, lambda _: _render_created_link(escape_json(created)))
     for text in created.get("warnings", ()):
         print_lines(Text(escape_unprintable(text), "yellow"), err=True)
-
-
-def _ask_password() -> str:
-    if sys.stdin.isatty():
-        return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
-    line = decode_text(sys.stdin.buffer.readline(_MAX_PASSWORD_BYTES)).rstrip("\r\n")
-    if not line:
-        raise CommandError("--password reads a line from standard input, but the input is empty")
-    return line
 
 
 def _link_summary(key: "JsonOf[KeyItem]") -> JsonResponse:
@@ -180,7 +194,7 @@ def _link_summary(key: "JsonOf[KeyItem]") -> JsonResponse:
 def _render_created_link(created: "JsonOf[PublicLinkMade]") -> list[RenderableType]:
     permission = "upload files" if created["hand_in"] else "view and download"
     line = Text(str(created["url"]), "bold").append(
-        f"     {permission}, until {_format_day(created['expires_at'])}", "not bold"
+        f"     {permission}, until {format_day(created['expires_at'])}", "not bold"
     )
     where = _describe_reachability(str(created["url"]))
     text = f"It works only {where}."
@@ -213,7 +227,7 @@ def _render_link_list(keys: "list[JsonOf[KeyItem]]") -> list[RenderableType]:
     for key in keys:
         link = key["public_link"]
         is_open = link["state"] == "open"
-        until = _format_day(key["expires_at"]) if is_open else str(link["state"])
+        until = format_day(key["expires_at"]) if is_open else str(link["state"])
         used = (
             format_count(link["handed_in"], "file")
             if link["hand_in"]
@@ -225,9 +239,3 @@ def _render_link_list(keys: "list[JsonOf[KeyItem]]") -> list[RenderableType]:
         last_used = format_time_ago(link["last_used_at"]) if link["last_used_at"] else "-"
         rows.append((str(link["title"]), path, expires, used, last_used, url))
     return [*aligned_lines(("TITLE", "PATH", "EXPIRES", "USED", "LAST USED", "LINK"), rows)]
-
-
-def _format_day(ms: int) -> str:
-    day = local_datetime(ms)
-    is_near = abs(ms - SystemClock().now_ms()) < _SHOW_TIME_WITHIN_MS
-    return f"{day.day} {day:%B}, {day:%H:%M}" if is_near else f"{day.day} {day:%B %Y}"

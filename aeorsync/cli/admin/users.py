@@ -1,10 +1,11 @@
-"""``aeorsync users``: manages the users to whom API keys belong. Needs a root key without rules.
+"""``aeorsync users``: manages the users to whom API keys belong. For administrators and root.
 
 The commands take the name or the id of a user.
 """
 
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final, cast
+from urllib.parse import urlencode
 
 import typer
 from rich.console import RenderableType
@@ -17,9 +18,11 @@ from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import make_table
+from aeorsync.cli.people.requests import send_person_request
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.api.accounts.replies import KeyMade, UserNames, UserReply, UsersReply
@@ -31,6 +34,8 @@ Examples:
 aeorsync users add ada --write docs --read photos --with-key laptop
 
 aeorsync users set ada --disable
+
+aeorsync users set ada --admin
 
 aeorsync users set ada --write docs --deny docs/private
 
@@ -111,13 +116,17 @@ def add(
 
 
 @users.command("set", epilog=EPILOG)
-def change(
+def change(  # its options
     user: UserArgument,
     *,
     name: Annotated[str | None, typer.Option(help="The new user name.")] = None,
     notes: UserDetails,
     enable: Annotated[
         bool | None, typer.Option("--enable/--disable", help="Enable or disable the user's keys.")
+    ] = None,
+    admin: Annotated[
+        bool | None,
+        typer.Option("--admin/--no-admin", help="Make the person an administrator, or stop that."),
     ] = None,
     rules: AccessOptions,
     no_rules: Annotated[
@@ -138,14 +147,28 @@ def change(
     body = _request_fields(notes, api_rules) | rules.follow_field(node)
     body.update({} if name is None else {"username": name})
     body.update({} if enable is None else {"is_active": enable})
-    if not body:
+    if not body and admin is None:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     url_path = f"/system/users/{find_user_id(node, user)}"
-    reply = cast("JsonOf[UserReply]", caller.request("PATCH", url_path, body))
-    caller.show(reply, lambda response: [_users_table([response])])
+    reply = cast(
+        "JsonOf[UserReply]", caller.request("PATCH" if body else "GET", url_path, body or None)
+    )
+    lines = [] if admin is None else [_set_administrator(node, reply["username"], is_admin=admin)]
+    caller.show(reply, lambda response: [_users_table([response]), *lines] if body else lines)
     warn_of_unmatched_denials(node, api_rules)
-    if enable is False or api_rules:
+    if enable is False or admin is False or api_rules:
         warn_of_disconnected_peers(node)
+
+
+def _set_administrator(node: TargetNode, name: str, *, is_admin: bool) -> Text:
+    share = {"path": "/", "person": name}
+    if is_admin:
+        send_person_request(node, "POST", "/auth/shares", {**share, "role": "own"})
+    else:
+        send_person_request(node, "DELETE", f"/auth/shares?{urlencode(share)}")
+    return Text(
+        escape_unprintable(f"{name} is {'now' if is_admin else 'no longer'} an administrator.")
+    )
 
 
 @users.command("remove", epilog=EPILOG)
@@ -223,5 +246,5 @@ def _users_table(users: "list[JsonOf[UserReply]]") -> Table:
         lists = [one["rules"], *one["bounds"]]
         permissions = "\nand within\n".join(map(format_rules, filter(None, lists)))
         state = Text("active", "green") if one["is_active"] else Text("disabled", "red")
-        rows.add_row(name, state, Text(permissions or "set by each key's rules"))
+        rows.add_row(name, state, Text(permissions or "set by shares and by each key's rules"))
     return rows

@@ -11,7 +11,8 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import CommandError, JsonOption, error_text
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import format_count, print_json, print_lines
+from aeorsync.cli.output.text import print_json, print_lines
+from aeorsync.cli.people.password import offer_password
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
@@ -69,7 +70,7 @@ def accept(
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
-    """Accept an invitation and keep a local folder in sync with another machine.
+    """Use an invitation, and keep its folder in sync.
 
     If the folder already contains files, the command asks for confirmation, because they are
     uploaded and merged with the remote files. Nothing is silently overwritten.
@@ -81,7 +82,7 @@ def accept(
     from aeorsync.cli.admin.trust import UNENCRYPTED_WARNING, parse_code, redeem_code  # noqa: PLC0415
     from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
         configured_folders,
-        describe_missing_service,
+        print_setup,
         require_valid_location,
         set_up_folder,
     )
@@ -104,7 +105,7 @@ def accept(
         if local not in listed and not os.path.isfile(local):  # noqa: PTH113  # does not raise
             require_writable_directory(local, "The code still works: name another folder")
         require_valid_location(local)
-        if not yes and local not in listed and _has_user_files(local):
+        if not yes and local not in listed and has_user_files(local):
             # The inviter wrote this name into the line that was pasted.
             advice = "The code still works: name an empty folder, or add --yes to share this one"
             _confirm_sharing(local, advice)
@@ -117,7 +118,7 @@ def accept(
         if local not in listed:
             advice = "Ask for a new code, and specify a folder after the code"
             require_writable_directory(local, advice)
-            if local.name.startswith(".") or _has_user_files(local):
+            if local.name.startswith(".") or has_user_files(local):
                 _confirm_sharing(local, advice)
     if not node.url.startswith("https:"):
         print_lines(Text(UNENCRYPTED_WARNING.format(node.url), "yellow"), err=True)
@@ -132,31 +133,20 @@ def accept(
         may_merge=yes,
     )
     limit = describe_service_limits(setup.stays)
-    desktop_lines = [] if no_service else _enable_desktop()
+    desktop_lines = [] if no_service else enable_desktop()
     if as_json:
         fields = {"url": node.url, "path": path, "folder": str(local)}
         fields |= {"key_id": str(welcome.key_id), "label": welcome.label}
         result = {"stays": kind_of(setup.stays).value, "limit": limit, "problems": setup.problems}
         print_json({**fields, "fingerprint": redeemed.fingerprint, **result})
         return
-    summary = f"{format_count(setup.files, 'file')} {'is' if setup.files == 1 else 'are'} here."
-    state = "The folder stays in sync"
-    if setup.problems:
-        summary += (
-            f" {format_count(setup.problems, 'path')} could not be "
-            "synced; see aeorsync sync status."
-        )
-        state = "The rest stays in sync"
-    if setup.stays is None:
-        print_lines(Text(f"{summary} {describe_missing_service(local)}"))
-    elif limit is not None:
-        print_lines(Text(f"{summary} {state} while the service runs."), Text(limit))
-    else:
-        print_lines(Text(f"{summary} {state}, also after a restart."))
+    print_setup(setup, local)
     print_lines(*desktop_lines)
+    if welcome.is_login:
+        offer_password(node)
 
 
-def _enable_desktop() -> list[Text]:
+def enable_desktop() -> list[Text]:
     """Turn on the desktop app where that is the default, and return the lines that say so."""
     from aeorsync.desktop import entries, instance  # noqa: PLC0415
 
@@ -178,7 +168,7 @@ def _enable_desktop() -> list[Text]:
     ]
 
 
-def _has_user_files(local: Path) -> bool:
+def has_user_files(local: Path) -> bool:
     """Whether a folder has more than what an operating system puts into an empty one."""
     from aeorsync.folder.scan.program_files import is_system_file  # noqa: PLC0415
 
@@ -192,7 +182,7 @@ def _has_user_files(local: Path) -> bool:
 
 def _confirm_sharing(local: Path, advice: str) -> None:
     """Ask before sharing a folder that is not empty or is hidden."""
-    state = "is not empty" if _has_user_files(local) else "is a hidden folder"
+    state = "is not empty" if has_user_files(local) else "is a hidden folder"
     text = (
         f"{escape_unprintable(str(local))} {state}. Whoever invited you "
         "could read and change everything"

@@ -1,4 +1,4 @@
-"""``aeorsync devices``: lists the computers that accepted an invitation, and revokes them."""
+"""``aeorsync devices``: lists computers, browsers and apps, and revokes them."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
@@ -50,14 +50,14 @@ commands = Commands()
 
 @commands.group("devices", EPILOG)
 def devices() -> None:
-    """List and revoke the computers that accepted an invitation."""
+    """List your computers, phones and apps, and revoke lost ones."""
 
 
 @devices.command("list")
 def list_devices(*, caller: RequestOptions) -> None:
     """List the devices with their folders, and whether each folder is in sync.
 
-    A root key lists the devices of all users. Computers that sync with an ordinary key are listed
+    An administrator sees those of everyone. Computers that sync with an ordinary key are listed
     after the devices.
     """
     caller.show(fetch_devices(caller.node), _render_devices)
@@ -155,7 +155,14 @@ def _render_devices(reply: "JsonOf[DevicesReply]") -> Iterator[RenderableType]:
             (" (this one)" if device["is_current"] else "", "green"),
             (f"  {device['id']}", "dim"),
         )
-        yield from _render_status(device, f"user {device['username'] or '(deleted)'}")
+        owner = f"user {device['username'] or '(deleted)'}"
+        if (kind := device.get("kind", "computer")) == "computer":
+            yield from _render_status(device, owner)
+        else:  # it reports nothing
+            folders = (
+                f"{folder['path']} ({format_access(folder)})" for folder in device["folders"]
+            )
+            yield _indented(Text(", ".join((owner, kind, *folders))))
     for client in reply.get("clients", ()):
         yield Text()
         yield Text.assemble((client["name"], "bold"), ("  not a device", "dim"))

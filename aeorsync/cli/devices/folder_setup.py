@@ -1,4 +1,4 @@
-"""Sets up a folder to stay in sync with a path on a server, for ``invite`` and ``accept``.
+"""Sets up a folder to stay in sync with a path on a server, for ``invite``, ``accept``, ``add``.
 
     1. the login      profiles.json (`cli.devices.logins`)
     2. the folder     aeorsync.toml
@@ -25,10 +25,10 @@ from aeorsync.cli.devices.reinstalled_node import (
     forget_old_cluster,
     is_reinstalled,
 )
-from aeorsync.cli.devices.service import install, sync_service
+from aeorsync.cli.devices.service import describe_service_limits, install, sync_service
 from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
 from aeorsync.cli.node_requests import CommandError
-from aeorsync.cli.output.text import print_lines
+from aeorsync.cli.output.text import format_count, print_lines
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import runner
 from aeorsync.cli.sync.runner import SyncOptions
@@ -180,6 +180,25 @@ def _run_first_pass(folder: SyncFolder, *, quiet: bool) -> int:
         redirect_stdout(sys.stderr if quiet else sys.stdout),
     ):
         return runner.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
+
+
+def print_setup(setup: SetupResult, local: Path) -> None:
+    """Print what a folder has now, and for how long it stays in sync."""
+    limit = describe_service_limits(setup.stays)
+    summary = f"{format_count(setup.files, 'file')} {'is' if setup.files == 1 else 'are'} here."
+    state = "The folder stays in sync"
+    if setup.problems:
+        summary += (
+            f" {format_count(setup.problems, 'path')} could not be "
+            "synced; see aeorsync sync status."
+        )
+        state = "The rest stays in sync"
+    if setup.stays is None:
+        print_lines(Text(f"{summary} {describe_missing_service(local)}"))
+    elif limit is not None:
+        print_lines(Text(f"{summary} {state} while the service runs."), Text(limit))
+    else:
+        print_lines(Text(f"{summary} {state}, also after a restart."))
 
 
 def describe_missing_service(local: Path) -> str:

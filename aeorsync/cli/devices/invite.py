@@ -4,7 +4,7 @@ import asyncio
 import io
 import re
 import sys
-from contextlib import aclosing
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, cast
@@ -15,26 +15,32 @@ from rich.text import Text
 from aeorsync.cli.admin.rules import follows_items
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.devices.accept import NoServiceOption
+from aeorsync.cli.devices.add import (
+    add_folder,
+    default_path,
+    reject_private_folder,
+    warn_of_service_limits,
+)
 from aeorsync.cli.file_client import (
-    ServerPath,
     is_folder,
     parse_server_path,
     run_with_client,
 )
+from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.path_syntax import is_local_spelling
-from aeorsync.cli.private.opening import require_unencrypted_path
+from aeorsync.cli.people.requests import fetch_person, send_person_request
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.cli.synced_paths import find_local_path
-from aeorsync.config.folders import RemoteLocation, parse_local
+from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import resolve_folder_target
 from aeorsync.config.values import RawValue
-from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
-from aeorsync.errors import AeorError, BadRequestError, DeniedError, NotFoundError, ReadOnlyError
+from aeorsync.core.paths import ROOT, TreePath, parse
+from aeorsync.errors import AeorError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -42,11 +48,14 @@ if TYPE_CHECKING:
     from aeorsync.api.accounts.replies import UserReply
     from aeorsync.client.base import BaseClient
     from aeorsync.remote.admin import JsonOf
-    from aeorsync.runtime.system.interface.services import ServiceManager
     from aeorsync.wire.devices import DeviceItem, DevicesReply
 
 EPILOG: Final = """\
 Examples:
+
+aeorsync invite --person Ada --admin
+
+aeorsync invite --person Bo
 
 aeorsync invite ~/notes
 
@@ -64,6 +73,32 @@ _USER_ID_PATTERN: Final = r"[0-9a-fA-F-]{36}"
 commands = Commands()
 
 
+@dataclass(frozen=True)
+class PersonOptions:
+    """The options of a code that signs a person in."""
+
+    person: Annotated[
+        str | None,
+        typer.Option(
+            metavar="NAME",
+            help="Sign this person in, with all of their folders. A new name adds a person.",
+        ),
+    ] = None
+    admin: Annotated[bool, typer.Option("--admin", help="Make the person an administrator.")] = (
+        False
+    )
+    no_folder: Annotated[
+        bool, typer.Option("--no-folder", help="Give a new person no folder of their own.")
+    ] = False
+
+    def request_fields(self) -> dict[str, object]:
+        """Return the fields of the request. Older nodes know none of them."""
+        if self.person is None:
+            return {}
+        fields = {"sign_in": True, "is_admin": self.admin, "has_folder": not self.no_folder}
+        return {"person": self.person, **fields}
+
+
 @commands.command("invite", epilog=EPILOG)
 def invite(  # noqa: PLR0913  # its options
     path: Annotated[
@@ -71,6 +106,7 @@ def invite(  # noqa: PLR0913  # its options
         typer.Argument(metavar="PATH", help="A local folder, or a path on the node."),
     ] = None,
     *,
+    who: PersonOptions,
     read: Annotated[bool, typer.Option("--read", help="Grant read-only access.")] = False,
     with_history: Annotated[
         bool,
@@ -105,20 +141,20 @@ def invite(  # noqa: PLR0913  # its options
     ] = False,
     caller: RequestOptions,
 ) -> None:
-    """Invite another computer, a phone or a node with a single-use code.
+    """Add a person, a computer or a phone.
 
-    The other computer gets access to this folder only, in addition to those that it has accepted
-    before. If no node is running yet, one is started as a service.
+    The command shows a code that works once. With --person, the code signs that person in, also
+    after a lost password, and PATH is shared with them. Without it, the other computer gets only
+    PATH, as a guest. If no node is running yet, one is started as a service.
     """
-    if (path is None) == (not node) or (node and (read or with_history or user is not None)):
-        raise CommandError("specify either PATH, or --node on its own", Exit.USAGE)
+    _check_usage(path, who, user, is_for_node=node, has_path_options=read or with_history)
     body: dict[str, object] = {"is_for_node": node, "may_write": not read, "address": address}
     from aeorsync.cli.devices.local_node import ensure_node_running  # noqa: PLC0415  # loads HTTP
     from aeorsync.cli.devices.service import warn_of_installation  # noqa: PLC0415
 
     warn_of_installation()
     # Do not start a node for a folder that does not exist.
-    may_start = node or parse_local(RawValue(path or "", "PATH")).is_dir()
+    may_start = path is None or parse_local(RawValue(path or "", "PATH")).is_dir()
     is_named = caller.url is not None
     first = (
         parse_server_path(path, caller).node
@@ -127,9 +163,13 @@ def invite(  # noqa: PLR0913  # its options
     )
     with ensure_node_running(
         first, may_start=may_start, is_named=is_named, has_service=not no_service
-    ):
+    ) as is_new_node:
         caller = RequestOptions(caller.url, caller.key, caller.profile, caller.as_json)
         target = caller.node  # which may be a new one
+        is_plain = path is not None and not (read or user or who.person or caller.as_json)
+        if is_new_node and is_plain and sys.stdin.isatty():
+            who = _ask_for_first_person()
+        body |= who.request_fields()
         if path is not None:
             target, body["path"] = _resolve_invited_folder(
                 path, caller, has_service=not no_service, may_merge=yes
@@ -147,6 +187,31 @@ def invite(  # noqa: PLR0913  # its options
         sys.stdout.flush()  # in a pipe, as under ssh, the code would come when it has ended
         _wait_for_redemption(target, invitation, may_write=not read)
         sys.stdout.flush()  # a foreground node keeps the command running
+
+
+def _check_usage(
+    path: str | None,
+    who: PersonOptions,
+    user: str | None,
+    *,
+    is_for_node: bool,
+    has_path_options: bool,
+) -> None:
+    if who.person is not None:
+        reject_incompatible_flags("--person", {"--user": user, "--node": is_for_node or None})
+        if path is None and has_path_options:
+            raise CommandError("--read and --with-history need a PATH", Exit.USAGE)
+    elif who != PersonOptions():
+        raise CommandError("--admin and --no-folder need --person", Exit.USAGE)
+    elif (path is None) != is_for_node or (is_for_node and (has_path_options or user is not None)):
+        raise CommandError("specify either PATH, --person NAME, or --node on its own", Exit.USAGE)
+
+
+def _ask_for_first_person() -> PersonOptions:
+    """Offer whoever has started a new node to become its administrator."""
+    if not ask_yes_no("Is the other computer or phone your own?"):
+        return PersonOptions()
+    return PersonOptions(typer.prompt("Your name", err=True).strip(), admin=True)
 
 
 def _find_or_add_user(target: TargetNode, name: str) -> str:
@@ -168,6 +233,11 @@ def _find_or_add_user(target: TargetNode, name: str) -> str:
 def _create_invitation(target: TargetNode, body: dict[str, object]) -> "JsonOf[InvitationMade]":
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415
 
+    if "sign_in" in body:
+        fetch_person(target)  # an older node would only report an unknown field
+        return cast(
+            "JsonOf[InvitationMade]", send_person_request(target, "POST", "/invitations", body)
+        )
     try:
         return cast("JsonOf[InvitationMade]", send_request(target, "POST", "/invitations", body))
     except CommandError as error:
@@ -195,7 +265,7 @@ def _resolve_invited_folder(
     if found is not None and remote is not None and remote.path == found.path:
         remote = None
     if remote is not None:
-        _reject_private_folder(remote.node, remote.path)
+        reject_private_folder(remote.node, remote.path)
     exists_remotely = remote is not None and (
         remote.path == ROOT
         or run_with_client(remote.node, lambda client: is_folder(client, remote.path))
@@ -213,19 +283,16 @@ def _resolve_invited_folder(
         raise CommandError(f"there is no folder {escape_unprintable(text)}{where}", Exit.NOT_FOUND)
     if found is not None:
         node = resolve_folder_target((found.status.url,), caller.key, found.status.profile)
-        _reject_private_folder(node, parse(found.path))
+        reject_private_folder(node, parse(found.path))
         _finish_setup(Path(found.status.local), has_service=has_service, quiet=caller.as_json)
         return node, parse(found.path)
-    return _set_up_sync(local or Path(), caller, has_service=has_service, may_merge=may_merge)
-
-
-def _reject_private_folder(node: TargetNode, path: TreePath) -> None:
-    """Reject a private folder, since an invitation's key would reach only its marker file."""
-    reason = (
-        "an invitation code cannot unlock it. For a passphrase and an API key: aeorsync "
-        "private invite"
+    node, local = caller.node.at_named_node(), local or Path()  # it must have the folder
+    path = default_path(node, local)
+    setup = add_folder(
+        node, path, local, has_service=has_service, may_merge=may_merge, quiet=caller.as_json
     )
-    require_unencrypted_path(ServerPath(node, path, is_folder=False), reason)
+    warn_of_service_limits(local, setup.stays)
+    return node, path
 
 
 def _ask_if_local(text: str) -> bool:
@@ -250,101 +317,11 @@ def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
 
     for folder in (one for one in configured_folders() if one.local == local):
         if not is_actively_syncing(folder):
-            _warn_of_service_limits(
+            warn_of_service_limits(
                 local, start_syncing(folder, has_service=has_service, quiet=quiet)
             )
         elif has_service:
             update_restart_rules(sync_service())
-
-
-def _set_up_sync(
-    local: Path, caller: RequestOptions, *, has_service: bool, may_merge: bool
-) -> tuple[TargetNode, TreePath]:
-    """Set up the sync of a local folder with the folder of the same name on the node."""
-    from aeorsync.cli.devices.folder_setup import (  # noqa: PLC0415
-        configured_folders,
-        require_valid_location,
-        set_up_folder,
-    )
-
-    try:
-        path = parse(f"/{local.name}")
-    except BadRequestError as error:
-        raise CommandError(f"{local}: {error.message}", Exit.USAGE) from error
-    node = caller.node.at_named_node()  # which must have the folder when it issues the code
-    _reject_private_folder(node, path)
-    for other in configured_folders():
-        if other.remote == RemoteLocation(node.url, path) and other.local != local:
-            text = (
-                f"{path} on the node is already synced with {other.local}, and the two would "
-                "be mixed"
-            )
-            raise CommandError(f"{text}; nothing was sent. Rename {local} first", Exit.USAGE)
-    is_listed = any(other.local == local for other in configured_folders())
-    if not is_listed:
-        require_valid_location(local)
-        if not run_with_client(node, lambda client: is_folder(client, path)):
-            _create_remote_folder(node, path, local)
-        elif not may_merge:
-            _confirm_merge(node, path, local)
-    setup = set_up_folder(
-        node, path, local, may_write=True, has_service=has_service, quiet=caller.as_json
-    )
-    _warn_of_service_limits(local, setup.stays)
-    return node, path
-
-
-def _create_remote_folder(node: TargetNode, path: TreePath, local: Path) -> None:
-    """Create the folder on the node. This shows that the key may, before the folder is listed."""
-    try:
-        run_with_client(node, lambda client: client.mkdir(path))
-    except CommandError as error:
-        cause = error.__cause__
-        if isinstance(cause, ReadOnlyError) or not isinstance(cause, NotFoundError | DeniedError):
-            raise
-        raise CommandError(
-            f"this computer's key may not create {path} on the node, so {local} cannot be shared"
-            f" from here; nothing was changed. Create {path} on the computer that invited you,"
-            " invite this one to it, and accept that invitation into this folder",
-            Exit.NODE_REFUSED,
-        ) from error
-
-
-def _confirm_merge(node: TargetNode, path: TreePath, local: Path) -> None:
-    """Ask before a local folder is merged into one of the node that is public or not empty."""
-    from aeorsync.cli.admin.key_names import list_visible_keys  # noqa: PLC0415
-
-    links = (
-        key["public_link"] for key in list_visible_keys(node)["items"] if "public_link" in key
-    )
-    is_public = any(
-        link["state"] == "open" and not link["hand_in"] and is_inside(path, TreePath(link["path"]))
-        for link in links
-    )
-    if not is_public and run_with_client(node, lambda client: _is_empty(client, path)):
-        return
-    readers = "anyone with its public link" if is_public else f"everyone with access to {path}"
-    text = escape_unprintable(
-        f"{path} exists on the node already. {local} would be merged with it, and {readers}"
-        " could read your files."
-    )
-    if not (sys.stdin.isatty() and ask_yes_no(f"{text} Merge them?")):
-        advice = "To keep them apart, rename the folder here first. To merge them, add --yes"
-        raise CommandError(f"{text} Nothing was sent. {advice}", Exit.USAGE)
-
-
-async def _is_empty(client: "BaseClient", path: TreePath) -> bool:
-    async with aclosing(client.list(path, after="")) as entries:
-        return await anext(entries, None) is None
-
-
-def _warn_of_service_limits(local: Path, manager: "ServiceManager | None") -> None:
-    from aeorsync.cli.devices.folder_setup import describe_missing_service  # noqa: PLC0415
-    from aeorsync.cli.devices.service import print_service_limits  # noqa: PLC0415
-
-    if manager is None:
-        print_lines(Text(describe_missing_service(local), "yellow"), err=True)
-    print_service_limits(manager)
 
 
 def _print_invitation(invitation: "JsonOf[InvitationMade]") -> None:
@@ -369,10 +346,11 @@ def _print_invitation(invitation: "JsonOf[InvitationMade]") -> None:
     if invitation["path"] is None or not sys.stdout.isatty():
         print_lines(Text(text))
         return
+    link = invitation.get("link") or f"{invitation['url']}/console/#sign-in={invitation['code']}"
     print_lines(Text(f"{text} Or scan this with a phone:"))
     print_lines(
         Text(
-            _render_qr_code(f"{invitation['url']}/console/#sign-in={invitation['code']}"),
+            _render_qr_code(link),
             "bright_white on black",
         )
     )
@@ -407,6 +385,9 @@ def _wait_for_redemption(
         raise CommandError(f"The code has expired {reason}. Run this command again for a new one")
     if invitation["path"] is None:
         print_lines(Text(f"{name} joins the cluster."))
+        return
+    if person := invitation.get("person"):
+        print_lines(Text(f"{escape_unprintable(person)} is signed in on {name}."))
         return
     try:
         devices = cast("JsonOf[DevicesReply]", send_request(node, "GET", "/devices"))["items"]

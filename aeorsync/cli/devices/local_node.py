@@ -44,19 +44,19 @@ _NO_RESPONSE_ERRORS: Final = (UnavailableError, ResponseTimeoutError)
 @contextmanager
 def ensure_node_running(
     node: TargetNode, *, may_start: bool, is_named: bool, has_service: bool
-) -> Iterator[None]:
+) -> Iterator[bool]:
     """Ensure that a node is running during the block, and afterwards if it is a service.
 
     With ``may_start``, an unresponsive local node is started. A new node never replaces one for
     which the user has a key. ``is_named`` tells whether the command specified the node's URL.
-    Without a service, the block ends when the node is stopped.
+    Without a service, the block ends when the node is stopped. Yields whether the node is new.
     """
     address = urlsplit(node.url)
     is_remote = not is_loopback(address.hostname or "")
     # A cluster has other addresses too, which the command's own requests try.
     is_remote_cluster = is_remote and node.cluster_ca is not None
     if is_remote_cluster or asyncio.run(_responds(node.url, ca_file=node.cluster_ca)):
-        yield
+        yield False
         return
     if is_remote:
         text = f"No response from {address.netloc}. Is that machine on, and in this network?"
@@ -66,7 +66,8 @@ def ensure_node_running(
         raise CommandError(text, Exit.NODE_UNREACHABLE)
     url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
     service, data = _node_service(url), app_directory("XDG_DATA_HOME")
-    if node.key is not None and DataFolder(data).is_new:
+    is_new = DataFolder(data).is_new
+    if node.key is not None and is_new:
         # A new node would refuse the key, and take the port of the old one at every restart.
         text = (
             f"the node for your key does not respond at {address.netloc}; start it. To create a "
@@ -80,12 +81,12 @@ def ensure_node_running(
     if manager is not None:
         _log_in(url, data, None, manager.log_location(service))
         print_service_limits(manager)
-        yield
+        yield is_new
         return
     with _run_node_in_foreground(service) as process:
         _log_in(url, data, process, None)
         print_lines(Text("The node runs until this command exits.", "dim"), err=True)
-        yield
+        yield is_new
         if process.wait():
             raise CommandError("the node exited with an error", _exit_code_of(process))
 

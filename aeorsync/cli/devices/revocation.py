@@ -73,7 +73,11 @@ def _printable(line: str) -> Text:
 
 
 def _describe_plan(plan: "JsonOf[DeviceRevoked]", *, has_ended: bool) -> list[str]:
-    lost = ["  its key"] if plan["ends_key"] and not has_ended else []
+    lost = (
+        ["  its key" if plan["folders"] else "  its access"]
+        if plan["ends_key"] and not has_ended
+        else []
+    )
     lost += [f"  {one['path']} ({format_access(one)})" for one in plan["folders"]]
     lines = [f"{plan['name']} {'loses:' if lost else 'has already lost this access.'}", *lost]
     if plan["made"] or plan["hidden"]:
@@ -81,6 +85,9 @@ def _describe_plan(plan: "JsonOf[DeviceRevoked]", *, has_ended: bool) -> list[st
         lines += [f"What it made {fate}:", *map(_describe_made, plan["made"])]
     if plan["hidden"]:
         lines.append(f"  {format_count(plan['hidden'], 'item')} that your key may not see")
+    if kept := plan.get("kept"):
+        lines.append("Added on it, and kept; remove any that you do not know:")
+        lines += map(_describe_made, kept)
     return lines
 
 
@@ -88,6 +95,8 @@ def _describe_made(item: "JsonOf[RevokedItem]") -> str:
     name = item["name"] or item["id"]
     if item["kind"] == "folder":
         return f"  access of the device {name} to {item['path'] or 'a folder'}"
+    if item["kind"] == "share":
+        return f"  access of {name} to {item['path']}"
     return f"  {item['kind']} {name}" + (f" ({item['path']})" if item["path"] else "")
 
 

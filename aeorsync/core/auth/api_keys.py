@@ -22,7 +22,7 @@ import dataclasses
 import hmac
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, TypeVar
+from typing import Annotated, Literal, TypeVar
 from uuid import UUID
 
 import msgspec
@@ -46,6 +46,7 @@ _CONTEXT = "aeorsync 2025 api key digest v1"
 _HOLDER_CONTEXT = "aeorsync 2026 api key secret v1"
 
 T = TypeVar("T")
+LoginKind = Literal["person", "app"]
 Digest = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
 
@@ -155,6 +156,23 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     folder: str | UnsetType = UNSET  # the folder of a grant
     keeps_made: bool | UnsetType = UNSET  # whether its revocation spares what was made with it
 
+    in_browser: bool | UnsetType = UNSET  # whether it is a device whose key text nobody has
+    # For the remaining fields, see `core.auth.people`.
+    login: LoginKind | UnsetType = UNSET  # set if this device has the shares of its user
+    is_owner: bool | UnsetType = UNSET  # whether the person of a share may share its folder
+    made_on: UUID | UnsetType = UNSET  # the login on which it was made
+    may_reset_until: int | UnsetType = UNSET  # until when a login may replace a lost password
+
+    @property
+    def is_share(self) -> bool:
+        """Whether this is a grant to a person, and not to one device."""
+        return self.device == self.user_id
+
+    @property
+    def ends_with(self) -> UUID | None:
+        """The login whose revocation ends this record. People keep their shares and logins."""
+        return None if self.is_share or self.login == "person" else self.made_on or None
+
     @property
     def is_device(self) -> bool:
         """Whether this is the key of a device."""
@@ -256,6 +274,10 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
         winner,
         device=of_device.device,
         folder=of_device.folder,
+        in_browser=of_device.in_browser,
+        login=of_device.login,
+        is_owner=all(version.is_owner for version in versions) or UNSET,
+        made_on=next((version.made_on for version in versions if version.made_on), UNSET),
         keeps_made=(bool(revoked) and all(one.keeps_made for one in revoked)) or UNSET,
         is_revoked=any(one.is_revoked for one in versions),
         expires_at=min(one.expires_at for one in versions),

@@ -6,7 +6,7 @@
     a key with rules, or with bounds   both, as bounds, which must all allow   as requested, or
                                        an operation in addition to its rules   with the parent
     a key limited only by its user's   nothing, but it depends on the user's   as requested
-    rules                              rules and allows nothing without them
+    rules, or a login of such a user   rules and allows nothing without them
 
 No chain of keys therefore leads to more permissions than its first key had. Inherited rules are
 copies: changing a key's rules later does not affect the keys created with it.
@@ -43,6 +43,8 @@ def inherit_parent_limits(record: KeyRecord, parent_key: KeyRecord | None) -> Ke
     if parent_key is None:
         return record
     changes: dict[str, object] = {"made_by": parent_key.key_id}
+    if parent_key.login:
+        return msgspec.structs.replace(record, **changes, leans_on_user=True)
     if parent_key.is_limited:
         lists = (*parent_key.bounds, parent_key.rules)
         bounds = tuple(dict.fromkeys(rules for rules in lists if rules))
@@ -50,8 +52,8 @@ def inherit_parent_limits(record: KeyRecord, parent_key: KeyRecord | None) -> Ke
             raise DeniedError(f"a key cannot be limited by more than {MAX_BOUNDS} others")
         changes["bounds"] = bounds
         changes["expires_at"] = min(record.expires_at, parent_key.expires_at)
-    if parent_key.user_id != ROOT:
-        changes["leans_on_user"] = parent_key.leans_on_user or not parent_key.is_limited
+    if parent_key.user_id != ROOT and (parent_key.leans_on_user or not parent_key.is_limited):
+        changes["leans_on_user"] = True
     return msgspec.structs.replace(record, **changes)
 
 
@@ -79,6 +81,8 @@ def descendant_key_ids(
     made: dict[UUID | None, list[UUID]] = {}
     for record in records:
         made.setdefault(record.made_by, []).append(record.key_id)
+        if record.ends_with:
+            made.setdefault(record.ends_with, []).append(record.key_id)
         if with_grants and record.device:
             made.setdefault(record.device, []).append(record.key_id)
     found: set[UUID] = set()

@@ -98,12 +98,14 @@ def effective_record(
 ) -> KeyRecord:
     """Return a record with the revocation and expiry that follow from related records.
 
-    A grant ends with its device. A device expires with its last grant, so that it never outlives
-    all the keys that invited it.
+    A grant ends with its device. Unless it is a login, a device expires with its last grant, so
+    that it never outlives all the keys that invited it.
 
     Pass the same ``cleared`` for many records, so that each chain of makers is followed only once.
     It collects the keys that were found not to descend from a revoked device.
     """
+    if record.is_share:
+        return record
     cleared = set() if cleared is None else cleared
     if record.device and record.is_grant:
         device = stored.get(record.device)
@@ -111,7 +113,7 @@ def effective_record(
             return msgspec.structs.replace(record, is_revoked=True)
         expires_at = min(record.expires_at, device.expires_at)
         record = msgspec.structs.replace(record, expires_at=expires_at)
-    elif record.is_device or record.rules == NO_RIGHTS:
+    elif not record.login and (record.is_device or record.rules == NO_RIGHTS):
         grants = stored.grants(record.key_id)
         if record.is_device or grants:  # an older node drops `device` when it changes the key
             last = max((one.expires_at for one in grants), default=record.created_at)
@@ -123,7 +125,7 @@ def effective_record(
 
 
 def _was_made_by_revoked_device(record: KeyRecord, stored: StoredKeys, cleared: set[UUID]) -> bool:
-    if not (record.bounds or record.device):
+    if not (record.bounds or record.device or record.made_on):
         return False  # whatever else a device makes inherits the rules of a grant
     seen, waiting = {record.key_id}, [record]
     while waiting:
@@ -131,7 +133,7 @@ def _was_made_by_revoked_device(record: KeyRecord, stored: StoredKeys, cleared: 
         for parent_id in _parent_ids(child):
             parent = stored.get(parent_id)
             # A link that was transferred to another user outlives its creator's account.
-            if parent is None or parent.user_id != record.user_id:
+            if parent is None or (child.public_link and parent.user_id != child.user_id):
                 continue
             is_part_of_device = bool(parent.device) or child.device == parent_id
             if is_part_of_device and parent.is_revoked and not parent.keeps_made:
@@ -144,8 +146,9 @@ def _was_made_by_revoked_device(record: KeyRecord, stored: StoredKeys, cleared: 
 
 
 def _parent_ids(record: KeyRecord) -> list[UUID]:
-    """Return the key that made a record and, for a grant, its device."""
-    return [one for one in (record.made_by, record.device) if one and one != record.key_id]
+    """Return the key and the login that made a record and, for a grant, its device."""
+    parents = record.made_by, record.ends_with, record.device
+    return [parent for parent in parents if parent and parent != record.key_id]
 
 
 def dependent_ids(records: Sequence[KeyRecord], key_ids: Collection[UUID]) -> set[UUID]:
@@ -170,6 +173,7 @@ class Revocation:
     lost: list[KeyRecord]  # the grants that the device loses
     made: list[KeyRecord]  # what was made with them
     remaining: list[KeyRecord]  # the grants that the device keeps
+    kept: list[KeyRecord]  # the shares and logins that were made on it, which belong to people
 
 
 def plan_revocation(
@@ -186,6 +190,7 @@ def plan_revocation(
         lost=[one for one in valid if one.device == device_id and one.key_id in ending],
         made=[one for one in valid if one.device != device_id and one.key_id in ending],
         remaining=[one for one in valid if one.device == device_id and one.key_id not in ending],
+        kept=[key for key in valid if key.made_on in start and key.key_id not in ending],
     )
 
 

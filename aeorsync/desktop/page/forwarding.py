@@ -27,7 +27,8 @@ _KEYS_PATH: Final = "/auth/keys"
 _EVENTS_PATH: Final = "/system/events"
 _READ_ROUTES: Final = (
     r"/(files|links|blobs|versions|search|activity|sync/conflicts)(/.*)?"
-    r"|/system/events|/sync/policies|/auth/(access|keys|keys/users)|/console/archives/[^/]+"
+    r"|/system/events|/sync/policies|/auth/(access|keys|keys/users|shares)"
+    r"|/console/archives/[^/]+"
 )
 _FORWARDED_ROUTES: Final = {
     "GET": _READ_ROUTES,

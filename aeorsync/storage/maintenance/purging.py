@@ -75,10 +75,10 @@ class PurgeWorker:
         repository: Repository,
         collector: GarbageCollector,
         wall: WallClock,
-        clear_search_index: Callable[[], None],
+        clear_copies: Callable[[], None],
         passes_from: Callable[[int, TreePath], bool] = lambda _node, _path: True,
     ) -> None:
-        """``clear_search_index`` removes the search index, which may contain text of purged files.
+        """``clear_copies`` removes the search index and thumbnails, which may show purged files.
 
         ``passes_from`` returns whether peer connection filters let a path replicate from a node to
         this node.
@@ -87,7 +87,7 @@ class PurgeWorker:
         self._repository = repository
         self._collector = collector
         self._wall = wall
-        self._clear_search_index = clear_search_index
+        self._clear_copies = clear_copies
         self._node = repository.head.node
         nothing: Sequence[Purge] = ()
         self._open = RecordCache(
@@ -240,7 +240,7 @@ class PurgeWorker:
             self._report_status(purge, _COLLECTING)
         held_back = self._collector.run(erase_all=True).held_back
         if held_back is None:
-            self._clear_search_index()
+            self._clear_copies()
         for purge in due:
             report_purge_status(self._repository, purge, held_back or "")
         if held_back is not None:

@@ -2,6 +2,7 @@
 
     /.aeordb-system/api-keys/<key id>.json           `Accounts`
     /.aeordb-system/users/<user id>.json             `Users`
+    /.aeordb-system/passwords/<user id>.json         `storage.records.people`
 
 The records are files in the system namespace, so they replicate to every node like ordinary files.
 """
@@ -13,10 +14,12 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth import api_keys, delegation, devices, users
-from aeorsync.core.auth.access import Access
+from aeorsync.core.auth import api_keys, delegation, devices, people, users
+from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.auth.access_union import unite
 from aeorsync.core.auth.api_keys import ApiKey, KeyRecord, KeyRule
+from aeorsync.core.auth.people import PasswordRecord
+from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord, are_confusable, normalize_username
 from aeorsync.core.paths import TreePath
@@ -38,8 +41,8 @@ KEYS = KEY_SCHEMA.path
 MAX_KEYS = 1000
 """Maximum number of keys per user.
 
-Expired and revoked keys count until `Accounts.remove_expired` removes them, except public links.
-Root's keys count only if they were created with a limited key."""
+Expired and revoked keys count until `Accounts.remove_expired` removes them, except links and
+shares. Root's keys count only if they were created with a limited key."""
 MAX_NEW_RECORD_BYTES = api_keys.MAX_RECORD // 4
 """Maximum size of a new record in bytes. Concurrent changes on two nodes may exceed it."""
 DAY_MS = 86_400_000
@@ -48,6 +51,7 @@ KEY_RETENTION_MS = 90 * DAY_MS
 
 USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.merge_records, users.MAX_RECORD)
 USERS = USER_SCHEMA.path
+PASSWORD_SCHEMA = RecordSchema("passwords", PasswordRecord.from_json, people.merge_passwords, 4096)
 
 
 class Accounts:
@@ -59,19 +63,18 @@ class Accounts:
 
     def __init__(self, repository: PlainRepository, given: tuple[KeyRecord, ...] = ()) -> None:
         """``given`` are the keys of the identity file, valid on this node only."""
-        self._keys = RecordStore(repository, KEY_SCHEMA)
-        self._lookup = KeyLookup.in_store(self._keys)
+        self.keys = RecordStore(repository, KEY_SCHEMA)
+        self._lookup = KeyLookup.in_store(self.keys)
         self._identity_keys = given
         self.users = Users(repository)
+        self.passwords = RecordStore(repository, PASSWORD_SCHEMA)
         self.sessions = LoginSessions(repository)  # login sessions started with these keys
-        self.bindings = Bindings(self._keys, self.users.records)
-        self.public_links = PublicLinks(
-            self._keys, self.bindings
-        )  # the keys that are public links
+        self.bindings = Bindings(self.keys, self.users.records)
+        self.public_links = PublicLinks(self.keys, self.bindings)  # the keys that are public links
 
     def save(self, record: KeyRecord) -> "Future[None]":
         """Write a key record; it replicates to all nodes."""
-        return self._keys.commit(lambda keys: keys.put(str(record.key_id), record))
+        return self.keys.commit(lambda keys: keys.put(str(record.key_id), record))
 
     def find(self, text: str) -> KeyRecord | None:
         """Return the record of an API key, even if it has expired or was revoked, or None.
@@ -80,7 +83,7 @@ class Accounts:
         """
         key = ApiKey.parse(text)
         half = f"{key.id_prefix[:8]}-{key.id_prefix[8:12]}-{key.id_prefix[12:]}"
-        for record in (*self._identity_keys, *(found for _, found in self._keys.all(half))):
+        for record in (*self._identity_keys, *(found for _, found in self.keys.all(half))):
             if record.matches_key(key):
                 return self.bindings.current(devices.effective_record(record, self._lookup))
         return None
@@ -96,7 +99,7 @@ class Accounts:
         return sorted(found, key=lambda record: (record.created_at, record.key_id))
 
     def _current_if_usable(self, record: KeyRecord) -> KeyRecord:
-        is_usable = record.is_usable(self._keys.repository.now_ms())
+        is_usable = record.is_usable(self.keys.repository.now_ms())
         return self.bindings.current(record) if is_usable else record
 
     def access(self, record: KeyRecord) -> Access | None:
@@ -113,6 +116,11 @@ class Accounts:
         if record.is_device:
             # A grant without rules would make a device of root an administrator.
             grants = [one for one in self.valid_grants(record) if one.is_limited]
+            is_administrator = not any(limits) and any(map(people.makes_administrator, grants))
+            if is_administrator and record.login == "person":
+                return EVERYTHING
+            if record.login:  # it also has what the rules of its user grant
+                grants.append(msgspec.structs.replace(record, rules=()))
             access = unite(
                 api_keys.access_of(self.bindings.in_force(one), limits) for one in grants
             )
@@ -121,21 +129,28 @@ class Accounts:
         return access.with_private_folders(self._is_private_folder)
 
     def valid_grants(self, record: KeyRecord) -> list[KeyRecord]:
-        """Return the grants of a device that are valid now. Other keys have none."""
+        """Return the valid grants of a device, and the shares of a login. Other keys have none."""
         if not record.is_device:
             return []
-        grants = self._lookup.valid_grants(record.key_id, self._keys.repository.now_ms())
+        shares = self.grants_of(record.user_id) if record.login else []
+        return [*self.grants_of(record.key_id), *shares]
+
+    def grants_of(self, holder_id: UUID) -> list[KeyRecord]:
+        """Return the valid grants of a device's id, or the valid shares of a user's id."""
+        grants = self._lookup.valid_grants(holder_id, self.keys.repository.now_ms())
         return list(map(self.bindings.current, grants))
 
     def _is_private_folder(self, root: TreePath) -> bool:
         # Damage to one part of the tree must not block a key's access to other parts.
-        with suppress(CorruptError), self._keys.repository.view() as view:
+        with suppress(CorruptError), self.keys.repository.view() as view:
             return has_private_store(view, root)
         return False
 
     def find_ancestor_key_id(self, record: KeyRecord) -> UUID:
-        """Return the id of the root-issued key from which this key descends."""
+        """Return the id of the root-issued key, or the person, from which this key descends."""
         for _ in range(MAX_KEYS):
+            if record.login or record.is_share:
+                return record.user_id
             parent_id = record.device if record.is_grant else record.made_by
             parent_key = (
                 self._find_identity_key(parent_id) or self._lookup.get(parent_id)
@@ -166,7 +181,7 @@ class Accounts:
         user or the parent key is gone.
         """
         self._check_new_key(record, parent_key)
-        return self._keys.commit(lambda keys: self._put_new_key(keys, record, parent_key), by)
+        return self.keys.commit(lambda keys: self.put_new_key(keys, record, parent_key), by)
 
     def add_grant(
         self,
@@ -184,29 +199,33 @@ class Accounts:
         def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
             if new_device is None:
                 _require_room_for_grant(keys, grant)
-            made = self._put_new_key(keys, grant, parent_key)
+            made = self.put_new_key(keys, grant, parent_key)
             if new_device is not None:
                 # The inviter's rules and expiry bound only this grant, and not later ones.
                 device = msgspec.structs.replace(new_device, made_by=made.made_by)
                 keys.put(str(device.key_id), device)
             return made
 
-        return self._keys.commit(operation, by)
+        return self.keys.commit(operation, by)
 
     def _check_new_key(self, record: KeyRecord, parent_key: UUID | None) -> None:
         parent_record = None if parent_key is None else self.by_id(parent_key)
         if record.user_id != ROOT or (parent_record is not None and parent_record.is_limited):
-            self._check_key_limit(record)
+            self.check_key_limit(record)
         if parent_record is not None:
             delegation.check_inherited_match_cost(record, parent_record)
 
-    def _put_new_key(
+    def put_new_key(
         self, keys: RecordEditor[KeyRecord], record: KeyRecord, parent_key: UUID | None
     ) -> KeyRecord:
+        """Write a new key in a draft, and return it as written; see `add`."""
         user = self.users.records.edit(keys.draft).get(str(record.user_id))
         if record.user_id != ROOT and (user is None or not user.is_active):
             raise NotFoundError("there is no such user, or they were deactivated")
         made = delegation.inherit_parent_limits(record, self._require_parent_key(keys, parent_key))
+        login = self._require_parent_key(keys, record.made_on or None)
+        if login is not None and made.ends_with:
+            made = msgspec.structs.replace(made, expires_at=min(made.expires_at, login.expires_at))
         if len(made.to_json()) > MAX_NEW_RECORD_BYTES:
             text = "the rules of this key, combined with those of its parent keys, are too long"
             raise BadRequestError(text)
@@ -235,7 +254,7 @@ class Accounts:
             keys.put(str(key_id), new)
             return devices.effective_record(new, lookup)
 
-        return self._keys.commit(operation, by)
+        return self.keys.commit(operation, by)
 
     def resume(self, record_id: UUID, path: TreePath, by: Intent) -> "Future[None]":
         """Bind the rules of a key, grant or user for a path to the item that is there now."""
@@ -248,7 +267,7 @@ class Accounts:
             elif user := users.get(name):
                 users.put(name, self.bindings.resume(draft, user, path))
 
-        return self._keys.commit(operation, by)
+        return self.keys.commit(operation, by)
 
     def revoke(
         self, key_ids: Sequence[UUID], by: Intent = NODE_INTENT, *, with_descendants: bool = False
@@ -270,9 +289,9 @@ class Accounts:
                 if with_descendants or ((found := lookup.effective(key_id)) and found.is_device)
             ]
             made = devices.dependent_ids(keys.all() if makers else [], makers)
-            return self._revoke(keys, [*key_ids, *sorted(made)])
+            return self.revoke_in(keys, [*key_ids, *sorted(made)])
 
-        return self._keys.commit(operation, by)
+        return self.keys.commit(operation, by)
 
     def revoke_device(
         self,
@@ -292,9 +311,9 @@ class Accounts:
             made = devices.dependent_ids(known, start)
             if keeps_made:
                 made &= {one.key_id for one in known if one.device == device_id}
-            return self._revoke(keys, sorted(start | made), keeps_made=keeps_made)
+            return self.revoke_in(keys, sorted(start | made), keeps_made=keeps_made)
 
-        return self._keys.commit(operation, by)
+        return self.keys.commit(operation, by)
 
     def remove_user(self, user_id: UUID, by: Intent = NODE_INTENT) -> "Future[None]":
         """Delete a user and revoke all the user's keys, in one commit.
@@ -307,27 +326,33 @@ class Accounts:
             if found.get(str(user_id)) is None:
                 raise user_not_found_error()
             found.remove(str(user_id))
-            self._revoke(keys, _key_ids_of_user(keys, user_id))
+            passwords = self.passwords.edit(keys.draft)
+            if passwords.get(str(user_id)) is not None:
+                passwords.remove(str(user_id))
+            self.revoke_in(keys, _key_ids_of_user(keys, user_id))
 
-        return self._keys.commit(operation, by)
+        return self.keys.commit(operation, by)
 
     def reset_root(self, now_ms: int) -> tuple[str, int]:
-        """Revoke every root key and create a new one in one commit. Blocking; durable on return.
+        """Revoke all root keys and administrators' shares, and create a new root key. Blocking.
 
         Returns the text of the new key, which is not stored, and the number of revoked keys.
         """
         text, record = new_root_key(now_ms)
 
         def operation(keys: RecordEditor[KeyRecord]) -> int:
-            revoked = self._revoke(keys, _key_ids_of_user(keys, ROOT))
+            revoked = self.revoke_in(keys, _key_ids_of_user(keys, ROOT))
+            known = keys.all()
+            shares = {key.key_id for key in known if people.makes_administrator(key)}
+            self.revoke_in(keys, sorted(shares | devices.dependent_ids(known, shares)))
             keys.put(str(record.key_id), record)
             return len(revoked)
 
-        return text, self._keys.commit(operation).result()
+        return text, self.keys.commit(operation).result()
 
     def has_keys(self) -> bool:
         """Whether any key exists."""
-        return not self._keys.is_empty()
+        return not self.keys.is_empty()
 
     def remove_expired(self, now_ms: int) -> "Future[tuple[int, int]]":
         """Delete expired login sessions, and keys that have been invalid for `KEY_RETENTION_MS`.
@@ -354,11 +379,31 @@ class Accounts:
             self.public_links.remove_usage_records(keys.draft, idle)
             sessions = self.sessions.records.edit(keys.draft)
             ended = [name for name in expired_sessions if is_expired(sessions.get(name), now_ms)]
+            ended_keys = [session.key_id for session in map(sessions.get, ended) if session]
             for name in ended:
                 sessions.remove(name)
+            for key_id in ended_keys:
+                self._retire_browser(keys, key_id)
             return len(ended), len(idle)
 
-        return self._keys.commit(operation)
+        return self.keys.commit(operation)
+
+    def sign_out(self, token: RefreshToken, key_id: UUID) -> "Future[None]":
+        """End a browser's session, and with it the browser's login."""
+
+        def operation(keys: RecordEditor[KeyRecord]) -> None:
+            self.sessions.revoke(keys.draft, token)
+            self._retire_browser(keys, key_id)
+
+        return self.keys.commit(operation)
+
+    def _retire_browser(self, keys: RecordEditor[KeyRecord], key_id: UUID) -> None:
+        """Revoke the login of a browser that has no session left. What it has made stays."""
+        key = keys.get(str(key_id))
+        sessions = self.sessions.records.edit(keys.draft).all(key_id.hex[:16])
+        is_unused = all(session.is_revoked for session in sessions)
+        if key is not None and key.in_browser and key.login and is_unused:
+            self.revoke_in(keys, [key_id], keeps_made=True)
 
     def _store_inherited_revocations(
         self, keys: RecordEditor[KeyRecord], names: Sequence[str]
@@ -372,13 +417,13 @@ class Accounts:
             # A grant can arrive before its device, and is then only not valid yet.
             if device is not None or not stored.is_grant:
                 keeps_made = device is not None and bool(device.keeps_made)
-                self._revoke(keys, [stored.key_id], keeps_made=keeps_made)
+                self.revoke_in(keys, [stored.key_id], keeps_made=keeps_made)
 
-    def _revoke(
+    def revoke_in(
         self, keys: RecordEditor[KeyRecord], key_ids: Sequence[UUID], *, keeps_made: bool = False
     ) -> set[UUID]:
+        """Revoke exactly these records in a draft. Return the newly revoked keys."""
         revoked = set()
-        sessions = self.sessions.records.edit(keys.draft)
         for key_id in key_ids:
             old = keys.get(str(key_id))
             # Revoking again can end what was spared the first time, but cannot spare anything.
@@ -388,11 +433,7 @@ class Accounts:
                 keys.put(str(key_id), new)
                 if not (old.is_revoked or old.is_grant):
                     revoked.add(key_id)
-            for name in sessions.names(key_id.hex[:16]):
-                chain = sessions.get(name)
-                # The ids of two keys may have the same first half.
-                if chain is None or chain.key_id == key_id:
-                    sessions.remove(name)
+            self.sessions.remove_all(keys.draft, key_id)
         return revoked
 
     def _require_parent_key(
@@ -405,12 +446,13 @@ class Accounts:
             raise NotFoundError("the parent key has been revoked")
         return self.bindings.current(parent_key)
 
-    def _check_key_limit(self, new: KeyRecord) -> None:
+    def check_key_limit(self, new: KeyRecord) -> None:
+        """Raise `ConflictError` if the user of a new key has too many keys."""
         keys = [
             record
             for record in self.all()
             if record.user_id == new.user_id
-            and (record.public_link is None or record.is_usable(new.created_at))
+            and (not (record.public_link or record.is_share) or record.is_usable(new.created_at))
         ]
         if sum(new.user_id != ROOT or bool(record.bounds) for record in keys) >= MAX_KEYS:
             raise ConflictError(
@@ -533,6 +575,11 @@ class Users:
         record = self.records.get(str(user_id))
         return record if record is not None and record.user_id == user_id else None
 
+    def named(self, name: str) -> list[UserRecord]:
+        """Return the users of a name, oldest first. Two nodes may each have created one."""
+        wanted = normalize_username(name)
+        return [user for user in self.all() if normalize_username(user.username) == wanted]
+
     def all(self) -> list[UserRecord]:
         """Return all users, oldest first."""
         found = [record for name, record in self.records.all() if name == str(record.user_id)]
@@ -540,13 +587,14 @@ class Users:
 
     def add(self, record: UserRecord, by: Intent = NODE_INTENT) -> "Future[UserRecord]":
         """Write a new user. The future raises `ConflictError` if another user has the name."""
+        return self.records.commit(lambda users: self.put_new(users, record), by)
 
-        def operation(found: RecordEditor[UserRecord]) -> UserRecord:
-            _require_free_name(found, record)
-            found.put(str(record.user_id), record)
-            return record
-
-        return self.records.commit(operation, by)
+    @staticmethod
+    def put_new(users: RecordEditor[UserRecord], record: UserRecord) -> UserRecord:
+        """Write a new user in a draft; see `add`."""
+        _require_free_name(users, record)
+        users.put(str(record.user_id), record)
+        return record
 
     def update(
         self, user_id: UUID, change: Callable[[UserRecord], UserRecord], by: Intent = NODE_INTENT

@@ -186,10 +186,18 @@ class Bindings:
             after, lambda rules: bound_rules.carry_vacant_denials(rules, view, draft)
         )
         after = _map_lists(after, lambda rules: bound_rules.bind_newcomers(rules, draft, lost))
-        if isinstance(after, KeyRecord) and _is_author(after, draft):
-            for path in _recreated_grants(after, draft):  # nobody else's files are in there
-                after = self.resume(draft, after, path)
+        if isinstance(after, KeyRecord):
+            for path in list(_recreated_grants(after, draft)):
+                if self._is_author(after, draft):  # nobody else's files are in there
+                    after = self.resume(draft, after, path)
         return after
+
+    def _is_author(self, record: KeyRecord, draft: Draft) -> bool:
+        holders = [record.device or record.key_id]
+        if record.is_share:
+            keys = self._keys.edit(draft).all()
+            holders = [key.key_id for key in keys if key.login and key.user_id == record.user_id]
+        return record.public_link is None and draft.author in map(dots.author_mark_of_key, holders)
 
     def _follow(self, record: R, tree: TreeReader) -> R:
         if isinstance(record, KeyRecord):
@@ -276,11 +284,6 @@ def _map_lists(record: R, change: Callable[[RuleList], RuleList]) -> R:
 
 def _with_older_grant_bound(record: R) -> R:
     return bound_rules.bind_older_grant(record) if isinstance(record, KeyRecord) else record
-
-
-def _is_author(record: KeyRecord, draft: Draft) -> bool:
-    holder = record.device or record.key_id
-    return record.public_link is None and draft.author == dots.author_mark_of_key(holder)
 
 
 def _recreated_grants(record: KeyRecord, draft: Draft) -> Iterator[TreePath]:

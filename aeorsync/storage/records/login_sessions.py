@@ -11,6 +11,7 @@ import msgspec
 from aeorsync.core.auth import refresh_tokens
 from aeorsync.core.auth.refresh_tokens import LoginSession, RefreshToken, TokenStatus
 from aeorsync.runtime import randomness
+from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 
@@ -93,15 +94,20 @@ class LoginSessions:
 
         return self.records.commit(operation)
 
-    def revoke(self, token: RefreshToken) -> "Future[None]":
+    def revoke(self, draft: Draft, token: RefreshToken) -> None:
         """Permanently revoke the login session of a valid token on all nodes."""
+        sessions = self.records.edit(draft)
+        if (session := sessions.get(token.name)) is not None:
+            sessions.put(token.name, msgspec.structs.replace(session, is_revoked=True))
 
-        def operation(sessions: RecordEditor[LoginSession]) -> None:
-            chain = sessions.get(token.name)
-            if chain is not None:
-                sessions.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
-
-        return self.records.commit(operation)
+    def remove_all(self, draft: Draft, key_id: UUID) -> None:
+        """Remove the login sessions of a key."""
+        sessions = self.records.edit(draft)
+        for name in sessions.names(key_id.hex[:16]):
+            session = sessions.get(name)
+            # The ids of two keys may have the same first half.
+            if session is None or session.key_id == key_id:
+                sessions.remove(name)
 
     def is_revoked(self, key_id: UUID, mark: str) -> bool:
         """Whether the login session of a key with this mark was revoked.

@@ -1,0 +1,266 @@
+"""`/auth/shares`: shares files and folders with people (`core.auth.people`).
+
+    the caller is        it may share and unshare            it sees
+    -------------        ------------------------            -------
+    an administrator     anything, with any role             all shares
+    a person's login     in the folders that it owns,        those, and its own shares
+                         to view or edit
+    an app password      nothing                             its person's shares
+
+A person may also give up a share that is not an own folder.
+"""
+
+from collections.abc import Sequence
+from typing import Annotated
+from uuid import UUID
+
+import msgspec
+
+from aeorsync.api.accounts.key_visibility import manages, may_see_share, owned_folders, usernames
+from aeorsync.api.accounts.people import find_people, find_user, require_can_use, require_person
+from aeorsync.api.request.parameters import Query
+from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.web.endpoint import (
+    IDEMPOTENCY_KEY,
+    NO_STORE,
+    Access,
+    Call,
+    Json,
+    Parameter,
+    Routes,
+    json_response,
+)
+from aeorsync.core import paths
+from aeorsync.core.auth import delegation, devices
+from aeorsync.core.auth.access import not_found_error
+from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.people import Role, role_of
+from aeorsync.core.auth.users import UserRecord
+from aeorsync.core.equivalent_paths import to_nfc
+from aeorsync.core.paths import TreePath
+from aeorsync.errors import BadRequestError, ConflictError, DeniedError, NotFoundError
+from aeorsync.runtime import blocking
+from aeorsync.storage.records.bound_rules import RuleList
+from aeorsync.storage.records.people import ShareTerms
+
+routes = Routes()
+
+
+class ShareRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A request to share with a person. It replaces that person's share of the same path.
+
+    Attributes:
+        path: The file or folder. The share follows it when it is renamed or moved.
+        person: The name of the person.
+        role: ``own`` also allows sharing, and only an administrator may grant it. Whoever owns
+            ``/`` is an administrator.
+        expires_in_days: How long the share lasts, from 1 to 3650 days. Defaults to the maximum.
+        with_history: Whether the person sees deleted files and past versions from before the
+            share. An owner always does.
+    """
+
+    path: str
+    person: str
+    role: Role = "view"
+    expires_in_days: Annotated[int, msgspec.Meta(ge=1, le=delegation.MAX_DAYS)] | None = None
+    with_history: bool = False
+
+
+class ShareItem(msgspec.Struct, frozen=True, kw_only=True):
+    """A file or folder that a person has.
+
+    Attributes:
+        path: Its current path.
+        person: The name of the person.
+        role: What the person may do.
+        expires_at: When the share ends.
+        is_suspended: Whether another file or folder has taken its place.
+        may_end: Whether the caller may end the share.
+    """
+
+    path: str
+    person: str
+    role: Role
+    expires_at: int
+    is_suspended: bool = False
+    may_end: bool = True
+
+
+class SharesReply(msgspec.Struct, frozen=True):
+    """The shares that the caller may see, ordered by path and person."""
+
+    items: list[ShareItem]
+
+
+class ShareEnded(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of ending a share.
+
+    Attributes:
+        path: The path that was shared.
+        person: The name of the person.
+        others: Number of links, keys and guests that were made with the share, and ended too.
+        remaining: The folders above or inside that path which the person, or one of their devices,
+            still has, as far as the caller may see them.
+    """
+
+    path: str
+    person: str
+    others: int
+    remaining: list[str]
+
+
+@routes.add(
+    "POST",
+    "/auth/shares",
+    access=Access.USER,
+    request=ShareRequest,
+    status=201,
+    errors=(NotFoundError, ConflictError),
+    parameters=(IDEMPOTENCY_KEY,),
+)
+async def create_share(call: Call) -> Json[ShareItem]:
+    """Share a file or folder with a person, on all of their devices."""
+    node, caller = call.node, call.caller
+    request = await call.body(ShareRequest)
+    require_person(call, "share with people")
+    path = paths.parse(request.path)
+    await _require_owner(call, path)
+    user = await _require_user(call, request.person)
+    existing = await blocking.run(_find_shares, node, user.user_id, path)
+    if not caller.is_root and (request.role == "own" or any(old.is_owner for old in existing)):
+        raise DeniedError("only an administrator decides who owns a folder; nothing was changed")
+    if not caller.is_root and user.user_id == caller.user:
+        raise ConflictError(f"you own {path} already; nothing was changed")
+    if request.role != "own" and any(old.is_owner for old in existing):
+        raise ConflictError(f"{user.username} owns {path}; to change that, end the share first")
+    require_can_use(user, path, request.role)
+    sharer = await blocking.run(node.accounts.users.get, caller.user)
+    limits = () if sharer is None else await blocking.run(_limits_of, node, sharer)
+    terms = ShareTerms(
+        user.user_id,
+        path,
+        request.role,
+        request.expires_in_days,
+        request.with_history,
+        caller.login_id,
+        limits,
+    )
+    return await call.commit(
+        lambda by: node.people.share(terms, by),
+        lambda share: json_response(_describe(share, user.username), 201),
+    )
+
+
+@routes.add(
+    "DELETE",
+    "/auth/shares",
+    access=Access.USER,
+    errors=(NotFoundError, ConflictError),
+    parameters=(
+        IDEMPOTENCY_KEY,
+        Parameter("path", {"type": "string"}, "The shared file or folder. Required."),
+        Parameter("person", {"type": "string"}, "The name of the person. Required."),
+    ),
+)
+async def end_share(call: Call) -> Json[ShareEnded]:
+    """End a share on all devices, with the links and guests that were made with it."""
+    node, caller, query = call.node, call.caller, Query.from_call(call)
+    require_person(call, "end a share")
+    text, name = query.text("path"), query.text("person")
+    if not (text and name):
+        raise BadRequestError("specify path and person; nothing was changed")
+    path, user = paths.parse(text), await _require_user(call, name)
+    if user.user_id != caller.user:
+        await _require_owner(call, path)
+    shares = await blocking.run(_find_shares, node, user.user_id, path)
+    if not shares:
+        raise NotFoundError(f"{path} is not shared with {user.username}; nothing was changed")
+    if not caller.is_root and any(share.is_owner for share in shares):
+        raise DeniedError("only an administrator decides who owns a folder; nothing was changed")
+    remaining = await blocking.run(_find_overlapping, node, caller, shares)
+    return await call.commit(
+        lambda by: node.people.unshare(user.user_id, path, by),
+        lambda ended: json_response(
+            ShareEnded(path=path, person=user.username, others=len(ended), remaining=remaining)
+        ),
+    )
+
+
+@routes.add("GET", "/auth/shares", access=Access.USER)
+async def list_shares(call: Call) -> Json[SharesReply]:
+    """List the caller's shares, and those in the caller's folders."""
+    shares = await call.run_queued(lambda: _list_shares(call.node, call.caller))
+    return json_response(SharesReply(shares), headers=NO_STORE)
+
+
+def _list_shares(node: Node, caller: Caller) -> list[ShareItem]:
+    accounts, now_ms = node.accounts, node.wall.now_ms()
+    owned, names = owned_folders(accounts, caller), usernames(accounts)
+    valid = (key for key in accounts.all() if key.is_share and key.is_usable(now_ms))
+    shares = [
+        msgspec.structs.replace(
+            _describe(share, names[share.user_id]),
+            is_suspended=bool(accounts.bindings.suspensions(share)),
+            may_end=caller.is_root or (caller.login == "person" and not share.is_owner),
+        )
+        for share in valid
+        if share.user_id in names and may_see_share(caller, owned, share)
+    ]
+    # Two nodes may each have made the same share. The person has the higher role.
+    shares.sort(key=lambda share: (share.path, share.person, share.role != "view", share.role))
+    return list({(share.path, share.person): share for share in shares}.values())
+
+
+def _describe(share: KeyRecord, person: str) -> ShareItem:
+    path = devices.folder_of(share)
+    return ShareItem(path=path, person=person, role=role_of(share), expires_at=share.expires_at)
+
+
+async def _require_owner(call: Call, path: TreePath) -> None:
+    access = call.caller.access
+    if not (access.may_list(path) or access.may_know_exists(path)):
+        raise not_found_error(path)
+    if not manages(await blocking.run(owned_folders, call.node.accounts, call.caller), path):
+        raise DeniedError(
+            f"only the owner of {path} can choose the people who have it; nothing was changed. "
+            "You can share it by a link"
+        )
+
+
+async def _require_user(call: Call, name: str) -> UserRecord:
+    """Return the user of a name. Others than root learn only of the people that are listed."""
+    user = await find_user(call, name)
+    if user is not None and not call.caller.is_root:
+        listed = await blocking.run(find_people, call.node, call.caller)
+        user = user if any(person.user_id == user.user_id for person in listed) else None
+    if user is None:
+        raise NotFoundError(
+            f"nobody here is called {name[:100]}; nothing was changed. An administrator can add "
+            "a person: aeorsync invite --person NAME"
+        )
+    return user
+
+
+def _limits_of(node: Node, user: UserRecord) -> tuple[RuleList, ...]:
+    return tuple(filter(None, node.accounts.bindings.current(user).rule_lists))
+
+
+def _find_shares(node: Node, user_id: UUID, path: TreePath) -> list[KeyRecord]:
+    shares = node.accounts.grants_of(user_id)
+    return [share for share in shares if to_nfc(devices.folder_of(share)) == to_nfc(path)]
+
+
+def _find_overlapping(node: Node, caller: Caller, ending: Sequence[KeyRecord]) -> list[str]:
+    """Return the other folders through which a person reaches the files of some shares."""
+    known, now_ms, share = node.accounts.all(), node.wall.now_ms(), ending[0]
+    ids = {key.key_id for key in ending}
+    ids |= devices.dependent_ids(known, ids)
+    folders = {
+        devices.folder_of(key)
+        for key in known
+        if key.is_grant and key.user_id == share.user_id and key.key_id not in ids
+        if key.is_usable(now_ms) and not key.ends_with
+        if devices.covers(key, devices.folder_of(share))
+        or devices.covers(share, devices.folder_of(key))
+    }
+    return sorted(folder for folder in folders if caller.access.may_list(folder))

@@ -1,0 +1,1 @@
+"""The commands for people: their folders, shares and passwords."""

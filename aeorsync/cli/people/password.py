@@ -1,0 +1,140 @@
+"""``aeorsync password``, and signing in with a password."""
+
+import socket
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final, cast
+from urllib.parse import urlsplit
+
+import typer
+from rich.text import Text
+
+from aeorsync.cli.commands import Commands
+from aeorsync.cli.node_requests import CommandError, error_text
+from aeorsync.cli.output.confirm import ask_yes_no
+from aeorsync.cli.output.text import format_count, print_lines
+from aeorsync.cli.people.requests import fetch_person, send_person_request
+from aeorsync.cli.secret_input import read_secret_line
+from aeorsync.cli.server_options import RequestOptions
+from aeorsync.config.profiles import Profiles
+from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.core.addresses import is_loopback
+from aeorsync.errors import UnauthorizedError
+from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.wire.invitations import MAX_DEVICE_KEYS
+
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.passwords import LoginMade, PasswordSet
+    from aeorsync.remote.admin import JsonOf
+
+EPILOG: Final = """\
+Examples:
+
+aeorsync password
+
+aeorsync password --sign-out-others
+
+Without a terminal, the current password, if one is needed, and then the new one
+are read from standard input, one on each line.
+"""
+_NEW_PASSWORD_PROMPT: Final = "New password (at least 12 characters)"  # noqa: S105
+
+commands = Commands()
+
+
+@commands.command("password", epilog=EPILOG)
+def password(
+    *,
+    sign_out_others: Annotated[
+        bool,
+        typer.Option(
+            "--sign-out-others",
+            help="Sign out your other devices and apps, and end the links that they made.",
+        ),
+    ] = False,
+    caller: RequestOptions,
+) -> None:
+    """Set your password.
+
+    With it, you can sign in on any computer or phone without a code. If you have lost it, ask an
+    administrator for a new code, sign in with that, and run this command within an hour.
+    """
+    node = caller.node
+    _require_encryption(node.url)
+    person = fetch_person(node)
+    if person["login"] != "person":
+        raise CommandError(
+            "this computer is not signed in as a person, so it has no password. An administrator "
+            "can add you: aeorsync invite --person NAME",
+            Exit.NODE_REFUSED,
+        )
+    current = read_secret_line("Current password") if person["needs_current_password"] else None
+    new = read_secret_line(_NEW_PASSWORD_PROMPT, is_new=True)
+    body = {"password": new, "current": current, "sign_out_others": sign_out_others}
+    reply = cast("JsonOf[PasswordSet]", send_person_request(node, "PUT", "/auth/password", body))
+    text = escape_unprintable(f"The password of {person['name']} is set.")
+    if sign_out_others:
+        text += f" {format_count(reply['signed_out'], 'other device')} signed out."
+    caller.show(reply, lambda _: [Text(text)])
+
+
+def offer_password(node: TargetNode) -> None:
+    """In a terminal, ask a person who has just used a code whether to set a password."""
+    if not sys.stdin.isatty() or not _is_encrypted(node.url):
+        return
+    try:
+        person = fetch_person(node)
+        if person["login"] != "person" or person["needs_current_password"]:
+            return
+        question = "Replace your password?"
+        if not person["has_password"]:
+            question = "Set a password, so that you can sign in elsewhere without a code?"
+        if ask_yes_no(question):
+            body = {"password": read_secret_line(_NEW_PASSWORD_PROMPT, is_new=True)}
+            send_person_request(node, "PUT", "/auth/password", body)
+            print_lines(Text("Your password is set."), err=True)
+    except CommandError as error:
+        text = f"No password was set: {error.message}. To try again: aeorsync password"
+        print_lines(Text(escape_unprintable(text), "yellow"), err=True)
+
+
+def sign_in(url: str, cluster_ca: Path | None, name: str) -> TargetNode:
+    """Ask for a person's password, and exchange it for a login at a verified node."""
+    _require_encryption(url)
+    secret = read_secret_line(f"Password of {escape_unprintable(name)}")
+    # Only a node that the same authority has verified may see this computer's keys.
+    logins = [login for login in Profiles.for_current_user().all() if login.key]
+    own = [
+        login.key
+        for login in logins
+        if login.cluster_ca == cluster_ca and (cluster_ca is not None or login.url == url)
+    ]
+    body = {
+        "username": name,
+        "password": secret,
+        "name": socket.gethostname().partition(".")[0],
+        "device_keys": list(dict.fromkeys(own))[:MAX_DEVICE_KEYS],
+    }
+    anonymous = TargetNode(url, None, cluster_ca).at_exact_url()
+    try:
+        login = cast(
+            "JsonOf[LoginMade]", send_person_request(anonymous, "POST", "/auth/logins", body)
+        )
+    except CommandError as error:
+        if not isinstance(error.__cause__, UnauthorizedError):
+            raise
+        raise CommandError(error_text(error.__cause__), Exit.NODE_REFUSED) from error
+    return TargetNode(url, login["key"], cluster_ca)
+
+
+def _is_encrypted(url: str) -> bool:
+    return url.startswith("https:") or is_loopback(urlsplit(url).hostname or "")
+
+
+def _require_encryption(url: str) -> None:
+    if not _is_encrypted(url):
+        raise CommandError(
+            f"the connection to {url} is not encrypted, so no password was sent. Use a code, or "
+            "start the node with --tls auto",
+            Exit.USAGE,
+        )

@@ -1,0 +1,48 @@
+"""Requests about people, which older nodes do not know."""
+
+from typing import TYPE_CHECKING, cast
+
+from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.errors import AeorError, DeniedError
+
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.people import CurrentPerson
+    from aeorsync.remote.admin import JsonOf
+
+
+class OlderNodeError(CommandError):
+    """The node does not know people."""
+
+
+def send_person_request(
+    node: TargetNode, method: str, path: str, body: object = None
+) -> JsonResponse:
+    """Send a request as `send_request` does. A refusal here concerns the person, not the key."""
+    from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
+
+    try:
+        return send_request(node, method, path, body)
+    except CommandError as error:
+        cause = error.__cause__
+        if isinstance(cause, AeorError) and is_unsupported_by_node(cause):
+            text = (
+                f"{node.url} runs an older version, which does not know people. Upgrade it first"
+            )
+            raise OlderNodeError(text, Exit.NOT_FOUND) from cause
+        if isinstance(cause, DeniedError):
+            raise CommandError(cause.remote_message or cause.message, error.exit_code) from cause
+        raise
+
+
+def fetch_person(node: TargetNode) -> "JsonOf[CurrentPerson]":
+    """Return the person who is signed in."""
+    return cast("JsonOf[CurrentPerson]", send_person_request(node, "GET", "/auth/person"))
+
+
+def is_signed_in(node: TargetNode) -> bool:
+    """Whether the key is the login of a person."""
+    try:
+        return fetch_person(node)["name"] is not None
+    except OlderNodeError:
+        return False

@@ -1,0 +1,97 @@
+"""Defines people, their shares, logins and passwords, in terms of `core.auth.devices`.
+
+    concept          record
+    -------          ------
+    person           a user
+    share            a grant whose `device` is the id of the user
+    own folder       a share with `is_owner`
+    administrator    a person who owns ``/``
+    login            a device with `login`; it has its grants and all shares of its user
+    app password     a login that cannot share with people, administer or sign anyone in
+
+*Authorize by `login`, never by the id of the user*: the key of a guest belongs to the user who
+invited that guest.
+
+A link, key or guest that a login makes inherits one share, and ends with either of the two. An
+older node finds no device for a share and no grant for a login, so neither allows anything there.
+"""
+
+import unicodedata
+from collections.abc import Sequence
+from typing import Final, Literal, Self
+
+import msgspec
+
+from aeorsync.core.auth import devices
+from aeorsync.core.auth.access import LETTERS, subtree_rules
+from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, read_record
+from aeorsync.core.paths import ROOT, TreePath, to_names
+from aeorsync.errors import BadRequestError
+
+Role = Literal["view", "edit", "own"]
+
+MIN_PASSWORD_LENGTH: Final = 12  # characters
+MAX_PASSWORD_LENGTH: Final = 256
+RESET_WINDOW_MS: Final = 3_600_000
+"""How long a login from an administrator's code may replace a password without knowing it."""
+_EDIT_FILE_FLAGS: Final = "-ru-l---"
+
+
+class PasswordRecord(msgspec.Struct, frozen=True):
+    """The password of a person. It is no field of the user, because older nodes would drop it."""
+
+    hash: str  # Argon2id; empty if no password is valid
+
+    @classmethod
+    def from_json(cls, body: bytes) -> Self:
+        """Parse a record from JSON."""
+        return read_record(cls, body, "A password record")
+
+    def to_json(self) -> bytes:
+        """Return the record as JSON."""
+        return msgspec.json.encode(self)
+
+
+def merge_passwords(versions: Sequence[PasswordRecord]) -> PasswordRecord:
+    """Merge concurrent changes. One of them may be a thief's, so neither password is valid."""
+    return versions[0] if len(set(versions)) == 1 else PasswordRecord("")
+
+
+def check_password(password: str) -> str:
+    """Check the length of a new password, and return it."""
+    length = len(unicodedata.normalize("NFC", password))
+    if not MIN_PASSWORD_LENGTH <= length <= MAX_PASSWORD_LENGTH:
+        raise BadRequestError(
+            f"a password must have {MIN_PASSWORD_LENGTH} to {MAX_PASSWORD_LENGTH} characters; "
+            "nothing was changed. A few unrelated words make a good one"
+        )
+    return password
+
+
+def share_rules(path: TreePath, role: Role, *, is_file: bool) -> tuple[KeyRule, ...]:
+    """Return the rules of a share. Its person may not delete or move the shared item itself."""
+    if path == ROOT and role == "own":
+        return (KeyRule("**", LETTERS),)
+    if is_file and role != "view":
+        (itself, flags), _ = subtree_rules(to_names(path), _EDIT_FILE_FLAGS)
+        return (KeyRule(itself, flags), *devices.NO_RIGHTS)
+    return devices.folder_rules(path, may_write=role != "view")
+
+
+def role_of(share: KeyRecord) -> Role:
+    """Return the role of a share. After concurrent changes, it is the lowest of them."""
+    lists = share.rules, *share.bounds
+    if not all(any("u" in rule.permitted for rule in rules) for rules in lists):
+        return "view"
+    return "own" if share.is_owner else "edit"
+
+
+def makes_administrator(grant: KeyRecord) -> bool:
+    """Whether a grant is the share that makes its person an administrator."""
+    return grant.is_share and bool(grant.is_owner) and grant.folder == ROOT
+
+
+def own_folder(shares: Sequence[KeyRecord]) -> TreePath | None:
+    """Return the first folder that a person came to own, other than ``/``."""
+    owned = [share for share in shares if share.is_owner and share.folder != ROOT]
+    return devices.folder_of(min(owned, key=lambda share: share.created_at)) if owned else None

@@ -1,0 +1,211 @@
+"""Changes the shares, logins and passwords of people (`core.auth.people`), each in one commit."""
+
+from collections.abc import Sequence
+from concurrent.futures import Future
+from dataclasses import dataclass
+from uuid import UUID
+
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from aeorsync.core.auth import delegation, devices, people
+from aeorsync.core.auth.access import not_found_error
+from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
+from aeorsync.core.auth.people import PasswordRecord, Role
+from aeorsync.core.auth.users import UserRecord
+from aeorsync.core.equivalent_paths import to_nfc
+from aeorsync.core.hlc import TICK_BITS
+from aeorsync.core.paths import ROOT, TreePath
+from aeorsync.errors import ConflictError, UnauthorizedError
+from aeorsync.runtime import randomness
+from aeorsync.storage.changes.operations import make_folder
+from aeorsync.storage.commit.intent import Intent
+from aeorsync.storage.commit.path_state import is_file_or_symlink
+from aeorsync.storage.records import bound_rules
+from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.records.json_records import RecordEditor
+from aeorsync.storage.records.key_lookup import KeyLookup
+from aeorsync.storage.tree import items
+
+
+@dataclass(frozen=True, slots=True)
+class ShareTerms:
+    """A share to create or change."""
+
+    user_id: UUID
+    path: TreePath
+    role: Role
+    days: int | None = None  # None for the maximum
+    with_history: bool = False  # whether it shows what the folder held before the share
+    made_on: UUID | None = None
+    bounds: tuple[tuple[KeyRule, ...], ...] = ()  # the rules that limit the person who shares
+
+
+class People:
+    """The shares, logins and passwords of all people. Blocking and thread-safe."""
+
+    def __init__(self, accounts: Accounts) -> None:
+        self._accounts = accounts
+
+    def prepare(
+        self,
+        new_user: UserRecord | None,
+        new_folder: TreePath | None,
+        shares: Sequence[ShareTerms],
+        by: Intent,
+    ) -> "Future[None]":
+        """Create what a person is invited to. An existing folder may be someone else's."""
+        users = self._accounts.users
+
+        def operation(keys: RecordEditor[KeyRecord]) -> None:
+            if new_user is not None:
+                users.put_new(users.records.edit(keys.draft), new_user)
+            if new_folder is not None:
+                if items.identity_at(keys.draft, new_folder) is not None:
+                    raise ConflictError(
+                        f"{new_folder} exists already; nothing was changed. Rename it first, or "
+                        "invite the person without a folder (--no-folder)"
+                    )
+                make_folder(keys.draft, new_folder)
+            for terms in shares:
+                self._put_share(keys, terms)
+
+        return self._accounts.keys.commit(operation, by)
+
+    def share(self, terms: ShareTerms, by: Intent) -> "Future[KeyRecord]":
+        """Create a share, or change the one that the person has for this path."""
+        return self._accounts.keys.commit(lambda keys: self._put_share(keys, terms), by)
+
+    def unshare(self, user_id: UUID, path: TreePath, by: Intent) -> "Future[set[UUID]]":
+        """End a share. The future returns the links, keys and guests that have ended with it."""
+
+        def operation(keys: RecordEditor[KeyRecord]) -> set[UUID]:
+            shares = {share.key_id for share in self._shares_at(keys, user_id, path)}
+            made = devices.dependent_ids(keys.all(), shares)
+            return self._accounts.revoke_in(keys, sorted(shares | made))
+
+        return self._accounts.keys.commit(operation, by)
+
+    def _shares_at(
+        self, keys: RecordEditor[KeyRecord], user_id: UUID, path: TreePath
+    ) -> list[KeyRecord]:
+        """Return a person's shares of a path. Two nodes may each have made one."""
+        stored = KeyLookup.in_draft(keys).valid_grants(user_id, keys.draft.now_ms)
+        shares = map(self._accounts.bindings.current, stored)
+        return [share for share in shares if to_nfc(devices.folder_of(share)) == to_nfc(path)]
+
+    def _put_share(self, keys: RecordEditor[KeyRecord], terms: ShareTerms) -> KeyRecord:
+        new = _new_share(keys, terms)
+        existing = self._shares_at(keys, terms.user_id, terms.path)
+        if not existing:
+            shares = KeyLookup.in_draft(keys).valid_grants(terms.user_id, keys.draft.now_ms)
+            if len(shares) >= devices.MAX_GRANTS:
+                raise ConflictError(
+                    f"this person already has {devices.MAX_GRANTS} shares; nothing was shared. "
+                    "Share one folder that contains several of them instead"
+                )
+            return self._accounts.put_new_key(keys, new, None)
+        # A share keeps its id, so that unsharing it on another node at the same time ends it.
+        changed = [_change_share(old, new) for old in existing]
+        for share in changed:
+            keys.put(str(share.key_id), share)
+        self._limit_made(keys, changed)
+        return changed[0]
+
+    def _limit_made(self, keys: RecordEditor[KeyRecord], shares: Sequence[KeyRecord]) -> None:
+        """End or shorten what was made with a share, where it now exceeds the share."""
+        known, share = keys.all(), shares[0]
+        made_ids = delegation.descendant_key_ids(known, *(share.key_id for share in shares))
+        for key in known:
+            if key.key_id not in made_ids or key.is_revoked or key.is_device:
+                continue
+            if people.role_of(share) == "view" and _may_change_files(key):
+                self._accounts.revoke_in(keys, [key.key_id])
+            elif key.expires_at > share.expires_at:
+                keys.put(str(key.key_id), replace(key, expires_at=share.expires_at))
+
+    def sign_in(
+        self, login: KeyRecord, by: Intent, password: PasswordRecord | None = None
+    ) -> "Future[KeyRecord]":
+        """Write a new login, or turn the device with its id into one.
+
+        The future raises `UnauthorizedError` unless ``password`` is still that of the person.
+        """
+        accounts = self._accounts
+        if accounts.by_id(login.key_id) is None:
+            accounts.check_key_limit(login)
+
+        def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
+            current = accounts.passwords.edit(keys.draft).get(str(login.user_id))
+            device = KeyLookup.in_draft(keys).effective(login.key_id)
+            if (password and password != current) or (device and device.is_revoked):
+                raise UnauthorizedError("the account has just changed; sign in again")
+            if device is not None and not device.login:
+                # Its browsers may belong to others, who would get this person's shares.
+                accounts.sessions.remove_all(keys.draft, device.key_id)
+            return accounts.put_new_key(keys, login, None)
+
+        return accounts.keys.commit(operation, by)
+
+    def set_password(
+        self, login: KeyRecord, password: PasswordRecord, by: Intent, *, signs_out_others: bool
+    ) -> "Future[int]":
+        """Set the password of a login's person. The future returns how many others signed out."""
+        accounts = self._accounts
+
+        def operation(keys: RecordEditor[KeyRecord]) -> int:
+            own = KeyLookup.in_draft(keys).effective(login.key_id)
+            if own is None or own.is_revoked:
+                raise UnauthorizedError("You are not signed in any more")
+            accounts.passwords.edit(keys.draft).put(str(login.user_id), password)
+            if own.may_reset_until:
+                keys.put(str(own.key_id), replace(own, may_reset_until=UNSET))
+            known = keys.all() if signs_out_others else []
+            others = {
+                key.key_id
+                for key in known
+                if key.login and key.user_id == login.user_id and key.key_id != login.key_id
+                if not key.is_revoked
+            }
+            accounts.revoke_in(keys, sorted(others | devices.dependent_ids(known, others)))
+            return len(others)
+
+        return accounts.keys.commit(operation, by)
+
+
+def _new_share(keys: RecordEditor[KeyRecord], terms: ShareTerms) -> KeyRecord:
+    """Return a share that is bound to the file or folder at its path."""
+    draft, path = keys.draft, terms.path
+    if path != ROOT and items.identity_at(draft, path) is None:
+        raise not_found_error(path)
+    is_file = path != ROOT and is_file_or_symlink(draft.live(path))
+    # The stamps of the tree may be ahead of this clock.
+    now_ms = max(draft.now_ms, draft.view.head.stamp >> TICK_BITS)
+    since_ms = 0 if terms.with_history or terms.role == "own" else now_ms
+    rules = people.share_rules(path, terms.role, is_file=is_file)
+    record = KeyRecord(
+        key_id=randomness.uuid(),
+        key_hash="0" * 64,
+        user_id=terms.user_id,
+        created_at=draft.now_ms,
+        expires_at=delegation.expiry_ms(draft.now_ms, terms.days or delegation.MAX_DAYS),
+        rules=bound_rules.bind(rules, {path}, draft, now_ms, since_ms),
+        bounds=terms.bounds,
+        is_owner=terms.role == "own" or UNSET,
+        made_on=terms.made_on or UNSET,
+    )
+    return devices.as_grant(record, terms.user_id, path)
+
+
+def _change_share(old: KeyRecord, new: KeyRecord) -> KeyRecord:
+    """Return a share with new terms. If it is still the same folder, it keeps its history."""
+    before, after, rules = old.rules[0].item, new.rules[0].item, new.rules
+    if before and after and before.created == after.created:
+        since_ms = min(before.history_since, after.history_since)
+        item = replace(after, history_since=since_ms)
+        rules = tuple(replace(rule, item=item) if rule.item else rule for rule in rules)
+    return replace(new, key_id=old.key_id, created_at=old.created_at, rules=rules)
+
+
+def _may_change_files(key: KeyRecord) -> bool:
+    return any(set("cud") & set(rule.permitted) for rule in key.rules) or not key.rules

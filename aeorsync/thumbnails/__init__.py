@@ -1,0 +1,1 @@
+"""Makes and caches small copies of images."""

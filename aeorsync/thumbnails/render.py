@@ -1,0 +1,86 @@
+"""Scales images down, in a worker process: ``python -m aeorsync.thumbnails.render``.
+
+A thumbnail is an upright JPEG in sRGB, without any of the original's metadata.
+"""
+
+import io
+import warnings
+from contextlib import suppress
+from typing import Any, Final
+
+from PIL import Image, ImageCms, ImageOps, UnidentifiedImageError
+
+from aeorsync.runtime import worker
+
+MAX_PIXELS: Final = 80_000_000
+"""Maximum number of pixels to decode. A JPEG is decoded at up to 1/64 of its pixels."""
+_FORMATS: Final = ["JPEG", "PNG", "GIF", "WEBP", "AVIF", "BMP"]
+_QUALITY: Final = 75
+_WHITE: Final = 255, 255, 255
+
+with suppress(ImportError):
+    import pillow_heif
+
+    pillow_heif.register_heif_opener(decode_threads=1)
+    _FORMATS.append("HEIF")
+
+
+def render(data: bytes, side: int) -> bytes | str:
+    """Return an image whose longer side has at most ``side`` pixels, or why there is none."""
+    try:
+        with Image.open(io.BytesIO(data), formats=_FORMATS) as original:
+            scale = min(1, side / max(original.size))
+            original.draft(
+                None, (int(original.width * scale) or 1, int(original.height * scale) or 1)
+            )
+            if original.width * original.height > MAX_PIXELS:
+                return f"it has more than {MAX_PIXELS // 1_000_000} megapixels"
+            return _encode(_scale(original, side))
+    except UnidentifiedImageError:
+        is_heif = data[4:8] == b"ftyp" and "HEIF" not in _FORMATS
+        return "HEIC needs aeorsync[heic] on the node" if is_heif else "it is not a known image"
+    except MemoryError:
+        return "it needs too much memory"
+    except Exception:  # noqa: BLE001  # the decoders raise errors of many types
+        return "it is damaged"
+
+
+def _scale(original: Image.Image, side: int) -> Image.Image:
+    image, profile = original, original.info.get("icc_profile")
+    if image.mode.startswith("I"):  # 16 bits of gray, which a conversion would clip
+        image = image.convert("I").point(lambda level: level / 256).convert("L")
+    elif image.has_transparency_data:
+        image = image if image.mode == "RGBA" else image.convert("RGBA")
+    elif image.mode in {"1", "P"}:
+        image = image.convert("RGB")
+    image.thumbnail((side, side), Image.Resampling.BICUBIC, reducing_gap=2)
+    image = ImageOps.exif_transpose(image)
+    if image.mode == "RGBA":
+        background = Image.new("RGB", image.size, _WHITE)
+        background.paste(image, mask=image)
+        image = background
+    if profile:
+        with suppress(ImageCms.PyCMSError):  # a damaged profile only spoils the colors
+            target = ImageCms.createProfile("sRGB")
+            converted = ImageCms.profileToProfile(
+                image, io.BytesIO(profile), target, outputMode="RGB"
+            )
+            image = converted or image
+    return image.convert("RGB")
+
+
+def _encode(image: Image.Image) -> bytes:
+    image.info.clear()  # Pillow would copy the comment
+    encoded = io.BytesIO()
+    image.save(encoded, "JPEG", quality=_QUALITY, optimize=True)
+    return encoded.getvalue()
+
+
+def _handle_call(_name: str, arguments: list[Any]) -> bytes | str:
+    return render(*arguments)
+
+
+if __name__ == "__main__":
+    Image.MAX_IMAGE_PIXELS = None  # `render` applies its own limit, after choosing a scale
+    warnings.simplefilter("ignore")
+    worker.serve(_handle_call)
