@@ -153,7 +153,7 @@ def test_new_user_can_be_created_in_the_new_key_dialog(page: Page, signed_out: P
     signed_out.goto(link)
     expect_text(signed_out, "noor")
     expect(signed_out.get_by_text("Photos").first).to_be_visible()
-    expect(signed_out.get_by_role("link", name="Maintenance")).to_have_count(0)
+    expect(signed_out.get_by_role("link", name="Server")).to_have_count(0)
 
 
 def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
@@ -206,10 +206,10 @@ def test_invitation_code_is_accepted_in_the_sign_in_key_field(
     signed_out.goto(f"{node.url}/console/")
     field = signed_out.get_by_label("Key or invitation code")
     field.fill("1-rivr-lamp")
-    press(signed_out, "Sign in")
+    press(signed_out, "Continue")
     expect_text(signed_out, containing("Did you mean river?"))
     field.fill(code)
-    press(signed_out, "Sign in")
+    press(signed_out, "Continue")
     expect(signed_out.get_by_role("link", name=containing("ideas.md"))).to_have_count(0)
     expect(signed_out.get_by_text("notes").first).to_be_visible()
 

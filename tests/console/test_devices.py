@@ -256,8 +256,8 @@ def test_revoking_a_device_first_lists_everything_that_ends(page: Page, node: No
     assert sorted(dialog.get_by_role("listitem").all_inner_texts()) == [
         "/notes",
         "/photos",
+        "Access for “script”",
         "Device “guest”",
-        "Key “script”",
         "Public link to /photos/a.txt",
     ]
     audit_accessibility(page, "revoke-device")
@@ -339,7 +339,7 @@ def test_limited_key_sees_only_its_users_devices_and_cannot_change_addresses(
     expect(device_card(signed_out, "bo-desktop").get_by_role("button")).to_have_count(0)
     expect(signed_out.get_by_role("button", name="Add address")).to_have_count(0)
     press(signed_out, "Revoke bo-laptop")
-    expect_text(signed_out, "You are signed in with its key and will be signed out.")
+    expect_text(signed_out, "This is the device that you are using. You will be signed out.")
 
 
 @pytest.mark.parametrize(

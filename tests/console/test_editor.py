@@ -185,9 +185,9 @@ def test_text_survives_signing_in_again_and_a_key_that_may_no_longer_write(
     own_page.get_by_label("Key or invitation code").fill(
         make_key(client, "Kim", {"**": "-r--l---"})
     )
-    button(own_page, "Sign in").click()
+    button(own_page, "Continue").click()
     save(own_page, "Unsaved changes")
-    expect_text(own_page, containing("Not saved. Your key does not have permission"))
+    expect_text(own_page, containing("Not saved. You do not have permission"))
     expect(text_box(own_page)).to_have_value("ours\n")
     assert read(client, path) == LIST
 
@@ -208,7 +208,7 @@ def test_late_response_to_a_revoked_key_does_not_ask_to_sign_in_a_second_time(
     own_page.locator("textarea").dispatch_event("input")
     wait_until(lambda: own_page.title() and held)
     own_page.get_by_label("Key or invitation code").fill(make_key(client, "Kim", rules))
-    press(own_page, "Sign in")
+    press(own_page, "Continue")
     dialog = own_page.locator("dialog[data-sign-in]")
     expect(dialog).to_have_count(0)
     held[0][0].fulfill(response=held[0][1])

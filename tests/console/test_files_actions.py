@@ -226,7 +226,7 @@ def test_connect_dialog_shows_webdav_addresses_and_commands(
     expect(what).to_contain_text("vendor=owncloud")
     assert f"url={url}" in shlex.split(what.inner_text())
     dialog.get_by_role("link", name="create a key").click()
-    expect(page.get_by_role("heading", name="Access")).to_be_visible()
+    expect(page.get_by_role("heading", name="API keys", level=1)).to_be_visible()
 
 
 def test_holding_the_delete_key_deletes_only_one_file(

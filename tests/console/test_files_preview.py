@@ -1,5 +1,6 @@
 """File previews, thumbnails and the image viewer. File contents are never executed."""
 
+import re
 import struct
 import zlib
 from urllib.parse import quote
@@ -13,6 +14,7 @@ from tests.support.browser import (
     check_layout,
     containing,
     navigate,
+    patched_browser,
     requests,
     sign_in,
 )
@@ -22,7 +24,7 @@ from tests.support.console import (
     press,
     put,
 )
-from tests.support.nodes import NodeProcess, wait_until
+from tests.support.nodes import NodeProcess
 from tests.support.pictures import PNG_SIGNATURE, blank_png, png_part
 
 PLAIN = {"Content-Type": "text/plain"}
@@ -175,10 +177,16 @@ def expect_image_in_viewer(page: Page, name: str) -> None:
     expect(page.get_by_role("dialog", name=name).get_by_role("img", name=name)).to_be_visible()
 
 
-def test_thumbnails_are_small_cached_and_deleted_on_sign_out(
+def refuse_thumbnails(page: Page) -> None:
+    """Make the node respond as if its thumbnails were off."""
+    page.route(re.compile("thumbnail="), lambda route: route.fulfill(status=415, json={}))
+
+
+def test_the_browsers_own_thumbnails_are_small_cached_and_deleted_on_sign_out(
     signed_out: Page, node: NodeProcess, client: httpx.Client, folder: str
 ) -> None:
     fill_album(client, folder)
+    refuse_thumbnails(signed_out)
     sign_in(signed_out, node, place=f"files{folder}")
     expect(thumbnails(signed_out)).to_have_count(len(NAMES))
     expect(thumbnails(signed_out).first).to_have_js_property("naturalWidth", 320)
@@ -239,18 +247,18 @@ def test_a_small_file_with_too_many_pixels_is_not_decoded_for_a_thumbnail(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/huge.png", blank_png(8200))
-    navigate(page, f"files{folder}")
-    content_hash = client.head(f"/files{folder}/huge.png").headers["X-AeorSync-Content-Hash"]
-    stored_size = """(hash) => new Promise((resolve) => {
-        const opening = indexedDB.open("thumbnails");
-        opening.onupgradeneeded = () => opening.result.createObjectStore("thumbnails");
-        opening.onsuccess = ({ target: { result: base } }) => {
-            base.transaction("thumbnails").objectStore("thumbnails").get(`${hash} 320`).onsuccess =
-                (event) => (base.close(), resolve(event.target.result?.byteLength));
-        };
-    })"""
-    wait_until(lambda: page.evaluate(stored_size, content_hash) is not None)
-    assert page.evaluate(stored_size, content_hash) == 0
+    refuse_thumbnails(page)
+    count_decodes = """() => {
+        const decode = createImageBitmap;
+        window.decodes = 0;
+        window.createImageBitmap = (...parameters) => (decodes++, decode(...parameters));
+        return () => (window.createImageBitmap = decode);
+    }"""
+    with patched_browser(page, count_decodes):
+        navigate(page, f"files{folder}")
+        press(page, "Show as grid")
+        expect_text(page, "No preview")
+        assert page.evaluate("decodes") == 0
     expect(thumbnails(page)).to_have_count(0)
 
 

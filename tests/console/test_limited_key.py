@@ -49,9 +49,7 @@ def test_limited_key_sees_only_permitted_pages(page: Page) -> None:
     navigate(page, "cluster")
     expect(page.get_by_role("heading", level=1)).to_have_text("All files")
     links = page.get_by_role("navigation", name="Pages").get_by_role("link")
-    expect(links).to_have_text(
-        ["Files", "History", re.compile("Conflicts"), "Activity", "Devices", "Access"]
-    )
+    expect(links).to_have_text(["Files", re.compile("Activity"), "Sharing", "Devices", "Settings"])
     expect_text(page, "Ada's laptop")
     check_layout(page, "limited")
 
@@ -114,7 +112,7 @@ def test_limited_key_sees_history_only_of_readable_files(
     page.get_by_role("link", name="plan.md").click()
     press(page.get_by_role("article", name="Differences"), "Restore")
     expect(page.get_by_role("alert")).to_contain_text(
-        "Your key does not have permission to write to that location."
+        "You do not have permission to write to that location."
     )
 
 

@@ -30,7 +30,7 @@ def test_conflicts_are_counted_and_link_to_their_versions(
     navigate(page, "")
     expect(page.get_by_role("link", name="Compare the versions of first.txt")).to_be_visible()
     create_conflict(client, f"{folder}/second.txt")
-    badge = page.get_by_role("link", name=re.compile("Conflicts"))
+    badge = page.get_by_role("link", name=re.compile("^Activity"))
     expect(badge).to_contain_text("2 unresolved")
     expect_text(page, containing("2 files have conflicts to resolve"))
     page.get_by_role("link", name="Compare the versions of second.txt").click()

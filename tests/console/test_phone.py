@@ -78,7 +78,7 @@ def share(page: Page, origin: str, *names: str) -> None:
 
 def enter_key(page: Page, node: NodeProcess) -> None:
     page.get_by_label("Key or invitation code").fill(node.key or "")
-    press(page, "Sign in")
+    press(page, "Continue")
 
 
 def test_console_is_installable_and_never_served_by_the_service_worker(app: Page) -> None:

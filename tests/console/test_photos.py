@@ -132,6 +132,21 @@ def test_thumbnail_follows_the_exif_orientation(
     assert corners == [[True, False, True, False], [True, True, False, False]]
 
 
+def test_the_grid_and_the_viewer_download_no_original(
+    page: Page, client: httpx.Client, folder: str
+) -> None:
+    for number, name in enumerate(PHOTOS):
+        put(client, f"{folder}/{name}", jpeg(page, 40 * number, scale=5) + bytes(2_000_000))
+    with requests(page) as requested:
+        navigate(page, f"files{folder}")
+        expect(page.locator(".tile img")).to_have_count(len(PHOTOS))
+        tile(page, "IMG_0.jpg").locator("img").click()
+        expect_image_in_viewer(page, "IMG_0.jpg")
+    photos = [request.url for request in requested if ".jpg" in request.url]
+    assert len(photos) > len(PHOTOS)
+    assert [url for url in photos if "thumbnail=" not in url] == []
+
+
 def test_reduced_photo_in_a_note_follows_the_exif_orientation(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
@@ -149,7 +164,7 @@ def test_public_grid_has_a_viewer_and_keeps_the_pixel_limit(
 ) -> None:
     page = signed_out
     fill_album(page, client, folder)
-    put(client, f"{folder}/huge.png", blank_png(8200))
+    put(client, f"{folder}/huge.png", blank_png(9000))
     url = share(client, folder, title="Summer")
     page.goto(url)
     expect(page.locator(".tile img")).to_have_count(len(PHOTOS))
@@ -158,7 +173,7 @@ def test_public_grid_has_a_viewer_and_keeps_the_pixel_limit(
     tile(page, "IMG_0.jpg").locator("img").click()
     expect_image_in_viewer(page, "IMG_0.jpg")
     page.keyboard.press("ArrowLeft")
-    expect(page.get_by_role("dialog")).to_contain_text("67 megapixels")
+    expect(page.get_by_role("dialog")).to_contain_text("81 megapixels")
     for _ in range(2):
         page.keyboard.press("ArrowRight")
     expect_image_in_viewer(page, "IMG_1.jpg")

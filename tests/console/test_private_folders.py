@@ -81,8 +81,8 @@ def test_encrypted_store_offers_no_changes_and_no_search(page: Page, folder: str
             expect(page.get_by_role("button", name=name)).to_have_count(0)
     audit_accessibility(page, "private-store")
     page.get_by_role("searchbox").fill("may")
-    notice = page.get_by_role("status").filter(has_text="nodes cannot search it")
-    expect(notice).to_have_text(f"{folder}/diary is private, so nodes cannot search it.")
+    notice = page.get_by_role("status").filter(has_text="the server cannot search it")
+    expect(notice).to_have_text(f"{folder}/diary is private, so the server cannot search it.")
 
 
 def test_folder_url_of_the_marker_file_shows_the_private_folder(

@@ -91,7 +91,7 @@ def test_undoing_a_deletion_reports_files_that_did_not_come_back(
     open_and_wait_for_focus(page, f"files{folder}")
     choose_row_action(page, "inner", "Delete")
     press(page, "Undo")
-    expect_text(page, "Restored inner, except for 1 file not available on any reachable node.")
+    expect_text(page, "Restored inner, except for 1 file not available now.")
 
 
 def test_undoing_a_restore_reports_files_that_did_not_come_back(

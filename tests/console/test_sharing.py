@@ -21,8 +21,9 @@ def test_a_folder_is_shared_from_the_file_list_and_the_access_is_removed_again(
     put(client, f"{folder}/Trip [2026]/route.txt", b"north")
     put(client, f"{folder}/Trip 2/budget.txt", b"secret")
     navigate(page, f"files{folder}")
-    choose_row_action(page, "Trip [2026]", "Invite a person")
-    dialog = page.get_by_role("dialog", name="Share “Trip [2026]” with a person")
+    choose_row_action(page, "Trip [2026]", "Share")
+    dialog = page.get_by_role("dialog", name="Share “Trip [2026]”")
+    dialog.get_by_role("radio", name="With a person").check()
     dialog.get_by_label("Person").fill("Bo Lindqvist ")
     dialog.get_by_label("Valid for").select_option("7")
     press(dialog, "Create invitation")
@@ -39,10 +40,10 @@ def test_a_folder_is_shared_from_the_file_list_and_the_access_is_removed_again(
     audit_accessibility(page, "share-people")
     signed_out.goto("about:blank")
     press(row, "Remove Bo Lindqvist (Linux)")
-    check_dialog(page, "Remove the access of Bo Lindqvist (Linux)?")
-    press(page, "Remove access")
+    check_dialog(page, re.compile("^Revoke"))
+    press(page, "Revoke")
     expect(row).to_have_count(0)
-    assert signed_out.request.get(listing).status == 401
+    assert signed_out.request.get(f"{listing}/Trip [2026]/route.txt").status == 404
 
 
 def test_no_dialog_grants_all_files_by_default(page: Page, client: httpx.Client) -> None:
@@ -58,7 +59,8 @@ def test_no_dialog_grants_all_files_by_default(page: Page, client: httpx.Client)
         expect_text(page, containing("Add at least one folder"))
         press(page, "Cancel")
         expect(page.get_by_role("dialog")).to_have_count(0)
-    for opener in ("Add device", "Share a folder"):
+    for place, opener in (("keys", "Add device"), ("sharing", "Share a folder")):
+        navigate(page, place)
         press(page, opener)
         expect(page.locator("input[type=checkbox]:invalid")).to_be_visible()
         if opener == "Add device":
@@ -84,8 +86,9 @@ def test_a_device_key_shares_its_folder_and_removes_the_guests_computer(
     put(client, f"{folder}/Trip/route.txt", b"north")
     desktop = accept(client.post("/invitations", json={"path": folder}).json()["code"], "desktop")
     sign_in(signed_out, node, desktop["key"], f"files{folder}")
-    choose_row_action(signed_out, "Trip", "Invite a person")
-    dialog = signed_out.get_by_role("dialog", name="Share “Trip” with a person")
+    choose_row_action(signed_out, "Trip", "Share")
+    dialog = signed_out.get_by_role("dialog", name="Share “Trip”")
+    dialog.get_by_role("radio", name="With a person").check()
     dialog.get_by_label("Person").fill("Mira")
     dialog.get_by_label("Access level").select_option("edit")
     press(dialog, "Create invitation")

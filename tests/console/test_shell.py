@@ -20,18 +20,15 @@ from tests.support.browser import (
 from tests.support.console import expect_text, press, put
 from tests.support.nodes import NodeProcess, wait_until
 
-PAGES = [
-    "Overview",
-    "Files",
-    "History",
-    "Conflicts",
-    "Activity",
-    "Devices",
-    "Cluster",
-    "Snapshots",
-    "Access",
-    "Maintenance",
-]
+PAGES = {
+    "Files": {},
+    "Activity": {},
+    "Sharing": {},
+    "Devices": {},
+    "Settings": {"API keys": "API keys", "General": "Settings"},
+    "Server": {name: name for name in ("Nodes", "Snapshots", "Maintenance", "Overview")},
+}
+"""The sections of the navigation, with the title of each tab."""
 
 
 @pytest.fixture
@@ -51,7 +48,7 @@ def test_user_signs_in_with_a_key_and_signs_out(
     browser_errors.expect("401")
     signed_out.goto(node.url)
     key = signed_out.get_by_label("Key or invitation code")
-    expect(key).to_be_focused()
+    expect(signed_out.get_by_label("Name")).to_be_focused()
     audit_accessibility(signed_out, "sign-in")
     key.fill("aeor_k_wrong")
     key.press("Enter")
@@ -82,12 +79,16 @@ def test_sign_in_link_works_once_and_is_removed_from_the_url(
 
 
 def test_every_page_has_a_title_and_a_heading(page: Page) -> None:
-    for name in PAGES:
+    for name, tabs in PAGES.items():
         pages = page.get_by_role("navigation", name="Pages")
         pages.get_by_role("link", name=containing(name)).click()
-        expect(page).to_have_title(re.compile(f"^{name} · "))
+        expect(page).to_have_title(re.compile(f"^{[name, *tabs.values()][-1]} · "))
         expect(page.get_by_role("heading", level=1)).to_be_visible()
         expect(pages.locator("[aria-current=page]")).to_contain_text(name)
+        for tab, title in tabs.items():
+            page.locator("#tabs").get_by_role("link", name=tab).click()
+            expect(page).to_have_title(re.compile(f"^{title} · "))
+            expect(page.get_by_role("heading", level=1)).to_be_visible()
 
 
 def test_console_can_be_navigated_by_keyboard(page: Page) -> None:
@@ -124,12 +125,12 @@ def test_on_a_phone_the_other_pages_are_under_more(page: Page) -> None:
     page.set_viewport_size(PHONE)
     more = page.get_by_role("button", name="More")
     more.click()
-    expect(page.get_by_role("menuitem", name="Activity")).to_be_focused()
+    expect(page.get_by_role("menuitem", name="Settings")).to_be_focused()
     page.keyboard.press("Escape")
     expect(more).to_be_focused()
     more.click()
-    page.get_by_role("menuitem", name="Access").click()
-    expect_heading(page, "Access")
+    page.get_by_role("menuitem", name="Settings").click()
+    expect_heading(page, "Settings")
 
 
 def test_node_restart_loads_the_pending_page_and_keeps_form_input(
@@ -138,10 +139,10 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
     browser_errors.expect("ERR_|503|502")
     sign_in(signed_out, killable_node)
     expect_heading(signed_out, "Your files are stored only on this node.")
-    away = signed_out.get_by_text(containing("The node is not responding"))
+    away = signed_out.get_by_text(containing("The server is not responding"))
     killable_node.kill()
     expect(away).to_be_visible()
-    signed_out.get_by_role("link", name="Cluster").click()
+    signed_out.get_by_role("link", name="Nodes").click()
     killable_node.start()
     expect_text(signed_out, "Root hash")
     navigate(signed_out, "cluster?add")
@@ -175,7 +176,7 @@ def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
     expect(address).to_have_value("https://files.example")
     check_dialog(signed_out, "Sign in again")
     again.get_by_label("Key or invitation code").fill(node.key or "")
-    press(again, "Sign in")
+    press(again, "Continue")
     expect(again).to_be_hidden()
     expect(signed_out.locator("#account")).to_contain_text("Full access")
     expect(address).to_have_value("https://files.example")
@@ -194,7 +195,7 @@ def test_signing_in_again_applies_to_all_windows(
     again = other.get_by_role("dialog", name="Sign in again")
     expect(again).to_be_visible()
     signed_out.get_by_label("Key or invitation code").fill(node.key or "")
-    press(signed_out, "Sign in")
+    press(signed_out, "Continue")
     expect(again).to_be_hidden()
     expect(address).to_have_value("https://files.example")
 

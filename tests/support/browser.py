@@ -44,6 +44,9 @@ _AXE_OPTIONS: Final[dict[Any, dict[str, object]]] = {
 }
 """The axe-core options for each theme. The dark theme differs only in its colors."""
 
+_NO_THUMBNAIL: Final = r"status of 415 .*[?&]thumbnail="
+"""The normal response for an image that a node cannot decode. The page then tries for itself."""
+
 _FIND_VIOLATIONS: Final = """async (rules) => {
     const options = { ...rules, resultTypes: ["violations"], preload: { assets: ["media"] } };
     return (await axe.run(options)).violations.flatMap(({ id, help, nodes }) =>
@@ -161,7 +164,7 @@ class PageErrors:
         return [
             text
             for text in self.seen
-            if not any(re.search(pattern, text) for pattern in self.expected)
+            if not any(re.search(pattern, text) for pattern in (_NO_THUMBNAIL, *self.expected))
         ]
 
 

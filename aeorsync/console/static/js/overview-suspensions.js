@@ -11,7 +11,7 @@ import { t } from "./parts/translation.js";
 
 /** @param {Suspension} suspension */
 const describeHolder = ({ holder, label }) =>
-  ({ link: t`Public link ${label}`, device: t`Device ${label}`, key: t`Key ${label}`, user: t`User ${label}` })[holder];
+  ({ link: t`Public link ${label}`, device: t`Device ${label}`, key: t`Key ${label}`, user: t`Access of ${label}` })[holder];
 
 /** @param {Suspension} suspension */
 function explain({ path, reason }) {

@@ -1,30 +1,54 @@
 /**
  * The pages by name, in navigation order. A page is a module with a `show` function, which renders into `main` and
- * stops all work when `signal` aborts.
+ * stops all work when `signal` aborts. Each page belongs to a section of the navigation.
  *
  * @typedef {{path: string, query: URLSearchParams}} PageLocation
  * @typedef {{title: string, show: (main: HTMLElement, place: PageLocation, signal: AbortSignal) => unknown}} PageModule
  * @typedef {object} Page
- * @property {string} name
- * @property {import("./parts/icons.js").IconName} icon
- * @property {boolean} requiresRoot whether the page is hidden from limited keys
+ * @property {keyof SECTIONS} section the first page of a section is the one that the navigation opens
+ * @property {string} [tab] its name among the tabs of its section; without one, other pages link to it
+ * @property {() => boolean} [isAllowed] whether the signed-in user may open it
  * @property {() => Promise<PageModule>} load
  */
+
 import { t } from "./parts/translation.js";
+import { currentSession, isMember } from "./session.js";
+
+/** @satisfies {Record<string, {name: string, icon: import("./parts/icons.js").IconName}>} */
+export const SECTIONS = /** @type {const} */ ({
+  files: { name: t`Files`, icon: "files" },
+  activity: { name: t`Activity`, icon: "activity" },
+  sharing: { name: t`Sharing`, icon: "guest" },
+  devices: { name: t`Devices`, icon: "devices" },
+  settings: { name: t`Settings`, icon: "access" },
+  server: { name: t`Server`, icon: "cluster" },
+});
+
+const isAdministrator = () => currentSession().is_root;
 
 /** @type {Record<string, Page>} */
 export const PAGES = {
-  "": { name: t`Overview`, icon: "overview", requiresRoot: true, load: () => import("./overview.js") },
-  files: { name: t`Files`, icon: "files", requiresRoot: false, load: () => import("./files/page.js") },
-  history: { name: t`History`, icon: "history", requiresRoot: false, load: () => import("./history/page.js") },
-  conflicts: { name: t`Conflicts`, icon: "conflicts", requiresRoot: false, load: () => import("./conflicts/page.js") },
-  activity: { name: t`Activity`, icon: "activity", requiresRoot: false, load: () => import("./history/activity.js") },
-  devices: { name: t`Devices`, icon: "devices", requiresRoot: false, load: () => import("./devices/page.js") },
-  cluster: { name: t`Cluster`, icon: "cluster", requiresRoot: true, load: () => import("./cluster/page.js") },
-  snapshots: { name: t`Snapshots`, icon: "snapshots", requiresRoot: true, load: () => import("./snapshots.js") },
-  access: { name: t`Access`, icon: "access", requiresRoot: false, load: () => import("./access/page.js") },
-  upkeep: { name: t`Maintenance`, icon: "upkeep", requiresRoot: true, load: () => import("./maintenance/page.js") },
+  files: { section: "files", load: () => import("./files/page.js") },
+  history: { section: "files", load: () => import("./history/page.js") },
+  activity: { section: "activity", load: () => import("./history/activity.js") },
+  conflicts: { section: "activity", load: () => import("./conflicts/page.js") },
+  sharing: { section: "sharing", load: () => import("./sharing/page.js") },
+  devices: { section: "devices", load: () => import("./devices/page.js") },
+  settings: { section: "settings", tab: t`General`, load: () => import("./settings/page.js") },
+  keys: { section: "settings", tab: t`API keys`, isAllowed: () => !isMember(), load: () => import("./access/page.js") },
+  server: { section: "server", tab: t`Overview`, isAllowed: isAdministrator, load: () => import("./overview.js") },
+  cluster: { section: "server", tab: t`Nodes`, isAllowed: isAdministrator, load: () => import("./cluster/page.js") },
+  snapshots: { section: "server", tab: t`Snapshots`, isAllowed: isAdministrator, load: () => import("./snapshots.js") },
+  upkeep: { section: "server", tab: t`Maintenance`, isAllowed: isAdministrator, load: () => import("./maintenance/page.js") },
 };
 
-/** Returns the pages available to a user. @param {boolean} isRoot */
-export const availablePages = (isRoot) => Object.entries(PAGES).filter(([, page]) => isRoot || !page.requiresRoot);
+/** Returns the pages that the signed-in user may open. */
+export const availablePages = () => Object.entries(PAGES).filter(([, page]) => page.isAllowed?.() ?? true);
+
+/** Returns the page for a name in an address, which may be that of an earlier version. @param {string} name */
+export function resolvePage(name) {
+  const allowed = availablePages().map(([page]) => page);
+  const startPage = currentSession().person?.name ? "files" : "server";
+  const candidates = name === "access" ? ["keys", "sharing"] : [name || startPage];
+  return candidates.find((page) => allowed.includes(page)) ?? allowed[0];
+}

@@ -29,7 +29,7 @@ export async function openAddDeviceDialog(onFinished) {
       ...invitationInstructions(invitation, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
       invitation.outside_command && [h("p", null, t`If the computer is on another network, run this command instead:`), copyableText(invitation.outside_command, t`Command for another network`)],
       await qrCode(
-        `${invitation.url}/console/#sign-in=${invitation.code}`,
+        invitation.link,
         t`QR code for a phone`,
         t`Or scan this code with a phone to sign in with access to this folder. You can also enter `,
         h("code", null, invitation.code),

@@ -4,11 +4,11 @@ import { displayName } from "../files/names.js";
 import { getJson, requestJson } from "../parts/api.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
-import { formatDay } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { showNotice, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
+import { ROLE_LABELS, describeExpiry, endShare, otherNodesNote } from "../sharing/shares.js";
 
 /**
  * @typedef {object} FolderAccess
@@ -21,10 +21,9 @@ import { currentSession } from "../session.js";
  * @property {number} expires_at
  * @property {string | null} folder
  * @property {boolean} may_revoke
+ * @property {import("../api-types.js").Share["role"] | null} [role] set for the share of a person
  */
 
-/** Access without an expiry lasts ten years, which is not worth showing. */
-const DISTANT_EXPIRY_MS = 5 * 365 * 86_400_000;
 
 /** @param {() => unknown} onRemoved @returns {{element: HTMLElement, show: (path: string) => Promise<void>}} */
 export function folderAccessList(onRemoved) {
@@ -41,7 +40,7 @@ export function folderAccessList(onRemoved) {
       (error) => h("p", { class: "refused" }, error.message),
     );
     if (request !== latestRequest) return;
-    const note = currentSession().is_root ? t`Public links are not listed here.` : t`Your key cannot see public links or access that others have granted here.`;
+    const note = currentSession().is_root ? t`Public links are not listed here.` : t`Public links, administrators and access that others have granted are not listed here.`;
     replaceContent(element, h("h3", null, t`Who has access`), content, h("small", null, note));
   };
   return { element, show };
@@ -53,18 +52,19 @@ function accessRow(item, path, refresh) {
   const label = item.label || t`Key ${id.slice(0, 8)}`;
   // Guests of a limited key belong to its user, and their labels name them.
   const isOtherUser = !!username && username !== "root" && username !== currentSession().username;
-  const name = isOtherUser ? `${username} (${label})` : label;
+  const name = item.role ? String(username) : isOtherUser ? `${username} (${label})` : label;
   const facts = [
-    item.may_write ? t`Can edit` : t`Can view`,
+    ROLE_LABELS[item.role ?? (item.may_write ? "edit" : "view")],
     folder !== path && (folder ? t`through ${folder === "/" ? t`All files` : displayName(folder)}` : t`through its permissions`),
-    expiresAt - Date.now() < DISTANT_EXPIRY_MS && t`until ${formatDay(expiresAt)}`,
+    describeExpiry(expiresAt),
   ];
   const remove = async () => {
+    if (item.role) return void ((await endShare(path, name)) && (await refresh()));
     if (item.is_device) return openRevokeDeviceDialog(id, refresh, path);
-    const text = t`Their key is revoked, together with the keys and links created with it. Files that they have downloaded stay with them.`;
+    const text = t`The links and guests that they have added also end. Files that they have downloaded stay with them.`;
     if (!(await confirmDialog({ title: t`Remove the access of ${name}?`, text, confirmLabel: t`Remove access`, danger: true }))) return;
     await requestJson("DELETE", `/auth/keys/${id}?with_made=true`);
-    showNotice(t`Removed the access of ${name}. Other nodes apply this once they have synced.`);
+    showNotice(t`Removed the access of ${name}.` + otherNodesNote());
     await refresh();
   };
   return h(
@@ -74,6 +74,6 @@ function accessRow(item, path, refresh) {
     h("div", { class: "grow" }, h("strong", { class: "clip" }, h("bdi", null, name)), h("small", null, facts.filter(Boolean).join(" · "))),
     item.is_current
       ? h("span", { class: "tag good" }, t`you`)
-      : item.may_revoke && folder === path && h("button", { class: "quiet", "aria-label": t`Remove ${name}`, onclick: withBusyButton(remove) }, t`Remove`),
+      : item.may_revoke && item.role !== "own" && folder === path && h("button", { class: "quiet", "aria-label": t`Remove ${name}`, onclick: withBusyButton(remove) }, t`Remove`),
   );
 }

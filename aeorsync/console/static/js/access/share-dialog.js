@@ -1,63 +1,110 @@
-/** Shares one folder with a named person, and lists who has access to it. */
+/** The Share dialog: shares with a person or by a link, and lists who has access. */
 import { displayName } from "../files/names.js";
 import { findPrivateRoots } from "../files/private.js";
-import { getJson } from "../parts/api.js";
-import { copyableText, formField, openDialog } from "../parts/dialogs.js";
+import { SHARING_CHANGED_EVENT, linkForm } from "../files/public-links.js";
+import { getJson, requestJson } from "../parts/api.js";
+import { formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { baseName } from "../parts/formatting.js";
-import { icon } from "../parts/icons.js";
-import { createInvitation, pollInvitation, waitingIndicator } from "../parts/invitation.js";
-import { isLoopbackUrl } from "../parts/nodes.js";
+import { createInvitation, invitationView, pollInvitation } from "../parts/invitation.js";
 import { showNotice } from "../parts/notices.js";
-import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
 import { folderAccessList } from "./folder-access.js";
 import { folderChoice } from "./folder-choice.js";
 import { lifetimeOptions, typedName, usernameInput } from "./key-dialogs.js";
 
-/** Dispatched on the window when someone gains or loses access. */
-export const SHARING_CHANGED_EVENT = "sharing-changed";
+/** @typedef {import("../api-types.js").Person} Person */
+
 const announceChange = () => dispatchEvent(new Event(SHARING_CHANGED_EVENT));
+const isDesktopPage = () => "desktop" in document.documentElement.dataset;
 
 /** @param {string} path */
-const folderLabel = (path) => (path === "/" ? t`all files` : `“${displayName(baseName(path))}”`);
+const pathLabel = (path) => (path === "/" ? t`all files` : `“${displayName(baseName(path))}”`);
 
-/** @param {string} [path] the folder, if the dialog should not ask for it */
-export async function openShareWithPersonDialog(path) {
+/** Whether the user may choose the people who have a path. @param {string} path */
+const isOwned = (path) => !!currentSession().person?.owned.some((folder) => folder === "/" || `${path}/`.startsWith(`${folder}/`));
+
+/** @param {Pick<import("../api-types.js").Entry, "path" | "name" | "entry_type">} [entry] without it, the dialog asks for a folder */
+export async function openShareDialog(entry) {
   const page = location.hash;
-  /** @type {{items: {username: string}[]}} */
-  const { items: users } = currentSession().is_root ? await getJson("/auth/keys/users") : { items: [] };
+  const mayListPeople = !!currentSession().person?.owned.length && !isDesktopPage();
+  /** @type {[{items: Person[]}, HTMLElement | undefined]} */
+  const [{ items: people }, byLink] = await Promise.all([mayListPeople ? getJson("/auth/people") : { items: [] }, entry && linkForm(entry)]);
   if (location.hash !== page) return;
+  const others = people.filter(({ name, is_active: isActive }) => isActive && name !== currentSession().person?.name);
+  const withPerson = personForm(entry, others);
+  const options = { wide: true, onclose: withPerson.stop };
+  if (!entry || !byLink) return void openDialog(t`Share a folder with a person`, () => [withPerson.element], options);
+  const canHavePeople = isOwned(entry.path) && others.length > 0;
+  // A guest is invited to a folder, so a file that no person can get has only links.
+  if (!canHavePeople && entry.entry_type !== 3) return void openDialog(t`Share “${entry.name}”`, () => [byLink]);
+  const container = h("div", null, canHavePeople ? withPerson.element : byLink);
+  /** @param {string} label @param {HTMLElement} part */
+  const choice = (label, part) =>
+    h("label", null, h("input", { type: "radio", name: "way", checked: container.contains(part), onchange: () => container.replaceChildren(part) }), label);
+  const ways = h("fieldset", { class: "ways" }, h("legend", { class: "unseen" }, t`How to share`), choice(t`With a person`, withPerson.element), choice(t`By link`, byLink));
+  openDialog(t`Share “${entry.name}”`, () => [ways, container], options);
+}
+
+/**
+ * Builds the form that shares with one of the people at once, or invites anyone else as a guest.
+ *
+ * @param {{path: string, entry_type: number} | undefined} entry @param {Person[]} people
+ */
+function personForm(entry, people) {
   const accessList = folderAccessList(announceChange);
-  const choice = path === undefined ? folderChoice(accessList.show) : null;
-  if (path !== undefined) accessList.show(path);
+  const choice = entry ? null : folderChoice((path) => (accessList.show(path), explain()));
+  if (entry) accessList.show(entry.path);
+  const chosenPath = () => entry?.path ?? choice?.path() ?? "/";
   const name = usernameInput();
   name.setAttribute("list", "known-people");
   name.autofocus = true;
   const level = h("select", null, h("option", { value: "view" }, t`Can view`), h("option", { value: "edit" }, t`Can edit`));
   const lifetime = h("select", null, h("option", { value: "" }, t`Until you remove it`), lifetimeOptions());
   const errorMessage = h("p", { class: "refused", role: "alert" });
-  const submitButton = h("button", { class: "primary", type: "submit" }, t`Create invitation`);
+  const submitButton = h("button", { class: "primary", type: "submit" });
+  const hint = h("span");
   const container = h("div", { class: "stack" });
   let stopPolling = () => {};
 
-  const invite = async () => {
-    const [folder, person, mayWrite] = [path ?? choice?.path(), typedName(name), level.value === "edit"];
-    if (folder === undefined) return;
-    const [privateRoot] = (await findPrivateRoots([folder])).values();
+  const isGuest = () => {
+    const isKnown = people.some((person) => person.name.toLowerCase() === typedName(name).toLowerCase());
+    return (entry?.entry_type ?? 3) === 3 && !(isOwned(chosenPath()) && (isKnown || (people.length > 0 && !name.value)));
+  };
+  const explain = () => {
+    submitButton.textContent = isGuest() ? t`Create invitation` : t`Share`;
+    hint.textContent = isGuest() ? t`A guest gets a code for this folder, on one device.` : t`They get it on all of their devices at once.`;
+  };
+  name.oninput = explain;
+  explain();
+
+  const share = async () => {
+    const [path, person, days] = [chosenPath(), typedName(name), Number(lifetime.value) || null];
+    const [privateRoot] = (await findPrivateRoots([path])).values();
     if (privateRoot) throw new Error(t`${privateRoot} is private, and an invitation cannot unlock it. Use “aeorsync private invite” instead.`);
-    const invitation = await createInvitation({ path: folder, person, may_write: mayWrite, expires_in_days: Number(lifetime.value) || null });
+    if (isGuest()) return invite(path, person, days);
+    const shared = await requestJson("POST", "/auth/shares", { json: { path, person, role: level.value, expires_in_days: days } });
+    showNotice(t`${shared.person} now has access to ${pathLabel(path)}.`);
+    name.value = "";
+    announceChange();
+    await accessList.show(path);
+  };
+  /** @param {string} path @param {string} person @param {number | null} days */
+  const invite = async (path, person, days) => {
+    const mayWrite = level.value === "edit";
+    const invitation = await createInvitation({ path, person, may_write: mayWrite, expires_in_days: days });
     announceChange(); // a user may have been created
-    const instructions = await invitationView(invitation, person, mayWrite);
-    if (!dialog.open) return;
-    replaceContent(container, ...instructions, h("footer", null, h("button", { onclick: () => dialog.close() }, t`Done`)));
+    const purpose = mayWrite ? t`Send this to ${person}, to view and edit ${pathLabel(path)}.` : t`Send this to ${person}, to view ${pathLabel(path)}.`;
+    const instructions = await invitationView(invitation, purpose, person);
+    if (!container.closest("dialog")?.open) return;
+    replaceContent(container, ...instructions, h("footer", null, h("button", { onclick: () => container.closest("dialog")?.close() }, t`Done`)));
     container.querySelector("button")?.focus();
     stopPolling = pollInvitation(invitation, ({ state }) => {
-      if (state === "used") showNotice(t`${person} now has access to ${folderLabel(folder)}.`);
+      if (state === "used") showNotice(t`${person} now has access to ${pathLabel(path)}.`);
       errorMessage.textContent = state === "used" ? "" : t`The invitation expired before it was used. Create a new one.`;
       replaceContent(container, form);
-      accessList.show(folder);
+      accessList.show(path);
       announceChange();
     });
   };
@@ -65,22 +112,21 @@ export async function openShareWithPersonDialog(path) {
     event.preventDefault();
     errorMessage.textContent = "";
     submitButton.disabled = true;
-    await invite().catch((error) => (errorMessage.textContent = error.message));
+    await share().catch((error) => (errorMessage.textContent = error.message));
     submitButton.disabled = false;
   };
   const form = h(
     "form",
     { onsubmit: submit },
     choice?.element,
-    formField(t`Person`, name, currentSession().is_root ? t`Enter a new name, or choose someone you have shared with before.` : t`The name appears with the changes that they make.`),
-    h("datalist", { id: "known-people" }, users.filter(({ username }) => username !== "root").map(({ username }) => h("option", { value: username }))),
+    formField(t`Person`, name, hint),
+    h("datalist", { id: "known-people" }, people.map((person) => h("option", { value: person.name }))),
     h("div", { class: "two" }, formField(t`Access level`, level), formField(t`Valid for`, lifetime)),
     errorMessage,
     h("footer", null, submitButton),
   );
-  container.append("desktop" in document.documentElement.dataset ? desktopNotice() : form);
-  const title = path === undefined ? t`Share a folder with a person` : t`Share ${folderLabel(path)} with a person`;
-  const dialog = openDialog(title, () => [container, accessList.element], { wide: true, onclose: () => stopPolling() });
+  container.append(isDesktopPage() ? desktopNotice() : form);
+  return { element: h("div", { class: "stack" }, container, accessList.element), stop: () => stopPolling() };
 }
 
 /** The desktop page does not forward invitations, because their keys would outlast it. */
@@ -89,29 +135,8 @@ const desktopNotice = () =>
     "p",
     null,
     t`To invite someone, open `,
-    h("a", { href: `${currentSession().node_url}/console/#/access`, target: "_blank", rel: "noreferrer" }, t`the server's console`),
-    t`. To sign in there with this computer's key, run `,
+    h("a", { href: `${currentSession().node_url}/console/#/sharing`, target: "_blank", rel: "noreferrer" }, t`the server's console`),
+    t`. To sign in there from this computer, run `,
     h("code", null, "aeorsync console"),
     ".",
   );
-
-/** @param {import("../parts/invitation.js").Invitation} invitation @param {string} person @param {boolean} mayWrite */
-async function invitationView({ code, command, outside_command: outsideCommand, path, url, expires_at: expiresAt }, person, mayWrite) {
-  const link = `${url}/console/#sign-in=${code}`;
-  const folder = folderLabel(path ?? "/");
-  const until = new Date(expiresAt).toLocaleTimeString([], { timeStyle: "short" });
-  const caption = [t`Or scan this with a phone, or enter `, h("code", null, code), t` on the sign-in page.`];
-  return [
-    h("p", null, mayWrite ? t`Send this to ${person}, to view and edit ${folder}.` : t`Send this to ${person}, to view ${folder}.`, " ", t`It works once, on one device, until ${until}.`),
-    h("h3", null, t`In a browser`),
-    copyableText(link, t`Invitation link`),
-    // The link and the code work without the image.
-    await qrCode(link, t`QR code for a phone`, ...caption).catch(() => null),
-    h("h3", null, t`On a computer with aeorsync, to keep the folder in sync`),
-    copyableText(command, t`Command to run`),
-    outsideCommand && h("p", { class: "soft" }, t`From another network:`),
-    outsideCommand && copyableText(outsideCommand, t`Command for another network`),
-    isLoopbackUrl(url) && h("p", { class: "hint" }, icon("alert"), t`This address works only on the node's own machine.`),
-    waitingIndicator(person),
-  ];
-}

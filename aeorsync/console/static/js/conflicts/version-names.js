@@ -2,6 +2,7 @@
 import { formatDate } from "../parts/formatting.js";
 import { capitalize } from "../parts/nodes.js";
 import { t } from "../parts/translation.js";
+import { isMember } from "../session.js";
 
 /** @typedef {import("../api-types.js").Version} Version */
 
@@ -24,8 +25,12 @@ export function authorName({ author }) {
   return recordProperName(author.username && author.username !== "root" ? author.username : author.label || author.username);
 }
 
-/** @param {Version} version */
-export const versionNodeName = (version) => recordProperName(version.node_name) ?? t`node ${String(version.node_id).slice(-4)}`;
+/** Returns where a version was written. A member knows devices, but no nodes. @param {Version} version */
+export function versionNodeName(version) {
+  const device = version.author?.label === version.author?.username ? null : version.author?.label;
+  if (isMember()) return recordProperName(device) ?? t`the server`;
+  return recordProperName(version.node_name) ?? t`node ${String(version.node_id).slice(-4)}`;
+}
 
 /** "root" does not identify a person, since anyone may hold the root key. @param {Version} version */
 const person = (version) => (authorName(version) === "root" ? null : authorName(version));

@@ -6,12 +6,14 @@ import { formatDay } from "../parts/formatting.js";
 import { menuButton } from "../parts/menus.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
+import { isMember } from "../session.js";
 import { openRevokeDeviceDialog } from "./revoke-dialog.js";
 import { pastTime, summarizeFolder } from "./states.js";
 
 /** @typedef {import("../parts/dom.js").Child} Child */
 
 const EXPIRY_WARNING_MS = 30 * 86_400_000;
+const KIND_LABELS = { computer: /** @type {const} */ (false), browser: t`browser`, app: t`app password` };
 
 /** @param {import("../api-types.js").Device} device @param {() => unknown} onRevoked */
 export function deviceCard(device, onRevoked) {
@@ -26,28 +28,30 @@ export function deviceCard(device, onRevoked) {
         folder.expires_at - Date.now() < EXPIRY_WARNING_MS && h("span", { class: "tag waiting" }, t`expires ${formatDay(folder.expires_at)}`),
       ],
       device.may_revoke &&
+        folder.is_granted &&
         menuButton(
           t`More actions for ${displayName(folder.path)} on ${name}`,
           () => [{ label: t`Revoke this folder`, icon: "trash", danger: true, action: () => revoke(folder.path) }],
           `${device.id} ${folder.path}`,
         ),
+      device.kind === "computer",
     ),
   );
   return card(
     device,
-    [device.is_current && t`this device`, device.username ?? t`removed user`],
+    [device.is_current && t`this device`, device.username ?? t`removed user`, KIND_LABELS[device.kind]],
     device.may_revoke &&
       h("button", { class: "danger", "aria-label": t`Revoke ${name}`, "data-key": device.id, onclick: withBusyButton(revoke) }, t`Revoke`),
-    folders,
+    folders.length || !device.is_login ? folders : [h("li", { class: "soft" }, t`Opens all folders of ${device.username}.`)],
   );
 }
 
-/** A computer that syncs with an ordinary key, which is managed on the Access page. @param {import("../api-types.js").SyncClient} client */
+/** A computer that syncs with an ordinary key, which is managed among the API keys. @param {import("../api-types.js").SyncClient} client */
 export const clientCard = (client) =>
   card(
     client,
-    [client.key_label ? t`uses the key “${displayName(client.key_label)}”` : t`uses an ordinary key`],
-    h("a", { class: "button", href: "#/access", "data-key": `keys ${client.key_id} ${client.name}` }, t`Manage keys`),
+    isMember() ? [] : [client.key_label ? t`uses the key “${displayName(client.key_label)}”` : t`uses an ordinary key`],
+    !isMember() && h("a", { class: "button", href: "#/keys", "data-key": `keys ${client.key_id} ${client.name}` }, t`Manage keys`),
     client.folders.map((folder) => folderRow(folder, [], null)),
   );
 
@@ -55,7 +59,8 @@ export const clientCard = (client) =>
  * @param {import("../api-types.js").Device | import("../api-types.js").SyncClient} device
  * @param {(string | false)[]} details @param {Child} action @param {Child[]} folderRows
  */
-function card({ name, system, version, last_contact: lastContact }, details, action, folderRows) {
+function card(device, details, action, folderRows) {
+  const { name, system, version, last_contact: lastContact } = device;
   const facts = [...details, system && displayName(system), version && `aeorsync ${displayName(version)}`].filter(Boolean);
   return h(
     "li",
@@ -68,7 +73,7 @@ function card({ name, system, version, last_contact: lastContact }, details, act
         null,
         h("h2", null, displayName(name)),
         h("small", null, facts.flatMap((fact, index) => [index > 0 && " · ", h("bdi", null, fact)])),
-        h("small", null, t`Last contact: `, pastTime(lastContact)),
+        "kind" in device && device.kind !== "computer" ? h("small", null, t`Added: `, pastTime(device.created_at)) : h("small", null, t`Last contact: `, pastTime(lastContact)),
       ),
       action,
     ),
@@ -76,16 +81,16 @@ function card({ name, system, version, last_contact: lastContact }, details, act
   );
 }
 
-/** @param {import("../api-types.js").FolderStatus} folder @param {Child[]} tags @param {Child} action */
-function folderRow(folder, tags, action) {
+/** @param {import("../api-types.js").FolderStatus} folder @param {Child[]} tags @param {Child} action @param {boolean} [hasState] */
+function folderRow(folder, tags, action, hasState = true) {
   const { severity, label, reason } = summarizeFolder(folder);
   return h(
     "li",
     null,
     h("div", { class: "row grow" }, h("strong", null, displayName(folder.path)), tags),
-    statusBadge(severity, label),
+    hasState && statusBadge(severity, label),
     action,
-    reason && h("small", null, reason),
+    hasState && reason && h("small", null, reason),
     severity !== "good" && folder.last_in_sync !== null && h("small", null, t`Last in sync: `, pastTime(folder.last_in_sync)),
   );
 }

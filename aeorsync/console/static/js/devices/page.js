@@ -1,4 +1,4 @@
-/** The Devices page: the computers that sync folders, and the addresses at which they reach the cluster. */
+/** The Devices page: computers, browsers and apps, and the addresses at which they reach the cluster. */
 import { openAddDeviceDialog } from "../access/device.js";
 import { emptyState, pageHeading } from "../parts/components.js";
 import { h, replaceContent, replaceContentIfChanged } from "../parts/dom.js";
@@ -6,7 +6,8 @@ import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { pollJson } from "../parts/polling.js";
 import { t } from "../parts/translation.js";
-import { currentSession } from "../session.js";
+import { currentSession, isMember } from "../session.js";
+import { openSignInCodeDialog } from "../sharing/sign-in-code.js";
 import { addressesSection } from "./addresses.js";
 import { clientCard, deviceCard } from "./cards.js";
 import { portMappingSection } from "./port-mapping.js";
@@ -26,16 +27,18 @@ export function show(main, _, signal) {
         : h("div", { class: "card" }, emptyState("devices", t`No devices yet`, t`Add a computer to keep a folder on it in sync.`)),
     );
   });
-  const addresses = addressesSection(signal);
+  const addresses = isMember() ? null : addressesSection(signal);
+  const { person } = currentSession();
+  const addDevice = () => (person?.login === "person" && person.name ? openSignInCodeDialog(person.name, refresh) : openAddDeviceDialog(refresh));
   replaceContent(
     main,
     pageHeading(
       t`Devices`,
-      [h("button", { class: "primary", onclick: withBusyButton(() => openAddDeviceDialog(refresh)) }, icon("plus"), t`Add device`)],
-      t`Computers that sync folders. The keys of phones and browsers are on the Access page.`,
+      [h("button", { class: "primary", onclick: withBusyButton(addDevice) }, icon("plus"), t`Add device`)],
+      t`Computers, phones, browsers and apps. Revoke any that you have lost.`,
     ),
     devicesArea,
-    addresses.element,
-    currentSession().is_root && portMappingSection(signal, addresses.refresh),
+    addresses?.element,
+    currentSession().is_root && addresses && portMappingSection(signal, addresses.refresh),
   );
 }

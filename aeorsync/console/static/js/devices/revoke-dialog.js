@@ -7,6 +7,7 @@ import { formatCount, formatList } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
+import { otherNodesNote } from "../sharing/shares.js";
 
 /** @typedef {import("../api-types.js").DeviceRevoked} DeviceRevoked */
 
@@ -33,8 +34,9 @@ export async function openRevokeDeviceDialog(id, onRevoked, path) {
       preview.folders.length > 0 && titledList(h("h3", null, t`The device loses access to`), preview.folders.map(describeFolder)),
       h("p", null, describeKeyOutcome(preview)),
       enclosing && h("p", { class: "hint" }, t`The device can still access these files through ${describeFolder(enclosing)}.`),
-      made.length ? titledList(madeHeading, made) : h("p", null, t`No links, keys or devices that were created with this access are known to this node.`),
+      made.length ? titledList(madeHeading, made) : h("p", null, t`No links or guests that were added with this access are known.`),
       made.length > 0 && h("label", { class: "check" }, keepMade, t`Keep these. Do not select this if the device was lost or stolen.`),
+      preview.kept.length > 0 && titledList(h("h3", null, t`Added on this device, and kept. Remove any that you do not know.`), preview.kept.map(describeMadeItem)),
       h("p", { class: "soft" }, t`Files that are already on the device stay there. This cannot be undone.`),
     ],
     t`Revoke`,
@@ -55,16 +57,17 @@ const describeFolder = ({ path, may_write: mayWrite }) => (mayWrite ? displayNam
 
 /** @param {DeviceRevoked} preview */
 function describeKeyOutcome({ id, ends_key: endsKey, remaining }) {
-  if (!endsKey) return remaining.length ? t`It keeps ${formatList(remaining.map(describeFolder))}.` : t`Its key stays valid.`;
-  return id === currentSession().key_id ? t`You are signed in with its key and will be signed out.` : t`Its key is revoked.`;
+  if (!endsKey) return remaining.length ? t`It keeps ${formatList(remaining.map(describeFolder))}.` : t`It stays signed in.`;
+  return id === currentSession().key_id ? t`This is the device that you are using. You will be signed out.` : t`It will be signed out.`;
 }
 
 /** @param {DeviceRevoked["made"][number]} item */
 function describeMadeItem({ kind, id, name: label, path }) {
   const name = displayName(label || id.slice(0, 8));
   if (kind === "link") return path ? t`Public link to ${displayName(path)}` : t`Public link “${name}”`;
+  if (kind === "share") return t`Access of ${name} to ${displayName(path ?? "")}`;
   if (kind === "folder") return path ? t`Access of “${name}” to ${displayName(path)}` : t`Access of “${name}” to a folder`;
-  return kind === "device" ? t`Device “${name}”` : t`Key “${name}”`;
+  return kind === "device" ? t`Device “${name}”` : t`Access for “${name}”`;
 }
 
 /** Describes the response, which can differ from the preview. @param {DeviceRevoked} result */
@@ -73,8 +76,8 @@ function describeResult({ name, ends_key: endsKey, folders, made, hidden, keeps_
   return [
     endsKey ? t`Revoked “${displayName(name)}”.` : t`Revoked ${formatList(folders.map(({ path }) => displayName(path)))} from “${displayName(name)}”.`,
     made.length + hidden > 0 && (keepsMade ? t`Kept ${count} that it created.` : t`Also revoked ${count} that it created.`),
-    t`Other nodes apply this once they have synced.`,
   ]
     .filter(Boolean)
-    .join(" ");
+    .join(" ")
+    .concat(otherNodesNote());
 }

@@ -47,13 +47,13 @@ export const summarizeFolder = ({ state, cause, reason }) => ({
 });
 
 /**
- * Summarizes every device and sync client that has a folder, the most urgent first.
+ * Summarizes every computer that has a folder, the most urgent first.
  *
  * @param {import("../api-types.js").DeviceList} list @returns {DeviceSummary[]}
  */
 export const summarizeDevices = ({ items, clients }) =>
   [...items, ...clients]
-    .filter(({ folders }) => folders.length)
+    .filter((device) => device.folders.length && (!("kind" in device) || device.kind === "computer"))
     .map((device) => {
       const [{ path, reason, ...state }] = device.folders.map((folder) => ({ path: folder.path, ...summarizeFolder(folder) })).sort(byUrgency);
       return {

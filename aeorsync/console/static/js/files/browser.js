@@ -15,7 +15,6 @@ import { entryPhoto, isViewableImage } from "./entry-photos.js";
 import { Listing } from "./listing.js";
 import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, isPrivateMarkerAt, privateFolderPlaceholder, privateStorePath } from "./private.js";
-import { openShareDialog } from "./public-links.js";
 import { columnHeaders, fileRow, fileTile } from "./row.js";
 import { FileSelection } from "./selection.js";
 import { isShared, watchSharing } from "./shared-marks.js";
@@ -242,7 +241,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
   emptyState(
     "files",
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,
-    currentSession().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or your key does not have access to it.`,
+    currentSession().is_root ? t`The folder was deleted or moved, or never existed.` : t`The folder was deleted or moved, or you do not have access to it.`,
     h("a", { class: "button", href: link(parentPath(path)) }, t`Up to ${baseName(parentPath(path)) || t`All files`}`),
     !snapshot && h("button", { onclick: withBusyButton(() => openTrashDialog(path)) }, t`Trash`),
   );
@@ -286,13 +285,7 @@ function entryMenuItems(entry, snapshot, open, link) {
       icon: "history",
       action: () => (location.hash = isFolder ? timelineLink(entry.path) : fileHistoryLink(entry.path)),
     },
-    isPlain && { label: t`Share`, icon: "link", action: () => openShareDialog(entry) },
-    isPlain &&
-      isFolder && {
-        label: t`Invite a person`,
-        icon: "guest",
-        action: async () => (await import("../access/share-dialog.js")).openShareWithPersonDialog(entry.path),
-      },
+    isPlain && { label: t`Share`, icon: "link", action: async () => (await import("../access/share-dialog.js")).openShareDialog(entry) },
     !snapshot && { label: t`Copy link`, icon: "link", action: () => copyConsoleLink(entry) },
     isPlain && hasPermission(entry, "u") && { label: t`Rename`, icon: "file", action: () => openRenameDialog(entry) },
     isPlain && hasPermission(entry, "u") && { label: t`Move`, icon: "files", action: () => openMoveDialog([entry]) },

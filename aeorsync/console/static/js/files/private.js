@@ -91,7 +91,7 @@ export const isPrivateMarkerAt = (path, snapshot) =>
 export const describeSkippedPrivateFolders = (roots = []) => (roots.length ? ` ${t`Private folders left unchanged: ${formatList(roots)}.`}` : "");
 
 /** @param {string} root */
-export const privateSearchMessage = (root) => t`${root} is private, so nodes cannot search it.`;
+export const privateSearchMessage = (root) => t`${root} is private, so the server cannot search it.`;
 
 /**
  * Builds the placeholder shown instead of a private folder's contents.
@@ -136,6 +136,6 @@ export const privateConflictPlaceholder = (root) =>
   emptyState(
     "lock",
     t`In a private folder`,
-    t`${root} is private. Resolve this conflict with the aeorsync client. A resolution made without the folder's key is treated as forged wherever the folder is synced.`,
+    t`${root} is private. Resolve this conflict with the aeorsync client. A resolution made without the folder's passphrase is treated as forged wherever the folder is synced.`,
     copyableText(`aeorsync conflicts list ${shellQuote(nodeOrigin() + encodePath(root))}`, t`Command to run`),
   );

@@ -1,7 +1,7 @@
-/** Creates, lists and revokes public links, which share a file or folder with people who have no key. */
+/** Creates, lists and revokes public links, which share a file or folder with people who do not sign in. */
 import { getJson, requestJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
-import { confirmDialog, copyableText, formField, openDialog, openFormDialog } from "../parts/dialogs.js";
+import { confirmDialog, copyableText, dialogForm, formField, openDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
 import { formatCount, formatDay, formatRelativeTime, formatSize } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
@@ -18,8 +18,8 @@ const DAY_MS = 86_400_000;
 const LOOPBACK_HOST = /^(localhost|127\.|\[::1\])/;
 const PRIVATE_NETWORK_HOST = /^(10\.|192\.168\.|172\.(1[6-9]|2\d|3[01])\.|169\.254\.|\[f[cde]|[^.]+$)|\.(local|lan)$/;
 
-/** @param {Pick<Entry, "path" | "name" | "entry_type">} entry */
-export async function openShareDialog({ path, name, entry_type: kind }) {
+/** Builds the part of the Share dialog that creates links. @param {Pick<Entry, "path" | "name" | "entry_type">} entry */
+export async function linkForm({ path, name, entry_type: kind }) {
   const links = await fetchActiveLinks(path);
   const isFolder = kind === 3;
   const title = h("input", { name: "title", maxlength: 128, value: name, autocomplete: "off", dir: "auto" });
@@ -48,8 +48,7 @@ export async function openShareDialog({ path, name, entry_type: kind }) {
   };
   const linkList = h("div", { class: "made" });
   drawLinks(linkList, links, isFolder);
-  openFormDialog(
-    t`Share “${name}”`,
+  return dialogForm(
     [
       isFolder &&
         h(
@@ -129,26 +128,26 @@ async function fetchActiveLinks(path) {
 
 /** @param {HTMLElement} container @param {ApiKey[]} keys @param {boolean} isFolder */
 function drawLinks(container, keys, isFolder) {
-  const revoke = (/** @type {ApiKey} */ key) => async () => {
-    if (!(await revokeLink(key))) return;
-    drawLinks(container, keys.filter((other) => other !== key), isFolder);
-  };
-  const row = (/** @type {ApiKey} */ key) => {
-    const link = /** @type {PublicLink} */ (key.public_link);
-    const copyUrl = async () => {
-      await copyToClipboard(link.url ?? "");
-      showNotice(t`Copied.`);
-    };
-    return h(
-      "li",
-      null,
-      h("span", { class: "grow" }, h("strong", { dir: "auto" }, link.title), h("small", null, describeLinkUsage(key, link))),
-      link.url && h("button", { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}`, onclick: withBusyButton(copyUrl) }, t`Copy`),
-      h("button", { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}`, onclick: withBusyButton(revoke(key)) }, t`Revoke`),
-    );
-  };
+  const row = (/** @type {ApiKey} */ key) => linkRow(key, () => drawLinks(container, keys.filter((other) => other !== key), isFolder));
   container.hidden = !keys.length;
   replaceContent(container, h("h3", null, isFolder ? t`Links to this folder` : t`Links to this file`), h("ul", { class: "lines" }, keys.map(row)));
+}
+
+/** @param {ApiKey} key @param {() => unknown} onRevoked @param {string} [place] */
+export function linkRow(key, onRevoked, place) {
+  const link = /** @type {PublicLink} */ (key.public_link);
+  const copyUrl = async () => {
+    await copyToClipboard(link.url ?? "");
+    showNotice(t`Copied.`);
+  };
+  const revoke = async () => (await revokeLink(key)) && onRevoked();
+  return h(
+    "li",
+    null,
+    h("span", { class: "grow" }, h("strong", { dir: "auto" }, link.title), h("small", null, place && [h("bdi", null, place), " · "], describeLinkUsage(key, link))),
+    link.url && h("button", { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}`, onclick: withBusyButton(copyUrl) }, t`Copy`),
+    h("button", { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}`, onclick: withBusyButton(revoke) }, t`Revoke`),
+  );
 }
 
 /**
@@ -172,7 +171,7 @@ export function describeLinkUsage(key, link) {
 
 /** @param {ApiKey} key @returns {Promise<boolean>} whether the user confirmed */
 async function revokeLink({ key_id: id, public_link: link }) {
-  const text = t`The link will stop working on all nodes. This cannot be undone.`;
+  const text = t`The link will stop working. This cannot be undone.`;
   if (!(await confirmDialog({ title: t`Revoke “${link?.title}”?`, text, confirmLabel: t`Revoke`, danger: true }))) return false;
   await requestJson("DELETE", `/auth/keys/${currentSession().is_root ? "admin/" : ""}${id}`);
   dispatchEvent(new Event(SHARING_CHANGED_EVENT));

@@ -1,6 +1,6 @@
-/** Marks shared files and folders. The marks come from the keys that the user may list, so they reveal nothing new. */
+/** Marks shared files and folders. The marks come from the keys and shares that the user may list, so they reveal nothing new. */
 import { sharedFolders } from "../access/shared-folders.js";
-import { ApiError } from "../parts/api.js";
+import { ApiError, getJson } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 import { formatList, parentPath } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
@@ -18,20 +18,22 @@ let known = { keyId: /** @type {unknown} */ (null), byPath: /** @type {Map<strin
 export function watchSharing(onChanged, signal) {
   const { key_id: keyId } = currentSession();
   if (known.keyId !== keyId) known = { keyId, byPath: new Map() };
-  const apply = (/** @type {import("../api-types.js").ApiKey[]} */ keys) => {
-    const byPath = groupByPath(keys);
+  /** @param {[import("../api-types.js").ApiKey[], {items: import("../api-types.js").Share[]}]} responses */
+  const apply = ([keys, shares]) => {
+    const byPath = groupByPath(keys, shares.items);
     if (JSON.stringify([...byPath]) === JSON.stringify([...known.byPath])) return;
     known = { keyId, byPath };
     onChanged();
   };
-  const refresh = () => fetchVisibleKeys(signal).then(apply, (error) => (error instanceof ApiError && [403, 404].includes(error.status)) || showError(error));
+  const fetchShares = () => (currentSession().person?.owned.length ? getJson("/auth/shares", signal) : { items: [] });
+  const refresh = () => Promise.all([fetchVisibleKeys(signal), fetchShares()]).then(apply, (error) => (error instanceof ApiError && [403, 404].includes(error.status)) || showError(error));
   addEventListener(SHARING_CHANGED_EVENT, refresh, { signal });
   refresh();
   return refresh;
 }
 
-/** @param {import("../api-types.js").ApiKey[]} keys */
-function groupByPath(keys) {
+/** @param {import("../api-types.js").ApiKey[]} keys @param {import("../api-types.js").Share[]} shares */
+function groupByPath(keys, shares) {
   /** @type {Map<string, Sharing>} */
   const byPath = new Map();
   const sharingOf = (/** @type {string} */ path) => {
@@ -41,6 +43,7 @@ function groupByPath(keys) {
   };
   for (const { public_link: link } of keys) if (link?.state === "open") sharingOf(link.path)[link.hand_in ? "hasUploadLink" : "hasLink"] = true;
   for (const { path, name } of sharedFolders(keys)) sharingOf(path).people.push(name);
+  for (const { path, person, role, is_suspended: isSuspended } of shares) if (role !== "own" && !isSuspended && person !== currentSession().username) sharingOf(path).people.push(person);
   return byPath;
 }
 

@@ -15,7 +15,7 @@ const CLIENT_INSTRUCTIONS = [
   ["Mac", (url) => [url, t`In Finder, choose Go > Connect to Server and paste this address.`]],
   ["Windows", (url) => [`net use * ${url} /user:me *`, windowsInstructions(url)]],
   ["Linux", (url) => [url.replace("http", "dav"), t`In Files, open Other Locations. In Dolphin, replace dav with webdav.`]],
-  ["rclone", (url) => [`rclone config create node webdav url=${shellQuote(url)} vendor=owncloud user=me`, t`Then run: rclone config password node pass KEY`]],
+  ["rclone", (url) => [`rclone config create files webdav url=${shellQuote(url)} vendor=owncloud user=me`, t`Then run: rclone config password files pass PASSWORD`]],
   [t`Other app`, (url) => [url, t`Select WebDAV in the app's settings and enter this address.`]],
 ];
 
@@ -23,11 +23,12 @@ const CLIENT_INSTRUCTIONS = [
 const windowsInstructions = (url) =>
   url.startsWith("https:")
     ? t`Run this in a command prompt. Windows must trust the certificate, and limits files to 50 MB.`
-    : t`Windows does not send passwords without HTTPS. Start this node with --tls auto first.`;
+    : t`Windows does not send passwords without HTTPS. Start the server with --tls auto first.`;
 
 /** @param {string} path */
 export function openWebDavDialog(path) {
-  const base = currentSession().node_url || location.origin;
+  const { public_url: publicUrl, node_url: nodeUrl, person } = currentSession();
+  const base = publicUrl || nodeUrl || location.origin;
   const url = `${base}/dav${path === "/" ? "" : encodePath(path)}/`;
   const container = h("div", { class: "stack" });
   const choose = (/** @type {number} */ at) => {
@@ -50,8 +51,8 @@ export function openWebDavDialog(path) {
       h(
         "p",
         null,
-        t`When prompted, enter any username and use an API key as the password. You can `,
-        h("a", { href: "#/access", onclick: close }, t`create a key`),
+        person?.name ? t`When prompted, enter your name and an app password. You can ` : t`When prompted, enter any username and use an API key as the password. You can `,
+        h("a", { href: person?.name ? "#/settings" : "#/keys", onclick: close }, person?.name ? t`create an app password` : t`create a key`),
         ".",
       ),
       isLoopbackUrl(url) &&

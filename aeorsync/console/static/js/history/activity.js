@@ -2,14 +2,16 @@
 import { folderPicker } from "../files/folder-picker.js";
 import { displayName } from "../files/names.js";
 import { findPrivateRoots, isPrivateMarkerAt, privateStorePath } from "../files/private.js";
+import { pendingDecisionsSection } from "../overview-decisions.js";
 import { filePreviewLink } from "../parts/activity-feed.js";
 import { encodePath } from "../parts/api.js";
 import { cardSection, emptyState, pageHeading, relativeTime } from "../parts/components.js";
 import { openFormDialog } from "../parts/dialogs.js";
-import { h, replaceContent } from "../parts/dom.js";
+import { h, replaceContent, replaceContentIfChanged } from "../parts/dom.js";
 import { baseName, formatCount, formatDay, formatNumber, parentPath } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
+import { watchConflicts } from "../parts/unresolved-conflicts.js";
 import { activityLink, fileHistoryLink, timelineLink } from "./links.js";
 import { followTimeline } from "./timeline-pages.js";
 
@@ -25,17 +27,20 @@ const ACTION_ICONS = { added: "plus", changed: "file", merged: "conflicts", rena
 export async function show(main, { path }, signal) {
   const privateRoot = path !== "/" && (await isPrivateMarkerAt(path)) ? path : (await findPrivateRoots([path])).get(path);
   if (signal.aborted) return;
-  const container = h("div");
+  const [conflictsArea, container] = [h("div"), h("div")];
+  if (path === "/") watchConflicts(signal, (unresolved) => replaceContentIfChanged(conflictsArea, pendingDecisionsSection(null, unresolved)));
   replaceContent(
     main,
     pageHeading(
       path === "/" ? t`Activity` : t`Activity in ${folderName(privateRoot ?? path)}`,
       [
         path !== "/" && h("a", { class: "button", href: activityLink("/") }, t`All folders`),
+        h("a", { class: "button", href: "#/history" }, icon("search"), t`Find a lost file`),
         h("button", { onclick: () => chooseFolder(privateRoot ? parentPath(privateRoot) : path) }, icon("files"), t`Filter by folder`),
       ],
-      privateRoot ? t`This folder is private, so the names of its files are not shown.` : t`Who changed which files, on all nodes and devices.`,
+      privateRoot ? t`This folder is private, so the names of its files are not shown.` : t`Who changed which files, on all devices.`,
     ),
+    conflictsArea,
     container,
   );
   const folder = privateRoot ? privateStorePath(privateRoot) : path;
@@ -120,7 +125,7 @@ function describeAuthor({ author }) {
   if (!author) return { person: t`Someone`, device: null };
   const { username, label, key_id: id, is_link: isLink } = author;
   if (isLink) return { person: t`A visitor`, device: label ? t`through the link “${label}”` : t`through a public link` };
-  if (!username) return { person: label ?? t`Someone`, device: t`deleted key ${id.slice(0, 8)}` };
+  if (!username) return { person: label ?? t`Someone`, device: t`removed device ${id.slice(0, 8)}` };
   return username === "root" ? { person: label || username, device: null } : { person: username, device: label };
 }
 

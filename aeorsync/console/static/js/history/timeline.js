@@ -63,7 +63,7 @@ const describeChangeCounts = ({ restored, added, changed, renamed, deleted }) =>
 /** @param {string} path @param {TimelineEntry} entry */
 function timelineRow(path, entry) {
   const { began_at: began, restore_at: at, authors, damage, examples } = entry;
-  const people = new Set(authors.map((author) => authorName({ author }) ?? t`a deleted key`));
+  const people = new Set(authors.map((author) => authorName({ author }) ?? t`a removed device`));
   const isMore = Math.max(entry.restored, entry.added, entry.changed, entry.renamed, entry.deleted) > examples.length;
   const names = examples.map((one) => displayName(baseName(one))).join(", ") + (isMore ? ", …" : "");
   return h(

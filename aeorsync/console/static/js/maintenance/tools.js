@@ -53,7 +53,7 @@ async function repairFromPeers() {
   const failed = results.filter(({ ok }) => !ok);
   const repairedCount = results.reduce((sum, { keys_repaired: keys }) => sum + keys, 0);
   if (failed.length)
-    throw new Error(t`${formatCount(failed.length, "node")} could not be compared. See the Cluster page for details.`);
+    throw new Error(t`${formatCount(failed.length, "node")} could not be compared. See Nodes for details.`);
   if (!results.length) return showNotice(skipped.length ? t`No other nodes are reachable.` : t`There are no other nodes.`);
   const fetched = repairedCount ? t`Downloaded ${formatCount(repairedCount, "file")} missing from this node.` : "";
   const skippedText = skipped.length ? t`${formatCount(skipped.length, "node")} could not be contacted.` : "";

@@ -2,9 +2,12 @@
 import { getJson, requestJson } from "./api.js";
 import { copyableText } from "./dialogs.js";
 import { h } from "./dom.js";
+import { icon } from "./icons.js";
+import { isLoopbackUrl } from "./nodes.js";
+import { qrCode } from "./qr.js";
 import { t } from "./translation.js";
 
-/** @typedef {{code: string, command: string, outside_command?: string | null, path: string | null, url: string, expires_at: number}} Invitation */
+/** @typedef {{code: string, command: string, outside_command?: string | null, path: string | null, url: string, link: string, person: string | null, expires_at: number}} Invitation */
 /** @typedef {{state: "open" | "used" | "ended", label: string | null}} InvitationStatus */
 
 const POLL_INTERVAL_MS = 2000;
@@ -36,4 +39,23 @@ export function pollInvitation({ code }, onFinished) {
     onFinished(status);
   }, POLL_INTERVAL_MS);
   return () => clearInterval(timer);
+}
+
+/** Shows every way to use a code. @param {Invitation} invitation @param {string} purpose @param {string} awaited */
+export async function invitationView({ code, command, outside_command: outsideCommand, link, expires_at: expiresAt }, purpose, awaited) {
+  const until = new Date(expiresAt).toLocaleTimeString([], { timeStyle: "short" });
+  const caption = [t`Or scan this with a phone, or enter `, h("code", null, code), t` on the sign-in page.`];
+  return [
+    h("p", null, purpose, " ", t`It works once, on one device, until ${until}.`),
+    h("h3", null, t`In a browser`),
+    copyableText(link, t`Invitation link`),
+    // The link and the code work without the image.
+    await qrCode(link, t`QR code for a phone`, ...caption).catch(() => null),
+    h("h3", null, t`On a computer with aeorsync, to keep the folder in sync`),
+    copyableText(command, t`Command to run`),
+    outsideCommand && h("p", { class: "soft" }, t`From another network:`),
+    outsideCommand && copyableText(outsideCommand, t`Command for another network`),
+    isLoopbackUrl(link) && h("p", { class: "hint" }, icon("alert"), t`This address works only on the server itself.`),
+    waitingIndicator(awaited),
+  ];
 }

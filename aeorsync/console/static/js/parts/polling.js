@@ -25,7 +25,7 @@ export function pollJson(url, signal, show) {
       lastShown = number;
       show(result);
     };
-    const timer = setTimeout(() => showUnlessOutdated(new Error(t`The node is not responding.`)), RESPONSE_TIMEOUT_MS);
+    const timer = setTimeout(() => showUnlessOutdated(new Error(t`The server is not responding.`)), RESPONSE_TIMEOUT_MS);
     const result = await getJson(url, signal).catch((error) => error);
     clearTimeout(timer);
     showUnlessOutdated(result);

@@ -1,9 +1,9 @@
 /**
- * Thumbnails. The browser generates one when its row or tile becomes visible. The node therefore never decodes untrusted
- * images and stores no extra data.
+ * Thumbnails, loaded when their row or tile becomes visible. If the node makes none, the browser makes one from the
+ * original.
  */
 import { MAX_PIXELS, countPixels } from "../files/pixel-limit.js";
-import { sendRequest } from "../parts/api.js";
+import { ApiError, sendRequest } from "../parts/api.js";
 import { h } from "../parts/dom.js";
 
 /**
@@ -14,14 +14,15 @@ import { h } from "../parts/dom.js";
  * @property {string} url
  * @property {string} key identifies the content
  * @property {string} [etag] the ETag of that content, if known
- * @property {ThumbnailStore} [store] keeps thumbnails across page loads
+ * @property {string} [hash] the hash of that content, if known
+ * @property {ThumbnailStore} [store] keeps the browser's own thumbnails across page loads
  *
  * @typedef {{get: (key: string) => Promise<ArrayBuffer | undefined>, put: (key: string, bytes: ArrayBuffer) => Promise<unknown>}} ThumbnailStore
  * @typedef {{container: HTMLElement, photo: Photo, onUnavailable?: () => void}} ThumbnailRequest
  */
 
 export const THUMBNAIL_SIDE = 320;
-const MAX_IMAGE_BYTES = 30_000_000;
+const MAX_DOWNLOAD_BYTES = 30_000_000;
 const MAX_CONCURRENT_LOADS = 2;
 /** Delay before generating, so that rows the user scrolls past are skipped. */
 const LOAD_DELAY_MS = 120;
@@ -41,10 +42,13 @@ let timer = 0;
 let heifFailures = 0;
 
 /** @param {Photo} photo */
-const isHeif = ({ type, name }) => /^image\/hei[cf]/.test(type) || /\.hei[cf]$/i.test(name);
+export const isHeif = ({ type, name }) => /^image\/hei[cf]/.test(type) || /\.hei[cf]$/i.test(name);
 
 /** @param {Photo} photo */
-const mayHaveThumbnail = (photo) => photo.size <= MAX_IMAGE_BYTES && (isHeif(photo) ? heifFailures < MAX_HEIF_FAILURES : THUMBNAIL_TYPES.test(photo.type));
+const mayHaveThumbnail = (photo) => isHeif(photo) || THUMBNAIL_TYPES.test(photo.type);
+
+/** Returns the URL at which the node scales an image down. @param {Photo} photo @param {512 | 1920} side */
+export const scaledUrl = ({ url }, side) => `${url}${url.includes("?") ? "&" : "?"}thumbnail=${side}`;
 
 /**
  * Replaces the content of an element with a thumbnail.
@@ -84,20 +88,36 @@ function processQueue() {
 
 /** @param {Photo} photo */
 async function loadThumbnail(photo) {
-  const { key, url, etag, store } = photo;
-  let bytes = await store?.get(key);
-  if (!bytes) {
-    const response = await sendRequest("GET", url);
-    if (etag && !response.headers.get("ETag")?.includes(etag)) throw new Error("the image has changed");
-    bytes = await createThumbnail(await response.blob()).catch(() => new ArrayBuffer(0));
-    await store?.put(key, bytes);
-  }
-  if (isHeif(photo)) heifFailures = bytes.byteLength ? -Infinity : heifFailures + 1;
-  thumbnailUrls.set(key, bytes.byteLength ? URL.createObjectURL(new Blob([bytes])) : "");
+  const bytes = (await photo.store?.get(photo.key)) ?? (await fetchThumbnail(photo)) ?? (await makeInBrowser(photo));
+  thumbnailUrls.set(photo.key, bytes.byteLength ? URL.createObjectURL(new Blob([bytes])) : "");
   if (thumbnailUrls.size <= MAX_THUMBNAILS) return;
   const [[oldest, address]] = thumbnailUrls;
   URL.revokeObjectURL(address);
   thumbnailUrls.delete(oldest);
+}
+
+/** Returns the node's thumbnail, or null if it makes none. An older node rejects the parameter. @param {Photo} photo */
+async function fetchThumbnail(photo) {
+  try {
+    const response = await sendRequest("GET", scaledUrl(photo, 512));
+    if (photo.hash && !response.headers.get("ETag")?.includes(photo.hash.slice(0, 32))) throw new Error("the image has changed");
+    return await response.arrayBuffer();
+  } catch (error) {
+    if (error instanceof ApiError && [400, 415].includes(error.status)) return null;
+    throw error;
+  }
+}
+
+/** Returns a thumbnail, or no bytes if the browser cannot make one. @param {Photo} photo */
+async function makeInBrowser(photo) {
+  const { key, url, etag, store } = photo;
+  if (photo.size > MAX_DOWNLOAD_BYTES || (isHeif(photo) && heifFailures >= MAX_HEIF_FAILURES)) return new ArrayBuffer(0);
+  const response = await sendRequest("GET", url);
+  if (etag && !response.headers.get("ETag")?.includes(etag)) throw new Error("the image has changed");
+  const bytes = await createThumbnail(await response.blob()).catch(() => new ArrayBuffer(0));
+  if (isHeif(photo)) heifFailures = bytes.byteLength ? -Infinity : heifFailures + 1;
+  if (bytes.byteLength) await store?.put(key, bytes);
+  return bytes;
 }
 
 /** Crops an image to its center, in the orientation that the camera recorded. @param {Blob} blob */

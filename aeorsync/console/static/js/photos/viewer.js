@@ -6,9 +6,14 @@ import { h, requireElement } from "../parts/dom.js";
 import { icon } from "../parts/icons.js";
 import { showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
+import { isHeif, scaledUrl } from "./thumbnails.js";
 
 /** The minimum swipe distance, in pixels. */
 const MIN_SWIPE_PIXELS = 50;
+const MAX_UNSCALED_BYTES = 500_000;
+
+/** Small files are shown as they are, and so are animations and drawings. @param {import("./thumbnails.js").Photo} photo */
+const isWorthScaling = (photo) => isHeif(photo) || (photo.size > MAX_UNSCALED_BYTES && !/^image\/(gif|svg)/.test(photo.type));
 
 /**
  * @template T
@@ -31,13 +36,19 @@ export function openImageViewer(item, { photoOf, findAdjacent, download, onClose
   title.setAttribute("aria-live", "polite");
   title.after(h("button", { class: "quiet only-icon", "aria-label": t`Download`, onclick: save }, icon("download")));
   const adjacentImage = (/** @type {1 | -1} */ step) => findAdjacent(item, step);
-  const createImage = (/** @type {T} */ one) => h("img", { src: photoOf(one).url, alt: photoOf(one).name, draggable: "false" });
+  /** @param {T} shown @param {boolean} [isOriginal] */
+  const createImage = (shown, isOriginal = !isWorthScaling(photoOf(shown))) =>
+    h("img", { src: isOriginal ? photoOf(shown).url : scaledUrl(photoOf(shown), 1920), alt: photoOf(shown).name, draggable: "false" });
+  /** @param {boolean} isOriginal */
+  const showImage = (isOriginal) => {
+    const image = createImage(item, isOriginal);
+    const frame = h("div", null, withPixelLimit(image));
+    image.onerror = () => (isOriginal ? frame.replaceChildren(h("p", null, t`Your browser cannot display this file type`)) : frame.isConnected && showImage(true));
+    stage.replaceChildren(frame);
+  };
 
   const draw = async () => {
-    const image = createImage(item);
-    const frame = h("div", null, withPixelLimit(image));
-    image.onerror = () => frame.replaceChildren(h("p", null, t`Your browser cannot display this file type`));
-    stage.replaceChildren(frame);
+    showImage(!isWorthScaling(photoOf(item)));
     title.replaceChildren(h("bdi", null, displayName(photoOf(item).name)));
     const others = [await adjacentImage(-1), await adjacentImage(1)];
     for (const [side, other] of others.entries()) arrows[side].setAttribute("aria-disabled", String(!other));

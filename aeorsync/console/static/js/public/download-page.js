@@ -35,7 +35,7 @@ function folderView(listing, names, signal) {
   let found = items;
   const rows = h("ul", { class: "lines" });
   const card = h("div", { class: "card" }, rows);
-  // A thumbnail is made from the whole file, so a link with a download limit has only the list.
+  // A thumbnail is a preview, so a link with a download limit has only the list.
   let isGrid = listing.has_previews && prefersGrid(sharedItemUrl(names), items);
   const grid = sharedPhotoGrid(names, signal);
   const [content, layoutCell] = [h("div"), h("span")];

@@ -48,7 +48,7 @@ async function shareRequestedPath() {
   if (path === null) return;
   history.replaceState(null, "", `?${new URLSearchParams({ folder: folderId })}${location.hash}`);
   await whenDrawn("#main h1");
-  const { openShareDialog } = await import("/console/js/files/public-links.js");
+  const { openShareDialog } = await import("/console/js/access/share-dialog.js");
   await openShareDialog({ path, name: baseName(path), entry_type: query.has("share-folder") ? 3 : 2 });
 }
 
@@ -63,8 +63,7 @@ async function start() {
   await startWorker();
   await getJson("/console/session");
   // These pages manage keys, which the page's server does not forward.
-  delete PAGES.access;
-  delete PAGES.devices;
+  for (const page of ["sharing", "devices", "settings", "keys"]) delete PAGES[page];
   await import("/console/js/main.js");
   await whenDrawn("#pages a");
   requireElement("#pages").prepend(h("a", { href: "/" }, icon("back"), h("span", null, t`Folders`)));

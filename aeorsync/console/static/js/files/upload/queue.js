@@ -170,7 +170,7 @@ export class UploadQueue {
         if (cancelSignal.aborted) throw error;
         if (isAbortError(error)) continue;
         if (!TRANSIENT_STATUSES.has(/** @type {{status?: number}} */ (error).status ?? -1)) throw error;
-        this.stallReason = t`The node is not responding. The upload will resume automatically.`;
+        this.stallReason = t`The server is not responding. The upload will resume automatically.`;
         this.onChanged();
         await new Promise((resolve) => setTimeout(resolve, pause));
       }

@@ -183,7 +183,7 @@ function postWithProgress(url, body, size, onProgress, signal) {
     request.onload = () => {
       const responseBody = request.getResponseHeader("Content-Type")?.includes("json") ? JSON.parse(request.responseText) : {};
       if (request.status === 200) return (reportFraction(1), resolve(responseBody));
-      fail(new ApiError(request.status, responseBody.code ?? "", responseBody.error ?? t`The node responded with status ${request.status}.`));
+      fail(new ApiError(request.status, responseBody.code ?? "", responseBody.error ?? t`The server responded with status ${request.status}.`));
     };
     signal.throwIfAborted();
     signal.addEventListener("abort", () => request.abort(), { once: true });

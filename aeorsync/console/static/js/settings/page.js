@@ -1,0 +1,83 @@
+/** The Settings page: the password, app passwords and the appearance. */
+import { openRevokeDeviceDialog } from "../devices/revoke-dialog.js";
+import { displayName } from "../files/names.js";
+import { getJson, requestJson } from "../parts/api.js";
+import { cardSection, pageHeading, relativeTime } from "../parts/components.js";
+import { copyableText, formField, openDialog, openFormDialog } from "../parts/dialogs.js";
+import { h, replaceContent } from "../parts/dom.js";
+import { icon } from "../parts/icons.js";
+import { withBusyButton } from "../parts/notices.js";
+import { t } from "../parts/translation.js";
+import { currentSession } from "../session.js";
+import { setTheme } from "../shell.js";
+import { openPasswordDialog } from "./password.js";
+
+export const title = t`Settings`;
+
+/** @param {HTMLElement} main @param {unknown} _ @param {AbortSignal} signal */
+export async function show(main, _, signal) {
+  const isPerson = currentSession().person?.login === "person";
+  const accountArea = h("div");
+  const draw = async () => {
+    /** @type {import("../api-types.js").DeviceList} */
+    const { items } = await getJson("/devices", signal);
+    const apps = items.filter(({ kind, username }) => kind === "app" && username === currentSession().username);
+    replaceContent(accountArea, passwordSection(draw), appPasswordSection(apps, draw));
+  };
+  replaceContent(main, pageHeading(title), accountArea, appearanceSection());
+  if (isPerson) await draw();
+}
+
+/** @param {() => unknown} onSet */
+function passwordSection(onSet) {
+  const { person, username } = currentSession();
+  const text = person?.has_password ? t`You sign in as ${username}, with your password.` : t`You have no password yet, so each new device needs a code.`;
+  const action = isSecureContext
+    ? h("button", { "data-key": "password", onclick: withBusyButton(() => openPasswordDialog({ onSet })) }, person?.has_password ? t`Change password` : t`Choose a password`)
+    : h("p", { class: "hint" }, icon("alert"), t`Passwords need an encrypted connection, and this one is not.`);
+  return cardSection(t`Password`, [], h("div", { class: "stack settings" }, h("p", null, text), action));
+}
+
+/** @param {import("../api-types.js").Device[]} apps @param {() => unknown} onChanged */
+function appPasswordSection(apps, onChanged) {
+  const row = (/** @type {import("../api-types.js").Device} */ { id, name, created_at: createdAt }) =>
+    h(
+      "li",
+      null,
+      h("div", { class: "grow" }, h("strong", { class: "clip" }, displayName(name)), h("small", null, t`Created `, relativeTime(createdAt))),
+      h("button", { class: "quiet", "aria-label": t`Revoke ${displayName(name)}`, onclick: withBusyButton(() => openRevokeDeviceDialog(id, onChanged)) }, t`Revoke`),
+    );
+  return cardSection(
+    t`App passwords`,
+    [h("button", { class: "quiet", "data-key": "app", onclick: () => openNewAppPasswordDialog(onChanged) }, icon("plus"), t`New app password`)],
+    apps.length ? h("ul", { class: "lines" }, apps.map(row)) : h("p", { class: "soft" }, t`An app that connects with WebDAV needs a password of its own. It opens all of your folders.`),
+  );
+}
+
+/** @param {() => unknown} onCreated */
+function openNewAppPasswordDialog(onCreated) {
+  const name = h("input", { required: true, maxlength: 100, autocomplete: "off", dir: "auto", placeholder: t`Scanner` });
+  openFormDialog(t`New app password`, [formField(t`Name of the app`, name)], t`Create`, async () => {
+    const { key, label } = await requestJson("POST", "/auth/keys", { json: { label: name.value.trim() } });
+    const { public_url: publicUrl, node_url: nodeUrl, username } = currentSession();
+    onCreated();
+    openDialog(
+      t`App password for “${label}”`,
+      (close) => [
+        h("p", null, t`Enter this address in the app, with ${username} as the user name.`),
+        copyableText(`${publicUrl ?? nodeUrl}/dav/`, t`WebDAV address`),
+        h("p", null, t`Copy the password now. It will not be shown again.`),
+        copyableText(key, t`App password`),
+        h("footer", null, h("button", { onclick: close }, t`Done`)),
+      ],
+      { wide: true },
+    );
+  });
+}
+
+function appearanceSection() {
+  const themes = [["", t`Like the system`], ["light", t`Light`], ["dark", t`Dark`]];
+  const select = h("select", null, themes.map(([value, label]) => h("option", { value, selected: value === (document.documentElement.dataset.theme ?? "") }, label)));
+  select.onchange = () => setTheme(select.value);
+  return cardSection(t`Appearance`, [], h("div", { class: "settings" }, formField(t`Theme`, select)));
+}

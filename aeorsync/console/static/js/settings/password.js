@@ -1,0 +1,58 @@
+/** Sets the password of a person, and creates the first account. */
+import { USERNAME_HINT, typedName, usernameInput } from "../access/key-dialogs.js";
+import { requestJson } from "../parts/api.js";
+import { formField, openFormDialog } from "../parts/dialogs.js";
+import { h } from "../parts/dom.js";
+import { formatCount } from "../parts/formatting.js";
+import { createInvitation } from "../parts/invitation.js";
+import { showError, showNotice } from "../parts/notices.js";
+import { t } from "../parts/translation.js";
+import { currentSession, resumeSession, signIn } from "../session.js";
+
+const MIN_LENGTH = 12;
+const PASSWORD_HINT = t`At least 12 characters. A few unrelated words make a good password.`;
+
+const newPasswordInput = () => h("input", { type: "password", required: true, minlength: MIN_LENGTH, maxlength: 256, autocomplete: "new-password" });
+
+/** @param {{isOffer?: boolean, onSet?: () => unknown}} options `isOffer` is for someone who has just used a code */
+export async function openPasswordDialog({ isOffer, onSet }) {
+  const { person, username } = (await resumeSession()) ?? currentSession();
+  const current = person?.needs_current_password ? h("input", { type: "password", required: true, autocomplete: "current-password" }) : null;
+  const password = newPasswordInput();
+  const signsOutOthers = h("input", { type: "checkbox" });
+  const fields = [
+    isOffer && h("p", null, t`With a password, you can sign in as ${username} on any device without a code.`),
+    current && formField(t`Current password`, current),
+    formField(t`New password`, password, PASSWORD_HINT),
+    h("input", { hidden: true, autocomplete: "username", value: username }), // for password managers
+    person?.has_password && h("label", { class: "check" }, signsOutOthers, t`Sign out my other devices and apps, and end the links that they made`),
+  ];
+  const save = async () => {
+    const json = { password: password.value, current: current?.value, sign_out_others: signsOutOthers.checked };
+    const { signed_out: count } = await requestJson("PUT", "/auth/password", { json });
+    showNotice(count ? t`Your password is set. ${formatCount(count, "other device")} signed out.` : t`Your password is set.`);
+    await resumeSession();
+    onSet?.();
+  };
+  const options = isOffer ? { survivesNavigation: true, cancelLabel: t`Not now` } : {};
+  openFormDialog(person?.has_password ? t`Change your password` : t`Choose a password`, fields, t`Save`, save, options);
+}
+
+/** Makes whoever holds the root key an administrator, and signs this browser in as that person. */
+export function openCreateAccountDialog() {
+  const name = usernameInput();
+  const password = isSecureContext ? newPasswordInput() : null;
+  const fields = [formField(t`Your name`, name, USERNAME_HINT), password && formField(t`Password`, password, PASSWORD_HINT)];
+  openFormDialog(t`Create your account`, fields, t`Create account`, async () => {
+    const { code } = await createInvitation({ person: typedName(name), sign_in: true, is_admin: true });
+    await signIn({ key: code });
+    try {
+      if (password) await requestJson("PUT", "/auth/password", { json: { password: password.value } });
+    } catch (error) {
+      showError(error); // this browser is signed in all the same
+      return openPasswordDialog({ onSet: () => location.reload() });
+    }
+    location.hash = "#/sharing";
+    location.reload();
+  });
+}

@@ -1,0 +1,67 @@
+/** The Sharing page: what is shared with people and by links, and for administrators the people themselves. */
+import { openShareDialog } from "../access/share-dialog.js";
+import { displayName } from "../files/names.js";
+import { SHARING_CHANGED_EVENT, fetchVisibleKeys, linkRow } from "../files/public-links.js";
+import { showSuspensions } from "../overview-suspensions.js";
+import { encodePath, getJson } from "../parts/api.js";
+import { cardSection, pageHeading } from "../parts/components.js";
+import { h, replaceContent } from "../parts/dom.js";
+import { icon } from "../parts/icons.js";
+import { showError, withBusyButton } from "../parts/notices.js";
+import { t } from "../parts/translation.js";
+import { currentSession } from "../session.js";
+import { peopleSection } from "./people.js";
+import { ROLE_LABELS, describeExpiry, endShare } from "./shares.js";
+
+/** @typedef {import("../api-types.js").Share} Share */
+
+export const title = t`Sharing`;
+
+/** @param {HTMLElement} main @param {unknown} _ @param {AbortSignal} signal */
+export async function show(main, _, signal) {
+  const { is_root: isRoot, person } = currentSession();
+  const [suspensionsArea, peopleArea, sharesArea] = [h("div"), h("div"), h("div")];
+  const drawShares = async () => {
+    /** @type {[{items: Share[]}, import("../api-types.js").ApiKey[]]} */
+    const [{ items }, keys] = await Promise.all([getJson("/auth/shares", signal), fetchVisibleKeys(signal)]);
+    const shares = items.filter(({ role }) => role !== "own");
+    const [received, given] = [shares.filter((share) => share.person === person?.name), shares.filter((share) => share.person !== person?.name)];
+    const links = keys.filter(({ public_link: link }) => link && link.state !== "ended").reverse();
+    replaceContent(
+      sharesArea,
+      !!person?.name && listSection(t`Shared with you`, received.map(shareRow), t`Nothing yet. What others share with you appears in Files.`),
+      !!person?.owned.length && listSection(t`Shared with people`, given.map(shareRow), t`Nothing yet. Guests are listed under Devices.`),
+      listSection(t`Links`, links.map((key) => linkRow(key, () => {}, displayName(key.public_link?.path ?? ""))), t`No links. To create one, choose Share in the menu of a file or folder.`),
+    );
+  };
+  const drawPeople = async () => replaceContent(peopleArea, peopleSection((await getJson("/auth/people?sizes=true", signal)).items, draw));
+  /** @returns {Promise<unknown>} */
+  const draw = () => Promise.all([drawShares(), isRoot && drawPeople()]).catch(showError);
+  replaceContent(
+    main,
+    pageHeading(title, [h("button", { class: "primary", onclick: withBusyButton(() => openShareDialog()) }, icon("person"), t`Share a folder`)]),
+    h("div", { class: "shares" }, suspensionsArea, peopleArea, sharesArea),
+  );
+  showSuspensions(signal, suspensionsArea);
+  addEventListener(SHARING_CHANGED_EVENT, draw, { signal });
+  await draw();
+}
+
+/** @param {string} heading @param {HTMLElement[]} rows @param {string} emptyText */
+const listSection = (heading, rows, emptyText) => cardSection(heading, [], rows.length ? h("ul", { class: "lines" }, rows) : h("p", { class: "soft" }, emptyText));
+
+/** @param {Share} share */
+function shareRow({ path, person, role, expires_at: expiresAt, is_suspended: isSuspended, may_end: mayEnd }) {
+  const isOwn = person === currentSession().person?.name;
+  const name = path === "/" ? t`All files` : displayName(path.slice(1));
+  const facts = [!isOwn && person, ROLE_LABELS[role], describeExpiry(expiresAt)].filter(Boolean);
+  const label = isOwn ? t`Leave ${name}` : t`Stop sharing ${name} with ${person}`;
+  return h(
+    "li",
+    null,
+    icon(isOwn ? "files" : "guest"),
+    h("a", { class: "grow", href: `#/files${encodePath(path)}` }, h("strong", null, h("bdi", null, name)), h("small", null, facts.join(" · "))),
+    isSuspended && h("span", { class: "tag waiting" }, t`suspended`),
+    mayEnd && h("button", { class: "quiet", "aria-label": label, onclick: withBusyButton(() => endShare(path, person)) }, isOwn ? t`Leave` : t`Stop`),
+  );
+}

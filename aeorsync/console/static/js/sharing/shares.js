@@ -1,0 +1,36 @@
+/** Describes and ends the shares of people. */
+import { displayName } from "../files/names.js";
+import { SHARING_CHANGED_EVENT } from "../files/public-links.js";
+import { requestJson } from "../parts/api.js";
+import { confirmDialog } from "../parts/dialogs.js";
+import { formatDay, formatList } from "../parts/formatting.js";
+import { showNotice } from "../parts/notices.js";
+import { t } from "../parts/translation.js";
+import { currentSession, isMember } from "../session.js";
+
+/** Access without an expiry lasts ten years, which is not worth showing. */
+const DISTANT_EXPIRY_MS = 5 * 365 * 86_400_000;
+
+export const ROLE_LABELS = { view: t`Can view`, edit: t`Can edit`, own: t`Owner` };
+
+/** @param {number} expiresAt */
+export const describeExpiry = (expiresAt) => expiresAt - Date.now() < DISTANT_EXPIRY_MS && t`until ${formatDay(expiresAt)}`;
+
+/** Returns a sentence to append to the report of a revocation, for those who know of nodes. */
+export const otherNodesNote = () => (isMember() ? "" : ` ${t`Other nodes apply this once they have synced.`}`);
+
+/** @param {string} path @param {string} person @returns {Promise<boolean>} whether the user confirmed */
+export async function endShare(path, person) {
+  const shown = displayName(path);
+  const question =
+    person === currentSession().person?.name
+      ? { title: t`Leave ${shown}?`, text: t`Your links and guests there also end. Files that you have downloaded stay with you.`, confirmLabel: t`Leave` }
+      : { title: t`Stop sharing ${shown} with ${person}?`, text: t`Their links and guests there also end. Files that they have downloaded stay with them.`, confirmLabel: t`Stop sharing` };
+  if (!(await confirmDialog({ ...question, danger: true }))) return false;
+  /** @type {{remaining: string[]}} */
+  const { remaining } = await requestJson("DELETE", `/auth/shares?${new URLSearchParams({ path, person })}`);
+  const overlap = remaining.length ? ` ${t`${person} still has ${formatList(remaining.map(displayName))}, which includes some of these files.`}` : "";
+  showNotice(t`${shown} is no longer shared with ${person}.` + overlap + otherNodesNote());
+  dispatchEvent(new Event(SHARING_CHANGED_EVENT));
+  return true;
+}
