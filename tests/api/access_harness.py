@@ -18,6 +18,7 @@ from starlette.types import Message
 
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.core.auth.devices import as_device_key
 from aeorsync.core.auth.tokens import ROOT as ROOT_USER
 from aeorsync.core.auth.tokens import SYNC_SCOPE, SigningKey
 from aeorsync.core.paths import TreePath, parse
@@ -25,6 +26,9 @@ from aeorsync.storage.changes import operations
 from aeorsync.storage.changes.conditions import Conditions
 from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.intent import Intent
+from aeorsync.storage.records.accounts import new_root_key
+from aeorsync.storage.records.people import ShareTerms
 from tests.support.api.nodes import RunningNode
 from tests.support.seeded import seeded_uuid
 
@@ -74,6 +78,13 @@ def callers(here: RunningNode) -> Iterator[Caller]:
         yield Caller(f"key {name}", here.make_key(user_id=seeded_uuid(), rules=rules)[0], flags)
         bound = here.make_key(rules=(KeyRule("**", "crudlify"),), bounds=(rules,))[0]
         yield Caller(f"bounded key {name}", bound, flags)
+    person = here.make_user(username="ada").user_id
+    share = ShareTerms(person, parse("/open"), "edit", with_history=True)
+    here.node.people.share(share, Intent()).result(30)
+    key, record = new_root_key(here.node.wall.now_ms())
+    login = as_device_key(msgspec.structs.replace(record, user_id=person, login="person"))
+    here.node.people.sign_in(login, Intent()).result(30)
+    yield Caller("login", key, "crudl---")
 
 
 def build_initial_tree(draft: Draft) -> None:

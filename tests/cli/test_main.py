@@ -87,6 +87,9 @@ FLAGS = {
     "grave_retention": ("3h", 10_800),
     "keep_versions": ("0", 0),
     "search": ("off", False),
+    "thumbnails": ("off", False),
+    "public_port": ("8443", 8443),
+    "acme_directory": ("https://acme.example/dir", "https://acme.example/dir"),
 }
 """The command-line text of each setting, and its parsed value."""
 

@@ -84,7 +84,7 @@ TRUSTED = {
     "cli.sync.status", "folder.model.remote", "folder.ledger.journal", "core.auth.api_keys",
     "storage.shared.chunks", "storage.shared.records", "storage.store.tables",
     "storage.transfer.moving", "storage.tree.snapshot_records", "storage.snapshots.snapshots",
-    "search.process", "search.worker", "search.index_updater",
+    "search.process", "runtime.worker", "search.index_updater",
 }  # fmt: skip
 # One decoder each, in a class that talks to a server; the shapes are those of the table.
 ANSWERS = {

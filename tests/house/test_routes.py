@@ -27,6 +27,7 @@ def test_routes_are_unique_declare_only_our_errors_and_few_are_public() -> None:
         "/system/authority.pem",
         "/auth/token",
         "/auth/refresh",
+        "/auth/logins",
         "/invitations/{number}/hello",
         "/invitations/{number}/take",
         "/openapi.json",
@@ -43,7 +44,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     }
     reading = {"/files/fetch", "/files/download", "/versions/export", "/versions/diff", "/query"}
     logins = {"/auth/token", "/auth/refresh", "/console/session", "/console/links"}
-    logins |= {"/console/qr", "/console/archives", "/console/markdown"}
+    logins |= {"/console/qr", "/console/archives", "/console/markdown", "/auth/logins"}
     logins |= {f"/invitations{rest}" for rest in ("", "/{number}/hello", "/{number}/take")}
     sending = {"/blobs/check", "/blobs/chunks", "/blobs/parts", "/blobs/recipes"}
     sending |= {"/blobs/stretches", "/devices/reports"}
@@ -56,6 +57,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     known = reading | logins | sending | care | {f"/sync/{name}" for name in of_peers}
     known |= {f"/api/console/cluster/{name}" for name in consoles}
     others -= {"PUT /blobs/chunks/{hash}", "DELETE /console/session", "PUT /addresses/mapping"}
+    others -= {"PUT /addresses/public", "PUT /auth/password"}
     others -= {"OPTIONS /dav/{path:path}", "PROPFIND /dav/{path:path}"}
     others -= {"POST /s/{path:path}"}  # a password, or the address of a download
     assert others == {f"POST {path}" for path in known}

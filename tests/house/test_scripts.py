@@ -111,7 +111,10 @@ def test_install_check_adds_the_extras_for_the_type_checker_and_nothing_of_the_t
     script = (ROOT / "scripts/install").read_text()
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = project["optional-dependencies"]
-    wanted = {re.split(r"[\[>]", line)[0] for line in (*extras["search"], *extras["shared"])}
+    wanted = {
+        re.split(r"[\[>]", line)[0]
+        for line in (*extras["search"], *extras["shared"], *extras["heic"])
+    }
     assert set(re.findall(r'^optional="(.*)"', script, re.MULTILINE)[0].split()) == wanted
     groups = re.findall(r"--check\) groups\+=\((.*)\)", script)[0].split()
     assert not {"test", "browser", "generators", "proxies"} & set(groups)

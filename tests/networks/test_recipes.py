@@ -1,14 +1,12 @@
 """The recipes of `docs/away-from-home.md` work as printed."""
 
-import json
-
 import pytest
 
-from tests.support.certificates import CertificateAuthority
 from tests.support.networks import programs
 from tests.support.networks.household import NAS, Household
 from tests.support.networks.internet import HOME_BEHIND_CARRIER, HOME_PUBLIC, RENTED, Internet
 from tests.support.networks.machine import Machine
+from tests.support.networks.public_authority import DIRECTORY, PublicAuthority
 from tests.support.networks.recipes import Recipe
 
 HOME_NAME, RENTED_NAME = "home.example.org", "rented.example.org"
@@ -178,10 +176,12 @@ def test_caddy_serves_links_webdav_and_the_console_with_a_publicly_trusted_certi
     internet.set_dns_name(HOME_NAME, HOME_PUBLIC)
     for port in (80, 443):
         internet.home_router.forward_port(port, NAS)
-    caddy_options = start_public_ca(internet, phone)
+    authority = PublicAuthority(internet)
+    authority.start(phone)
+    caddy_options = f"{{\nacme_ca {DIRECTORY}\nacme_ca_root {authority.server_ca.file}\n}}\n"
 
     nas.run("mkdir -p /etc/caddy")
-    recipe = Recipe(internet, "A certificate for browsers and phones")
+    recipe = Recipe(internet, "Behind Caddy")
     recipe.follow(until="restart caddy")
     nas.write("/etc/caddy/Caddyfile", f"{caddy_options}{nas.read('/etc/caddy/Caddyfile')}")
     recipe.follow()
@@ -195,29 +195,3 @@ def test_caddy_serves_links_webdav_and_the_console_with_a_publicly_trusted_certi
     phone.write("photo.jpg", "a photo")
     phone.run(f"{curl} -u :{home.root_key} -T photo.jpg {url}/dav/notes/")
     home.laptop.wait_until(lambda: home.laptop.read("notes/photo.jpg") == "a photo")
-
-
-def start_public_ca(internet: Internet, phone: Machine) -> str:
-    """Start Pebble, an ACME test CA, which the phone trusts. Returns Caddy's options to use it."""
-    programs.require("pebble")
-    machine = internet.add_machine("acme", "provider", "11.0.0.8")
-    internet.set_dns_name("acme.example.org", "11.0.0.8")
-    server_ca = CertificateAuthority(machine.home, "server-ca")
-    _, certificate, _, key = server_ca.issue("acme.example.org")
-    config = {
-        "listenAddress": ":443",
-        "managementListenAddress": ":444",
-        "certificate": certificate,
-        "privateKey": key,
-        "httpPort": 80,
-        "tlsPort": 443,
-    }
-    machine.write("pebble.json", json.dumps({"pebble": config}))
-    machine.start(
-        "PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json", "pebble"
-    )
-    machine.wait_until(lambda: phone.http_status("https://acme.example.org/dir") == 200)
-    phone.run(
-        "curl -sSfk --retry 5 --retry-connrefused -o public-ca.pem https://acme.example.org:444/roots/0"
-    )
-    return f"{{\nacme_ca https://acme.example.org/dir\nacme_ca_root {server_ca.file}\n}}\n"

@@ -7,6 +7,7 @@
     TOKEN      any valid bearer except a peer's
     SOMEBODY   the same, unless the caller has been granted nothing
     WRITER     the same, if the caller may create or update anything
+    PERSON     a person's login, or root without rules
     ROOT       root without rules; under /sync also a peer
     ADMIN      root without rules, but no peer
     flags      one of these letters for the path in the row; each such row is tested with a
@@ -29,6 +30,7 @@ from tests.support.api.access_matrix import (
     ANYBODY,
     DAV,
     LET_IN,
+    PERSON,
     ROWS,
     SOMEBODY,
     TOKEN,
@@ -59,7 +61,8 @@ def expected(caller: Caller, row: Row, top: str, *, in_sync: bool) -> int:
         return row.status if row.takes == ANYBODY else 401
     if caller.name == "peer":
         return row.status if in_sync and row.takes != ADMIN else 403
-    if caller.flags is None or row.takes == TOKEN:
+    is_login = caller.name == "login"
+    if caller.flags is None or row.takes == TOKEN or (row.takes == PERSON and is_login):
         return row.status
     if row.needs_grant and not caller.has_grant:
         return 403
@@ -69,7 +72,9 @@ def expected(caller: Caller, row: Row, top: str, *, in_sync: bool) -> int:
         return row.status if is_let_in else 403
     has = set(row.takes) & set(caller.flags)
     may = has == set(row.takes) if row.needs_all else has
-    return row.status if top == "open" and may else 404
+    # A share shows no state that may be older than its folder.
+    is_too_old = is_login and ("fork=" in row.url or "at" in (row.body or ()))
+    return row.status if top == "open" and may and not is_too_old else 404
 
 
 @pytest.fixture(scope="module")

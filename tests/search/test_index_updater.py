@@ -5,10 +5,10 @@ import random
 import pytest
 
 from aeorsync.core.paths import parse
+from aeorsync.runtime.worker import WorkerExitedError
 from aeorsync.search import index_updater
 from aeorsync.search.database import Counts, full_text
 from aeorsync.search.index_updater import RETRY_DELAY_MS
-from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.changes.operations import delete, rename
 from tests.search import samples
 from tests.support.repositories import exchange, memory_repository, put
@@ -211,7 +211,7 @@ def test_a_text_that_takes_long_is_read_after_all_others(
             if len(read) == 1:
                 put(kept.repository, "/c.txt", b"comes meanwhile")
             if arguments[1] == "page" and work_s < needs_s:
-                raise IndexerExitedError("it took too long")
+                raise WorkerExitedError("it took too long")
         return call(name, *arguments)
 
     monkeypatch.setattr(kept.worker, "call", slowly)

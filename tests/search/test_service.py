@@ -12,11 +12,11 @@ import pytest
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
+from aeorsync.runtime.worker import WorkerExitedError
 from aeorsync.search import service
 from aeorsync.search.finder import Finder, SearchCursor, SearchQuery
 from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
-from aeorsync.search.worker import IndexerExitedError
 from aeorsync.storage.commit.writer import Committed
 from tests.support.repositories import put
 from tests.support.search import IndexedRepository, InProcessIndexer
@@ -135,7 +135,7 @@ async def test_failed_indexer_raises_instead_of_returning_no_results(
     task = asyncio.create_task(found.run())
     with pytest.raises(UnavailableError, match=r"not running.*process"):
         await found.prepare()
-    with pytest.raises(IndexerExitedError):
+    with pytest.raises(WorkerExitedError):
         await task
     state = await asyncio.to_thread(found.state)
     found.close()

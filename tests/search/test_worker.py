@@ -12,8 +12,8 @@ from zipfile import ZIP_DEFLATED, ZipFile
 import pytest
 
 from aeorsync.runtime.system import processes
-from aeorsync.search import process
-from aeorsync.search.worker import IndexerExitedError, IndexerProcess
+from aeorsync.runtime.worker import MEMORY_LIMIT, WorkerExitedError
+from aeorsync.search.worker import IndexerProcess
 from tests.search import samples
 
 
@@ -42,11 +42,11 @@ def test_indexer_starts_on_demand_with_low_priority(worker: IndexerProcess) -> N
 def test_worker_recovers_after_a_crash_or_timeout(worker: IndexerProcess) -> None:
     worker.call("put", [(b"a.txt", b"h" * 32)], (), (b"", None), b"here")
     os.kill(pid(worker), signal.SIGKILL)
-    with pytest.raises(IndexerExitedError):
+    with pytest.raises(WorkerExitedError):
         worker.call("counts")
     assert worker.call("load_position") == b"here"
     os.kill(before := pid(worker), signal.SIGSTOP)
-    with pytest.raises(IndexerExitedError, match="too long"):
+    with pytest.raises(WorkerExitedError, match="too long"):
         worker.call("counts", timeout_s=0.05)
     assert worker.call("load_position") == b"here"
     assert pid(worker) != before
@@ -63,7 +63,7 @@ def test_a_removed_file_is_noticed_and_a_closed_worker_starts_nothing(
     worker.stop_if_file_is_lost()
     assert worker.call("load_position") is None
     worker.close()
-    with pytest.raises(IndexerExitedError, match="shutting down"):
+    with pytest.raises(WorkerExitedError, match="shutting down"):
         worker.call("counts")
 
 
@@ -77,7 +77,7 @@ def test_decompression_bomb_affects_only_its_own_file(worker: IndexerProcess) ->
         made.writestr("content.xml", b"<a>" + b" " * (50 << 20) + b"</a>")
     for text, data in (1, file.getvalue()), (2, samples.odt("a word")):
         worker.call("buffer_file_bytes", 0, data)
-        with suppress(IndexerExitedError):
+        with suppress(WorkerExitedError):
             worker.call("extract_text", text, "office")
     counts = worker.call("counts")
     assert counts[2:] in ([0, 1], [1, 0])  # recorded by the indexer process or by its parent
@@ -86,7 +86,7 @@ def test_decompression_bomb_affects_only_its_own_file(worker: IndexerProcess) ->
 def test_a_process_that_cannot_start_says_why(tmp_path: Path) -> None:
     worker = IndexerProcess(tmp_path / "missing/search.sqlite3")
     for _ in range(2):
-        with pytest.raises(IndexerExitedError, match=r"does not start: .*unable to open database"):
+        with pytest.raises(WorkerExitedError, match=r"does not start: .*unable to open database"):
             worker.call("counts")
     worker.close()
 
@@ -100,4 +100,4 @@ def test_indexer_runs_when_limits_and_priority_cannot_be_set(
     monkeypatch.setattr(os, "nice", refuse)
     monkeypatch.setattr(signal, "signal", lambda *_: None)
     monkeypatch.setattr(resource, "setrlimit", refuse)
-    processes.limit_worker(process.MEMORY_LIMIT)
+    processes.limit_worker(MEMORY_LIMIT)

@@ -58,6 +58,8 @@ _WAITING_PLACES: Final = {
     "NodeSession._announce_online",
     "NodeSession._probe_clock_loop",
     "OwnCertificate.renew_periodically",
+    "PublicAddress.run",
+    "Thumbnails.run",
     "PeerConnection.wait_before_retry",
     "PeerConnectionRegistry._follow_address_changes",
     "PeerExchange.run",

@@ -61,6 +61,7 @@ INCLUDED: Final = (
     "server/test_http1.py",
     "server/test_response.py",
     "storage",
+    "thumbnails",
     "wire",
 )
 

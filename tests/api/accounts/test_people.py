@@ -1,125 +1,239 @@
-"""Sharing a folder with a named person, and listing who has access to a folder."""
-
-from typing import Any
-from urllib.parse import quote
+"""A share reaches all devices of its person and nobody else, and ends everywhere at once."""
 
 import pytest
 
-from aeorsync.storage.records.accounts import DAY_MS
-from tests.support.api.invitations import accept, invite, invite_and_accept
-from tests.support.api.nodes import NodeClient
-from tests.support.repositories import put_many
+from aeorsync.core.auth import devices
+from aeorsync.core.auth.tokens import ROOT
+from tests.support.api.people import Login, sign_in
+from tests.support.api.public_links import CURL
 
-ODD = "/[a]* {b,c}?"
-FILES = ("/notes/a", "/notes/sub/a", "/taxes/a", f"{ODD}/a", "/ax by/a")
-DEVELOPER = "\U0001f468\u200d\U0001f4bb"
-WALES = "\U0001f3f4\U000e0067\U000e0062\U000e0077\U000e006c\U000e0073\U000e007f"
+DAY_MS = 86_400_000
+PLAN = "/ada/trip/plan"
 
 
-@pytest.fixture(autouse=True)
-def _files(call: NodeClient) -> None:
-    put_many(call.repository, FILES)
+@pytest.fixture
+def ada(call):
+    login = sign_in(call, "ada")
+    assert login.can_write(PLAN)
+    assert login.can_write("/ada/diary")
+    return login
 
 
-def readable(call: NodeClient, key: str) -> set[str]:
-    return {one for one in FILES if call.status("GET", f"/files{quote(one)}", token=key) == 200}
+@pytest.fixture
+def bob(call):
+    return sign_in(call, "bob")
 
 
-def usernames(call: NodeClient) -> list[str]:
-    return [one["username"] for one in call.json("GET", "/system/users")["items"]]
+def make_link(login, path):
+    made = login.json("POST", "/auth/keys", json={"public_link": {"path": path}})
+    return "/s/" + made["url"].rpartition("/")[2]
 
 
-def access(call: NodeClient, path: str, key: str | None = None) -> list[tuple[Any, ...]]:
-    items = call.json("GET", "/auth/access", params={"path": path}, token=key)["items"]
-    others = [one for one in items if not one["is_current"] and one["label"] != "root"]
-    return sorted((o["username"], o["label"], o["may_write"], o["folder"]) for o in others)
+def link_works(call, link):
+    return call("GET", link, token="", headers=CURL).is_success
 
 
-@pytest.mark.parametrize("redeem", [invite_and_accept, accept], ids=["key", "device"])
-def test_a_person_gets_only_the_shared_folder_even_if_its_name_has_glob_characters(
-    call: NodeClient, redeem
-) -> None:
-    guest = redeem(call, path=ODD, person="Bo Lindqvist", may_write=False)
-    assert readable(call, guest["key"]) == {f"{ODD}/a"}
-    assert call.status("PUT", f"/files{quote(ODD)}/b", token=guest["key"]) == 404
-    assert access(call, ODD) == [("Bo Lindqvist", "laptop", False, ODD)]
-    assert access(call, "/ax by") == []
+def listed_shares(login):
+    shares = login.json("GET", "/auth/shares")["items"]
+    return [(share["path"], share["person"], share["role"]) for share in shares]
 
 
-def test_an_existing_person_is_found_in_any_spelling_and_gains_nothing_before_accepting(
-    call: NodeClient,
-) -> None:
-    laptop = accept(call, "/notes", person="Jürgen")
-    invite(call, path="/taxes", person="JU\u0308RGEN")
-    assert usernames(call) == ["Jürgen"]
-    assert readable(call, laptop["key"]) == {"/notes/a", "/notes/sub/a"}
-    assert access(call, "/notes/sub") == [("Jürgen", "laptop", True, "/notes")]
-    assert access(call, "/taxes") == []
+@pytest.mark.usefixtures("ada")
+def test_a_new_person_has_a_folder_that_no_other_member_sees(bob):
+    assert [item["path"] for item in bob.json("GET", "/files/")["items"]] == ["/bob"]
+    assert not bob.can_read(PLAN)
+    assert not bob.can_write("/ada/note")
+    assert not bob.can_write("/note")
+    assert listed_shares(bob) == [("/bob", "bob", "own")]
+    people = bob.json("GET", "/auth/people")["items"]
+    assert {person["name"]: person["folder"] for person in people} == {"ada": None, "bob": "/bob"}
 
 
-def test_an_expiring_share_ends_alone_and_does_not_shorten_a_later_one(call: NodeClient) -> None:
-    laptop = accept(call, "/notes", person="Bo", expires_in_days=1)
-    accept(call, "/taxes", laptop, person="Bo")
-    browser = invite_and_accept(call, path="/notes", person="Bo", expires_in_days=1)
-    call.here.wait(DAY_MS + 1)
-    assert readable(call, laptop["key"]) == {"/taxes/a"}
-    assert readable(call, browser["key"]) == set()
+def test_an_existing_folder_is_never_given_to_a_new_person_of_its_name(call):
+    call.json("PUT", "/files/eve/taxes", content="secret")
+    reply = call("POST", "/invitations", json={"person": "eve", "sign_in": True})
+    assert (reply.status_code, "--no-folder" in reply.text) == (409, True)
+    assert call.json("GET", "/system/users")["items"] == []
+    assert not sign_in(call, "eve", has_folder=False).can_read("/eve/taxes")
 
 
-@pytest.mark.parametrize(
-    ("body", "status"),
-    [
-        ({"person": "B\u043e"}, 409),
-        ({"person": "Al\u202eice"}, 400),
-        ({"person": "Suspended"}, 409),
-        ({"person": "Reader"}, 409),
-        ({"person": "Reader", "path": "/taxes", "may_write": False}, 409),
-        ({"person": "New", "expires_in_days": 0}, 422),
-        ({"person": "New", "address": "ftp://nas"}, 400),
-        ({"person": "New", "is_for_node": True}, 400),
-    ],
-)
-def test_a_refused_share_creates_no_user_and_no_invitation(
-    call: NodeClient, body: dict[str, Any], status: int
-) -> None:
-    call.here.make_user(username="Bo")
-    call.here.make_user(username="Suspended", is_active=False)
-    reader = {"username": "Reader", "rules": [{"/notes/**": "-r--l---"}]}
-    call.json("POST", "/system/users", json=reader)
-    assert call.status("POST", "/invitations", json={"path": "/notes", **body}) == status
-    assert sorted(usernames(call)) == ["Bo", "Reader", "Suspended"]
-    assert call.status("GET", "/invitations/1") == 404
+def test_a_share_reaches_all_logins_at_once_and_unsharing_ends_what_they_made(call, ada, bob):
+    app = bob.json("POST", "/auth/keys", json={"label": "scanner"})["key"]
+    phone = bob.invite("phone", person="bob", sign_in=True)
+    assert ada.share("/ada/trip", "Bob").status_code == 201
+    assert (bob.can_read(PLAN), phone.can_read(PLAN)) == (True, True)
+    assert call.status("GET", f"/dav{PLAN}", token=app) == 200
+    assert not phone.can_read("/ada/diary")
+    assert not phone.can_write(PLAN)
+    link, guest = make_link(phone, PLAN), bob.invite(path="/ada/trip", may_write=False)
+    assert link_works(call, link)
+    assert guest.can_read(PLAN)
+
+    ada.unshare("/ada/trip", "bob").raise_for_status()
+    assert [login.can_read(PLAN) for login in (bob, phone, guest)] == [False] * 3
+    assert call.status("GET", f"/dav{PLAN}", token=app) == 404
+    assert bob.can_write("/bob/note")
+    ada.share("/ada/trip", "bob").raise_for_status()
+    assert not link_works(call, link)
+    assert not guest.can_read(PLAN)
 
 
-def test_a_device_shares_within_its_rights_and_sees_only_its_own_guests(call: NodeClient) -> None:
-    desktop = accept(call, "/notes", name="desktop", may_write=False)["key"]
-    invite_and_accept(call, path="/notes", person="Ada")
-    for body, status in (({"path": "/notes"}, 403), ({"path": "/taxes"}, 404)):
-        request = {"person": "Bo", **body}
-        assert call.status("POST", "/invitations", json=request, token=desktop) == status
-    guest = invite_and_accept(call, desktop, path="/notes/sub", person="Bo", may_write=False)
-    assert readable(call, guest["key"]) == {"/notes/sub/a"}
-    assert usernames(call) == ["Ada"]
-    assert access(call, "/notes/sub", desktop) == [("root", "Bo (laptop)", False, "/notes/sub")]
-    assert access(call, "/notes/sub", guest["key"]) == []
-    call.json("DELETE", f"/auth/keys/{guest['key_id']}", token=desktop)
-    assert readable(call, guest["key"]) == set()
+def test_a_share_follows_its_folder_and_never_reaches_a_successor(ada, bob):
+    ada.share("/ada/trip", "bob", "edit").raise_for_status()
+    ada.json("PATCH", "/files/ada/trip", json={"to": "/ada/2026"})
+    assert ada.can_write("/ada/trip/surprise")
+    assert bob.can_write("/ada/2026/plan")
+    assert not bob.can_read("/ada/trip/surprise")
+    assert ("/ada/2026", "bob", "edit") in listed_shares(ada)
+    ada.unshare("/ada/2026", "bob").raise_for_status()
+    assert not bob.can_read("/ada/2026/plan")
 
 
-@pytest.mark.parametrize(
-    ("label", "status"),
-    [
-        (f"Bo {DEVELOPER}", 201),
-        (WALES, 201),
-        ("\U0001f3f3\ufe0f\u200d\U0001f308", 201),
-        ("lap\u200dtop", 400),
-        (f"{DEVELOPER}\u200d", 400),
-        (f"{DEVELOPER}\u202e", 400),
-        ("a\U000e0067", 400),
-        (f"{DEVELOPER}\x1b", 400),
-    ],
-)
-def test_a_key_label_may_have_emoji_sequences_but_no_other_invisible_characters(
-    call: NodeClient, label: str, status: int
-) -> None:
-    assert call.status("POST", "/auth/keys", json={"label": label}) == status
+def test_a_person_cannot_delete_or_move_the_folder_that_was_shared(ada, bob):
+    ada.share("/ada/trip", "bob", "edit").raise_for_status()
+    assert bob("PATCH", "/files/ada/trip", json={"to": "/bob/trip"}).is_client_error
+    bob("DELETE", "/files/ada/trip?recursive=true")
+    assert ada("GET", "/files/ada/trip/").status_code == 200
+
+
+def test_a_shared_file_can_be_edited_and_its_neighbors_stay_hidden(ada, bob):
+    assert ada.can_write("/ada/trip/budget")
+    ada.share(PLAN, "bob", "edit").raise_for_status()
+    assert bob.can_write(PLAN)
+    assert not bob.can_read("/ada/trip/budget")
+    assert not bob.can_write("/ada/trip/new")
+
+
+@pytest.mark.parametrize("with_history", [False, True])
+def test_a_share_shows_earlier_deletions_only_on_request(call, ada, bob, with_history):
+    assert ada.can_write("/ada/trip/draft")
+    ada.json("DELETE", "/files/ada/trip/draft")
+    call.here.wait(2000)
+    ada.share("/ada/trip", "bob", with_history=with_history).raise_for_status()
+    assert ("draft" in bob("GET", "/files/deleted?path=/ada/trip").text) is with_history
+
+
+def test_a_share_expires_with_the_links_that_were_made_with_it(call, ada, bob):
+    ada.share("/ada/trip", "bob", expires_in_days=2).raise_for_status()
+    link = make_link(bob, PLAN)
+    call.here.wait(DAY_MS)
+    assert (bob.can_read(PLAN), link_works(call, link)) == (True, True)
+    call.here.wait(DAY_MS + 1000)
+    assert (bob.can_read(PLAN), link_works(call, link)) == (False, False)
+    assert bob.can_write("/bob/note")
+
+
+def test_a_guest_cannot_edit_after_its_host_may_only_view(ada, bob):
+    ada.share("/ada/trip", "bob", "edit").raise_for_status()
+    guest = bob.invite(path="/ada/trip")
+    assert guest.can_write(PLAN)
+    ada.share("/ada/trip", "bob", "view").raise_for_status()
+    assert (bob.can_read(PLAN), bob.can_write(PLAN), guest.can_write(PLAN)) == (True, False, False)
+
+
+def test_no_guest_or_earlier_key_of_a_user_gains_that_users_shares(call, ada):
+    call.json("PUT", "/files/club/rules", content="x")
+    code = call.json("POST", "/invitations", json={"path": "/club", "person": "bob"})["code"]
+    earlier = Login(call, code, "club computer")
+    bob = sign_in(call, "bob")
+    guest = bob.invite(path="/bob", person="Mira")
+    ada.share("/ada/trip", "bob").raise_for_status()
+    assert bob.can_read(PLAN)
+    assert earlier.can_read("/club/rules")
+    assert not earlier.can_write("/bob/note")
+    for key in (earlier, guest):
+        assert not key.can_read(PLAN)
+        assert key("POST", "/invitations", json={"person": "bob", "sign_in": True}).is_client_error
+        assert key("PUT", "/auth/password", json={"password": "x" * 20}).status_code == 403
+        assert key("GET", "/auth/people").status_code == 403
+        assert "trip" not in key("GET", "/auth/shares").text + key("GET", "/auth/keys").text
+
+
+def test_only_the_owner_chooses_the_people_of_a_folder(call, ada, bob):
+    eve = sign_in(call, "eve")
+    assert bob.share("/ada/trip", "bob").status_code == 404
+    ada.share("/ada/trip", "bob", "edit").raise_for_status()
+    assert bob.share("/ada/trip", "eve").status_code == 403
+    assert bob.unshare("/ada/trip", "ada").status_code == 403
+    assert ada.share("/ada/trip", "eve", "own").status_code == 403
+    assert ada.share("/", "ada", "own").status_code == 403
+    assert ada.share("/ada/trip", "nobody").status_code == 404
+    assert not eve.can_read(PLAN)
+    bob.unshare("/ada/trip", "bob").raise_for_status()  # anyone may leave
+    assert not bob.can_read(PLAN)
+
+
+@pytest.mark.parametrize("terms", [{"person": "ada"}, {"person": "bob", "is_admin": True}])
+@pytest.mark.usefixtures("ada")
+def test_a_member_signs_in_nobody_else_and_promotes_nobody(bob, terms):
+    assert bob("POST", "/invitations", json={"sign_in": True, **terms}).status_code == 403
+    assert not bob.can_read(PLAN)
+
+
+@pytest.mark.usefixtures("bob")
+def test_an_app_password_reads_and_writes_but_manages_nothing(call):
+    admin = sign_in(call, "ada", is_admin=True)
+    app = admin.json("POST", "/auth/keys", json={"label": "scanner"})["key"]
+    assert call.status("PUT", "/dav/ada/scan", token=app, content="x") == 201
+    for method, url, body in (
+        ("POST", "/auth/shares", {"path": "/ada", "person": "bob"}),
+        ("POST", "/invitations", {"person": "ada", "sign_in": True}),
+        ("PUT", "/auth/password", {"password": "x" * 20}),
+        ("GET", "/system/users", None),
+    ):
+        assert call.status(method, url, token=app, json=body) == 403
+
+
+@pytest.mark.usefixtures("ada")
+def test_an_administrator_manages_the_server_but_never_obtains_its_signing_key(call):
+    admin = sign_in(call, "grace", is_admin=True)
+    assert admin.can_read(PLAN)
+    assert admin("GET", "/system/users").status_code == 200
+    assert admin("POST", "/invitations", json={"is_for_node": True}).status_code == 403
+    assert admin("POST", "/sync/join", json={}).status_code == 403
+    assert admin("POST", "/auth/keys/admin", json={"user_id": str(ROOT)}).status_code == 403
+
+
+@pytest.mark.usefixtures("ada")
+def test_a_former_administrator_keeps_nothing_of_other_peoples_files(call):
+    admin = sign_in(call, "grace", is_admin=True)
+    link = make_link(admin, PLAN)
+    code = admin.json("POST", "/invitations", json={"person": "ada", "sign_in": True})["code"]
+    call.json("DELETE", "/auth/shares", params={"path": "/", "person": "grace"})
+    assert not admin.can_read(PLAN)
+    assert admin("GET", "/system/users").status_code == 403
+    assert not link_works(call, link)
+    assert call.status("POST", "/console/session", token="", json={"key": code}) == 401
+    assert admin.can_write("/grace/note")
+
+
+def test_revoking_a_lost_laptop_ends_its_links_and_leaves_the_other_devices(call, ada, bob):
+    phone = ada.invite("phone", person="ada", sign_in=True)
+    ada.share("/ada/trip", "bob").raise_for_status()
+    of_laptop, of_phone = make_link(ada, PLAN), make_link(phone, PLAN)
+    assert bob("DELETE", f"/devices/{ada.id}").status_code == 404
+    revoked = phone.json("DELETE", f"/devices/{ada.id}")
+    assert "bob" in str(revoked["kept"])  # a thief may have made this share
+    assert [login.can_read(PLAN) for login in (ada, phone, bob)] == [False, True, True]
+    assert (link_works(call, of_laptop), link_works(call, of_phone)) == (False, True)
+
+
+def test_a_suspended_person_has_no_access_until_reactivated(call, ada):
+    link = make_link(ada, PLAN)
+    [person] = call.json("GET", "/auth/people")["items"]
+    for is_active in (False, True):
+        call.json("PATCH", f"/system/users/{person['user_id']}", json={"is_active": is_active})
+        assert (ada.can_read(PLAN), link_works(call, link)) == (is_active, is_active)
+
+
+def test_a_computer_that_signs_in_again_stays_one_device(call, ada):
+    code = call.json("POST", "/invitations", json={"person": "ada", "sign_in": True})["code"]
+    assert Login(call, code, "laptop", ada.key).id == ada.id
+    assert [device["name"] for device in ada.json("GET", "/devices")["items"]] == ["laptop"]
+
+
+def test_the_record_of_a_login_allows_nothing_by_itself(call):
+    """An older node ignores the field that makes it a login, and applies only its rules."""
+    sign_in(call, "ada", is_admin=True)
+    [login] = (key for key in call.here.node.accounts.all() if key.login)
+    assert login.rules == devices.NO_RIGHTS

@@ -48,6 +48,16 @@ def test_sign_in_sets_an_http_only_cookie(call: NodeClient) -> None:
         "node_id": 7,
         "node_name": None,
         "version": __version__,
+        "person": {
+            "name": None,
+            "login": None,
+            "is_admin": False,
+            "folder": None,
+            "owned": ["/"],
+            "has_password": False,
+            "needs_current_password": False,
+        },
+        "public_url": None,
     }
     name, *attributes = reply.headers["set-cookie"].split("; ")
     assert name.startswith("aeorsync=aeor_r_")

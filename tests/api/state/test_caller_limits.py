@@ -11,14 +11,13 @@ import pytest
 from starlette.requests import ClientDisconnect
 from starlette.types import Message
 
+from aeorsync.api.state.attempts import LinkPasswords, PasswordHasher, RateLimit
 from aeorsync.api.state.caller_limits import (
     MAX_CONCURRENT_WALKS,
     MAX_WALKING_CALLERS,
     MAX_WALKS_PER_CALLER,
     MIN_INLINE_ROWS,
-    LinkPasswords,
     MemoryBudget,
-    RateLimit,
     WalkLimit,
     estimate_parsed_size,
 )
@@ -143,7 +142,7 @@ async def test_guesses_beyond_the_limit_of_a_link_reveal_nothing_about_its_passw
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(passwords, "verify_password", lambda password, stored: password == stored)
-    checker = LinkPasswords()
+    checker = LinkPasswords(PasswordHasher())
 
     async def guess(password: str, address: str, now: float) -> bool | str:
         try:

@@ -7,7 +7,7 @@ from aeorsync.core.hashing import chunk_id
 from tests.support.ports import REFUSING_URL
 
 ANYBODY, TOKEN, SOMEBODY, ROOT, ADMIN = "anybody", "token", "somebody", "root", "admin"
-WRITER = "writer"
+WRITER, PERSON = "writer", "person"
 LET_IN = 0
 """Any status except 401 and 403. The handler's response is tested elsewhere."""
 
@@ -39,7 +39,7 @@ class Row:
     @property
     def is_about_paths(self) -> bool:
         """Whether the required permission is a set of flags for a path."""
-        return self.takes not in {ANYBODY, TOKEN, SOMEBODY, WRITER, ROOT, ADMIN}
+        return self.takes not in {ANYBODY, TOKEN, SOMEBODY, WRITER, PERSON, ROOT, ADMIN}
 
     @property
     def names_a_folder(self) -> bool:
@@ -100,6 +100,17 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("GET", "/auth/keys/users"): [Row("/auth/keys/users", TOKEN)],
     ("DELETE", "/auth/keys/{key_id}"): [Row(f"/auth/keys/{UNKNOWN}", TOKEN, status=404)],
     ("PATCH", "/auth/keys/{key_id}"): [Row(f"/auth/keys/{UNKNOWN}", TOKEN, {"label": "x"}, 404)],
+    # People. `test_people` and `test_passwords` test what their logins may do. A password is
+    # refused here even for a login, because the connection is not encrypted.
+    ("GET", "/auth/person"): [Row("/auth/person", TOKEN)],
+    ("GET", "/auth/people"): [Row("/auth/people", PERSON)],
+    ("GET", "/auth/shares"): [Row("/auth/shares", TOKEN)],
+    ("POST", "/auth/shares"): [
+        Row("/auth/shares", PERSON, {"path": "/none", "person": "ada"}, 404)
+    ],
+    ("DELETE", "/auth/shares"): [Row("/auth/shares?path=/&person=none", PERSON, status=404)],
+    ("POST", "/auth/logins"): [Row("/auth/logins", ANYBODY, {}, 422)],
+    ("PUT", "/auth/password"): [Row("/auth/password", TOKEN, {"password": "x"}, 403)],
     ("GET", "/auth/access"): [Row("/auth/access?path=/{top}/d", "l")],
     ("GET", "/devices"): [Row("/devices", TOKEN)],
     ("DELETE", "/devices/{key_id}"): [Row(f"/devices/{UNKNOWN}", TOKEN, status=404)],
@@ -124,6 +135,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("GET", "/files/{path:path}"): [
         Row(FILE, "r"),
         Row(FILE + "?snapshot=kept", "r"),
+        Row(FILE + "?thumbnail=512", "r", status=415),
         Row(FILE + "?fork=apart", "r"),
         Row("/files/{top}/link", "r"),
         Row(FOLDER, "l"),
@@ -320,6 +332,8 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("GET", "/addresses"): [Row("/addresses", SOMEBODY)],
     ("GET", "/addresses/mapping"): [Row("/addresses/mapping", ADMIN)],
     ("PUT", "/addresses/mapping"): [Row("/addresses/mapping", ADMIN, {"enabled": False})],
+    ("GET", "/addresses/public"): [Row("/addresses/public", ADMIN)],
+    ("PUT", "/addresses/public"): [Row("/addresses/public", ADMIN, {"name": None})],
     ("POST", "/addresses"): [Row("/addresses", ADMIN, {"url": REFUSING_URL}, 400)],
     ("DELETE", "/addresses"): [Row("/addresses?url=127.0.0.1", ADMIN, status=404)],
     ("GET", "/system/authority.pem"): [Row("/system/authority.pem", ANYBODY)],

@@ -51,6 +51,8 @@ RUNNABLE_GROUPS = {
 def unknown(line: str) -> list[str]:
     """Return the words of a command line that the program would refuse."""
     words = line.split()
+    if words[:2] == ["help", "all"]:
+        return words[2:]
     names = (" ".join(words[:length]) for length in (3, 2, 1))
     command = next((COMMANDS[one] for one in names if one in COMMANDS), None)
     if command is None and words[1:] and words[1].startswith("-"):

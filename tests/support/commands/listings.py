@@ -30,13 +30,14 @@ EXPECTED = {
 """Expected part of each listing's output; empty if it only has to print something."""
 NOT_LISTINGS = re.compile(
     # These change something, and need a test that starts from their message.
-    r"(accept|cp|emergency-reset|export|fork|gc|get|import|invite|key|leave|ln|logout|mkdir|move"
-    r"|mv|put|restore|rm|snapshots|start|trigger)\b"
+    r"(accept|add|cp|emergency-reset|export|fork|gc|get|import|invite|key|leave|ln|logout|mkdir|move"
+    r"|mv|password|put|restore|rm|snapshots|start|trigger)\b"
     r"|(login|mount|purge|share|sync)\b(?! (--list|--status|status|--help))"
     r"|(addresses|certificates|cluster|conflicts|devices|keys|peers|policies|private|service"
     r"|users) (?!authority|diff|diverged|list|path|show|status)"
     # This writes test files and uses no server; tests/cli/test_check_system.py runs it.
     r"|check-system\b"
+    r"|help all\b"  # tests/cli/test_main.py runs it
     # These run until they are stopped, open a browser, or need a stopped node.
     r"|(console|desktop|events|shell|top|verify)\b|.*--watch"
 )

@@ -24,14 +24,16 @@ from tests.support.nodes import (
 )
 
 
-def accept(node: NodeProcess, path: str, *keys: str, name: str = "laptop") -> InvitationGrant:
+def accept(
+    node: NodeProcess, path: str | None, *keys: str, name: str = "laptop", **terms: Any
+) -> InvitationGrant:
     """Redeem an invitation by the protocol, since the client presents its keys only over TLS."""
 
     def call(method: str, url: str, token: str, **fields: Any) -> httpx.Response:
         with node.client(token) as client:
             return client.request(method, url, **fields)
 
-    guest = Guest(cast("NodeClient", call), node.post("/invitations", path=path)["code"])
+    guest = Guest(cast("NodeClient", call), node.post("/invitations", path=path, **terms)["code"])
     said = msgspec.json.encode(Invitee(name, is_device=True, device_keys=keys))
     return msgspec.convert(guest.accept_invitation(said), InvitationGrant)
 

@@ -61,6 +61,7 @@ from aeorsync.core.auth import (
     codes,
     delegation,
     fingerprints,
+    people,
     refresh_tokens,
     serials,
     tokens,
@@ -1125,6 +1126,13 @@ PARSERS: Final[tuple[Parser, ...]] = (
         users.UserRecord.from_json,
         [user_record()],
         ("core.auth.users:UserRecord.from_json",),
+        to_json,
+    ),
+    Parser(
+        "password record",
+        people.PasswordRecord.from_json,
+        [people.PasswordRecord("$argon2id$v=19$m=65536,t=2,p=1$c2FsdA$aGFzaA").to_json()],
+        ("core.auth.people:PasswordRecord.from_json",),
         to_json,
     ),
     Parser(

@@ -43,7 +43,7 @@ class Audience:
     """Someone who may see one item, or everything except one item.
 
     Attributes:
-        kind: ``link``, ``guest``, ``denial`` or ``deselection``.
+        kind: ``link``, ``guest``, ``person``, ``denial`` or ``deselection``.
         allowed: The contents that they may ever see.
         present: The contents that the owner saw in the item when sharing it.
     """
@@ -55,7 +55,7 @@ class Audience:
 
     @property
     def is_share(self) -> bool:
-        return self.kind in {"link", "guest"}
+        return self.kind in {"link", "guest", "person"}
 
 
 @dataclass

@@ -3,7 +3,7 @@
 Two laptops act on their own disks and sync when they like, so their work crosses. The console acts
 on a node. A laptop of a released version, if there is one, syncs before and after each action. The
 second node is then of that version too, and this laptop uses it.
-After every change on a node, each link, guest and denied key tries to read everything.
+After every change on a node, each link, guest, person and denied key tries to read everything.
 """
 
 import io
@@ -47,6 +47,7 @@ from tests.tools.product.model import InvariantError
 LENGTH: Final = 30
 FEATURES: Final = (
     *("edit", "create", "rename", "move", "archive", "delete", "link", "guest", "denial"),
+    *("person", "unshare"),
     *("root rename", "restore", "backup", "partition", "lagging node"),
     *("released client", "released node"),
 )
@@ -140,6 +141,7 @@ class _Run:
         for laptop in (*self.laptops.values(), self.cy):
             laptop.consistency = "eventual"
         self.secrets: dict[Audience, str] = {}  # the address of a link, or a key
+        self.people: dict[Audience, str] = {}  # their names
         self.texts: dict[str, str] = {}  # by hash
         self.features: set[str] = set()
         self.is_partitioned = self.was_partitioned = False
@@ -159,7 +161,8 @@ class _Run:
         steps: list[tuple[Callable[[], object], float]] = [
             (self._act, 14),
             (lambda: self._sync(self.rng.choice(list(self.laptops))), 6),
-            (self._share, 5),
+            (self._share, 6),
+            (self._unshare, 0.7),
             (self._settle, 2),
             (self._restore_to_time, 0.8),
             (self._rename_root, 0.4),
@@ -395,6 +398,10 @@ class _Run:
         self._check_audiences()
         deselection = self.model.audiences[0]
         # See the limits in docs/promises.md.
+        if "restore" in self.features:  # unsent work may have stayed under the old path
+            places = directory_items(files).items()
+            inside = tuple(f"{path}/" for path, items in places if deselection.item in items)
+            deselection.allowed |= {files[path] for path in files if not path.startswith(inside)}
         if deselection.item not in self.model.deleted and not self.was_partitioned:
             self.model.check_seen(deselection, self._files("cy").values(), "on its disk")
         self.model.settle(files, withheld)
@@ -419,7 +426,10 @@ class _Run:
     # Sharing
 
     def _share(self) -> None:
-        kind, files = self.rng.choice(["link", "link", "guest", "denial"]), self._files("console")
+        kind, files = (
+            self.rng.choice(["link", "link", "guest", "denial", "person"]),
+            self._files("console"),
+        )
         entries = self._entries(files)
         paths = [path for path in entries if kind != "guest" or path not in files]
         if not paths or len(self.secrets) >= 6:
@@ -433,6 +443,10 @@ class _Run:
             secret = "/s/" + made.json()["url"].rpartition("/")[2]
         elif kind == "guest":
             secret = accept(self.nodes[0], path).key
+        elif kind == "person":
+            name = self.people[audience] = f"person{next(self.numbers)}"
+            secret = accept(self.nodes[0], None, person=name, sign_in=True, has_folder=False).key
+            self._console("POST", "/auth/shares", json={"path": path, "person": name})
         else:
             body = {"rules": [{path: "--------"}, {f"{path}/**": "--------"}, {"**": "-r--l---"}]}
             if self._console("GET", "/blobs/config").json().get("items"):  # as `--deny` does
@@ -443,8 +457,24 @@ class _Run:
         if self.is_partitioned:
             self.excused[audience] = "after a partition"
         self._check_audiences()
-        if kind == "guest":
+        if kind in {"guest", "person"}:
             self.model.check_seen(audience, list(self._history(secret)), "in the history")
+
+    def _unshare(self) -> None:
+        """End a person's share, which must then show nothing on any connected node."""
+        audience = next((audience for audience in self.people if audience in self.secrets), None)
+        if audience is None or self.is_partitioned:
+            return
+        self._log(f"the console stops sharing {audience.item}", "unshare")
+        self._await_nodes()
+        for share in self._console("GET", "/auth/shares").json()["items"]:
+            if share["person"] == self.people[audience]:
+                query = {"path": share["path"], "person": share["person"]}
+                self._console("DELETE", "/auth/shares", params=query)
+        self._await_nodes()
+        if seen := [text for node in self.nodes for text in self._visit(node, audience)]:
+            raise InvariantError("secrecy", "an ended share", f"{audience.item} shows {seen}")
+        del self.secrets[audience]
 
     def _visit(self, node: NodeProcess, audience: Audience) -> list[str]:
         secret = self.secrets[audience]
@@ -477,7 +507,9 @@ class _Run:
     def _is_beyond_released_node(self, audience: Audience) -> bool:
         """Whether a limit of older nodes applies: they suspend nothing, and store no moves."""
         is_uncertain = audience.item in self.model.deleted or audience in self.excused
-        return audience.kind != "link" and (self.has_released_node_moved or is_uncertain)
+        return audience.kind in {"guest", "denial"} and (
+            self.has_released_node_moved or is_uncertain
+        )
 
     def _count_suspensions(self, files: dict[str, str]) -> None:
         """Check that each share of an item that was never deleted still works."""

@@ -1,0 +1,63 @@
+"""A thumbnail is small and upright, has no metadata, and is refused for what is no photo."""
+
+import io
+import random
+
+import pytest
+from PIL import Image
+
+from aeorsync.thumbnails.render import render
+from tests.support.pictures import blank_png
+
+
+def encode(image, kind="JPEG", **options):
+    image.save(encoded := io.BytesIO(), kind, **options)
+    return encoded.getvalue()
+
+
+def decode(data):
+    assert isinstance(data, bytes), data
+    return Image.open(io.BytesIO(data), formats=["JPEG"])
+
+
+@pytest.mark.parametrize("kind", ["JPEG", "PNG", "GIF", "WEBP", "AVIF", "BMP", "HEIF"])
+def test_each_format_is_scaled_down_and_keeps_its_color(kind):
+    thumbnail = decode(render(encode(Image.new("RGB", (1024, 256), "red"), kind), 512))
+    assert thumbnail.size == (512, 128)
+    assert thumbnail.getpixel((9, 9)) == pytest.approx((255, 0, 0), abs=12)
+
+
+def test_a_photo_is_turned_upright_and_loses_its_location_and_comment():
+    exif = Image.Exif()
+    exif[0x112], exif[0x10E], exif[0x8825] = 6, "secret place", {1: "N"}
+    data = render(encode(Image.new("RGB", (60, 40)), exif=exif, comment="secret text"), 512)
+    assert (decode(data).size, dict(decode(data).getexif())) == ((40, 60), {})
+    assert b"secret" not in data
+
+
+def test_transparency_becomes_white():
+    assert decode(render(encode(Image.new("RGBA", (8, 8)), "PNG"), 512)).getpixel((1, 1))[0] > 250
+
+
+def test_an_image_with_too_many_pixels_is_not_decoded():
+    assert render(blank_png(9000), 512) == "it has more than 80 megapixels"
+
+
+@pytest.mark.parametrize("kind", ["TIFF", "EPS", "ICO"])
+def test_other_decoders_are_never_used(kind):
+    assert render(encode(Image.new("RGB", (16, 16)), kind), 512) == "it is not a known image"
+
+
+@pytest.mark.filterwarnings("ignore")
+@pytest.mark.parametrize("kind", ["JPEG", "PNG", "GIF", "WEBP"])
+def test_a_damaged_image_gives_a_thumbnail_or_a_reason(kind):
+    rng, original = (
+        random.Random(1),
+        encode(Image.effect_mandelbrot((32, 32), (-2, -1, 1, 1), 9), kind),
+    )
+    assert isinstance(render(original[: len(original) // 3], 512), str)
+    for _ in range(50):
+        damaged = bytearray(original)
+        damaged[rng.randrange(len(damaged))] = rng.randrange(256)
+        result = render(bytes(damaged), 512)
+        assert isinstance(result, str) or max(decode(result).size) <= 512
