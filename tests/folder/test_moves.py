@@ -82,6 +82,17 @@ def test_an_offline_edit_of_an_archived_file_follows_it(a, b):
     assert visit() == "for Novak"
 
 
+def test_a_new_file_does_not_follow_its_namesake_that_was_renamed_over_another(a, b):
+    create_and_sync(a, b, "invoice", "draft")
+    a.move("invoice", "public")
+    a.sync()
+    visit = create_public_link(a, "public")
+    b.move("invoice", "draft")
+    b.write("invoice", "for Novak")
+    sync(b, a)
+    assert (visit(), a.texts["invoice"]) == ("invoice", "for Novak")
+
+
 def test_edits_on_both_sides_of_a_move_are_a_conflict_that_keeps_the_link(a, b):
     create_and_sync(a, b, "d/f")
     visit = create_public_link(a, "d/f")

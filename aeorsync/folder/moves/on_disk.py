@@ -81,8 +81,11 @@ def _is_same_directory(context: PassContext, old: str, new: str) -> bool:
 
 def find_moved_files(
     context: PassContext, changes: Mapping[str, LocalChange], paths: Collection[str]
-) -> Iterator[tuple[str, str]]:
-    """Yield those of some synced files that have another path on the disk, with that path."""
+) -> Iterator[tuple[str, str | None]]:
+    """Yield those of some synced files that have another path on the disk, with that path.
+
+    The path is None if it is that of another synced file, so that no record can move there.
+    """
     deleted = {
         change.synced.fingerprint.inode: (path, change.synced.fingerprint)
         for path in paths
@@ -90,11 +93,13 @@ def find_moved_files(
     }
     for path, change in changes.items() if deleted else ():
         now = change.fingerprint
-        old = deleted.get(now.inode) if now and now.inode and not change.synced else None
-        if old and changes[old[0]].fingerprint and is_move_to_temporary(old[0], path):
+        old = deleted.get(now.inode) if now and now.inode else None
+        if not (now and old) or old[0] == path:
+            continue
+        if changes[old[0]].fingerprint and is_move_to_temporary(old[0], path):
             continue  # an editor's backup; the file is the one that the editor wrote
-        if now and old and is_same_file(context.root, old=old, new=(path, now)):
-            yield old[0], path
+        if is_same_file(context.root, old=old, new=(path, now)):
+            yield old[0], None if change.synced else path
 
 
 def plan_making_room(context: PassContext, renames: list[Rename]) -> list[Rename]:

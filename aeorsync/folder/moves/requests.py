@@ -49,7 +49,7 @@ def find_outdated_renames(
     return {
         source: target
         for source, target in on_disk.find_moved_files(context, changes, edited)
-        if not (is_temporary(target) or is_in_trash(target))  # a save, or a deletion
+        if target and not (is_temporary(target) or is_in_trash(target))  # a save, or a deletion
     }
 
 
