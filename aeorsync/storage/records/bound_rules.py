@@ -288,6 +288,8 @@ def _is_replaced(item: BoundItem, view: View) -> bool:
         return False  # converting or renewing replaces the item, and only its key opens it
     if live_versions(entry) is None:
         return all(version.created != item.created for version in entry.versions)
+    if items.live_identities(entry) - {item.created, *item.merged}:
+        return True  # unlike a link, a grant also shows the other files of a conflict
     return not _is_present(view, Reference(path, item.created), item.merged)
 
 
@@ -340,6 +342,8 @@ def resume(rules: RuleList, path: TreePath, tree: TreeReader) -> RuleList:
 
     def rebound(item: BoundItem) -> BoundItem:
         new = _item_at(tree, replace(item, created=None))
+        others = items.live_identities(tree.entry(to_key(TreePath(item.path)))) - {new.created}
+        new = replace(new, merged=tuple(sorted(others)))
         # The history between the two items may be that of a third one.
         return replace(new, history_since=max(item.history_since, (new.created or 1) - 1))
 

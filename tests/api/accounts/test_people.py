@@ -4,6 +4,8 @@ import pytest
 
 from aeorsync.core.auth import devices
 from aeorsync.core.auth.tokens import ROOT
+from aeorsync.core.versions import Kind
+from tests.support.api.dav import create_as_other_node
 from tests.support.api.people import Login, sign_in
 from tests.support.api.public_links import CURL
 
@@ -237,3 +239,13 @@ def test_the_record_of_a_login_allows_nothing_by_itself(call):
     sign_in(call, "ada", is_admin=True)
     [login] = (key for key in call.here.node.accounts.all() if key.login)
     assert login.rules == devices.NO_RIGHTS
+
+
+def test_a_shared_file_is_suspended_while_another_file_is_in_conflict_with_it(call, ada, bob):
+    ada.share(PLAN, "bob").raise_for_status()
+    call.here.wait(2000)
+    create_as_other_node(call, PLAN, Kind.FILE)
+    assert not bob.can_read(PLAN)
+    [suspension] = ada.json("GET", "/auth/suspensions")["suspensions"]
+    ada.json("POST", "/auth/suspensions/resume", json={"id": suspension["id"], "path": PLAN})
+    assert bob.can_read(PLAN)
