@@ -215,7 +215,10 @@ class App:
                 error = problems.RequestTimeoutError("the rest of the body did not arrive in time")
             if sender.is_started:
                 raise  # the server drops the connection to signal a truncated body
-            rejection = problems.error_response(error)
+            respond = scope.get("error_response")
+            rejection = (
+                respond(node, error) if node and respond else problems.error_response(error)
+            )
             problems.clear_tracebacks(raised)
             await rejection(scope, receive, sender)
 
@@ -249,6 +252,7 @@ class App:
         if node is None:
             return self._gate.respond(self._find_endpoint(scope))
         match = self._router.find(scope["method"], scope["raw_path"], scope["query_string"])
+        scope["error_response"] = match.endpoint.error_response
         if node.repository.store.is_shared:
             response = await forward_if_needed(node, match.endpoint, scope)
             if response is not None:

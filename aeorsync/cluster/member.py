@@ -210,6 +210,14 @@ class Member:
         await self.guarantees.vote.start_voting_if_ready()
         return removed
 
+    @property
+    def is_joining(self) -> bool:
+        """Whether this node has joined a cluster, and has yet to complete a sync with it."""
+        if not self.guarantees.vote.may_lack_files:
+            return False
+        sources = [peer for peer in self.connections.all.values() if peer.record.pulls]
+        return bool(sources) and all(peer.status.synced_at is None for peer in sources)
+
     async def write_rejection_reason(self) -> str | None:
         """Return why this node rejects client writes; None if it accepts them."""
         if not self.roles.is_fresh:

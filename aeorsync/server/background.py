@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
+from aeorsync.adapters.nextcloud import file_ids
 from aeorsync.api.cluster.device_reports import exchange_with_peers
 from aeorsync.api.operations.jobs import make_task_runner, open_task_queue, publish_placement_event
 from aeorsync.api.state.node import Node
@@ -142,6 +143,7 @@ class BackgroundServices:
 
         def clear_copies() -> None:
             remove_search_index()
+            file_ids.forget_moves(node.repository)
             if node.thumbnails is not None:
                 node.thumbnails.clear()
 

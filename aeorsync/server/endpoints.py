@@ -6,6 +6,7 @@ from aeorsync.adapters import active_debian_sync
 from aeorsync.adapters.aeordb import my_events, share_links
 from aeorsync.adapters.dnsplane import dashboard
 from aeorsync.adapters.harper import operations
+from aeorsync.adapters.nextcloud import routes as nextcloud
 from aeorsync.api.app import API_ENDPOINTS
 from aeorsync.api.console.pages import CONSOLE_PREFIX
 from aeorsync.api.web import openapi
@@ -13,7 +14,7 @@ from aeorsync.api.web.endpoint import Endpoint
 
 _COMPATIBILITY_ROUTES: Final = (
     *(*active_debian_sync.routes, *dashboard.routes, *operations.routes),
-    *(*my_events.routes, *share_links.routes),
+    *(*my_events.routes, *share_links.routes, *nextcloud.ROUTES),
 )
 """Routes for programs that were written for other servers."""
 

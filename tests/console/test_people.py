@@ -161,3 +161,30 @@ def test_the_holder_of_the_root_key_becomes_an_administrator(signed_out: Page, t
 def test_the_addresses_of_earlier_versions_still_work(page: Page, place: str, title: str) -> None:
     navigate(page, place)
     expect(page).to_have_title(re.compile(f"^{title} · "))
+
+
+@pytest.mark.parametrize("person", ["Fay", "Gil"], ids=["all-folders", "one-folder"])
+def test_an_app_is_approved_after_signing_in_and_outlasts_the_browser(
+    signed_out: Page, client: httpx.Client, person: str
+) -> None:
+    page, code = signed_out, code_for(client, person)
+    client.post("/auth/shares", json={"path": "/notes", "person": person}).raise_for_status()
+    flow = client.post("/index.php/login/v2", headers={"user-agent": "<b>Pixel</b>"}).json()
+    page.goto(flow["login"])
+    page.get_by_label("Key or invitation code").fill(code)
+    press(page, "Continue")
+    press(page, "Not now")
+    expect_text(page, "<b>Pixel</b>")
+    if person == "Gil":
+        page.get_by_role("radio", name="One folder").check()
+        press(page, "Gil")
+        expect(page.get_by_role("checkbox")).to_be_hidden()
+    check_member_view(page, f"approve-{person}")
+    press(page, "Approve")
+    expect_text(page, containing("The app is connected."))
+    press(page, "Sign out")
+    expect(page.get_by_label("Key or invitation code")).to_be_visible()
+    result = client.post(flow["poll"]["endpoint"], data={"token": flow["poll"]["token"]}).json()
+    url, login = f"/remote.php/dav/files/{person}/", (person, result["appPassword"])
+    listing = client.request("PROPFIND", url, auth=login, headers={"depth": "1"}).text
+    assert (f"{url}{person}/" in listing, f"{url}notes/" in listing) == (True, person == "Fay")

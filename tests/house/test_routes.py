@@ -8,7 +8,7 @@ from aeorsync.api.web.router import Router
 from aeorsync.desktop.page.forwarding import is_forwarded
 from aeorsync.errors import AeorError
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.support.api.access_matrix import ROWS
+from tests.support.api.access_matrix import APP_FILES, APP_UPLOADS, ROWS
 from tests.support.api.fork_requests import CHANGES, READS
 
 
@@ -32,6 +32,11 @@ def test_routes_are_unique_declare_only_our_errors_and_few_are_public() -> None:
         "/invitations/{number}/take",
         "/openapi.json",
         "/s/{path:path}",
+        "/status.php",
+        "/index.php/204",
+        "/index.php/login/v2",
+        "/index.php/login/v2/poll",
+        "/ocs/{version}/cloud/capabilities",
     }
 
 
@@ -59,6 +64,9 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     others -= {"PUT /blobs/chunks/{hash}", "DELETE /console/session", "PUT /addresses/mapping"}
     others -= {"PUT /addresses/public", "PUT /auth/password"}
     others -= {"OPTIONS /dav/{path:path}", "PROPFIND /dav/{path:path}"}
+    others -= {f"PROPFIND {APP_FILES}", "SEARCH /remote.php/dav"}
+    others -= {f"{method} {APP_UPLOADS}" for method in ("MKCOL", "PUT", "PROPFIND", "DELETE")}
+    others -= {"POST /index.php/login/v2", "POST /index.php/login/v2/poll"}
     others -= {"POST /s/{path:path}"}  # a password, or the address of a download
     assert others == {f"POST {path}" for path in known}
 

@@ -28,8 +28,10 @@ from tests.api.access_harness import STRANGERS, AccessHarness, Caller
 from tests.support.api.access_matrix import (
     ADMIN,
     ANYBODY,
+    APP_FILES,
     DAV,
     LET_IN,
+    OTHER_PROTOCOLS,
     PERSON,
     ROWS,
     SOMEBODY,
@@ -106,13 +108,20 @@ def test_every_caller_gets_the_status_that_its_permissions_imply(
         status = expected(caller, row, top, in_sync=path.startswith("/sync/"))
         got = reply.status_code
         is_right = got == status if status != LET_IN else got not in {401, 403}
-        if status == 404 and path == DAV and top == "open" and set(caller.flags or "-") != {"-"}:
+        if (
+            status == 404
+            and path in {DAV, APP_FILES}
+            and top == "open"
+            and set(caller.flags or "-") != {"-"}
+        ):
             is_right = got in {403, 404}
         if not is_right:
             wrong.append(f"{caller.name}: {got} instead of {status}: {reply.text[:120]}")
         if got in {401, 403, 404} and desk.state() != before:
             wrong.append(f"{caller.name}: refused, and yet something changed")
-        if got >= 400 and method != "HEAD":
+        if got >= 400 and method != "HEAD" and path.split("/")[1] in OTHER_PROTOCOLS - {"dav"}:
+            assert "<s:message>" in reply.text or path.endswith("/poll")
+        elif got >= 400 and method != "HEAD":
             problem = reply.json()
             assert set(problem) >= {"error", "code"}
     assert wrong == []

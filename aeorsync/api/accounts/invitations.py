@@ -352,6 +352,14 @@ async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
     return admission.record
 
 
+async def add_device(call: Call, path: str, name: str) -> Admission:
+    """Create a device that has the caller's access to one folder, without showing a code."""
+    terms = await _folder_terms(call, InvitationRequest(path=path), None)
+    invitation = call.node.invitations.create(terms, call.node.wall.monotonic())
+    guest = Invitee(name, is_device=True)
+    return await admit_guest(call.node, invitation, guest, Machine(name), randomness.token_hex(16))
+
+
 async def admit_guest(
     node: Node, found: Invitation, guest: Invitee, machine: Machine, by: str
 ) -> Admission:

@@ -8,7 +8,7 @@ locks.
 The size of a row is bounded: each property appears once, and the number of locks is limited.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Final
@@ -18,13 +18,21 @@ from aeorsync.api.dav.clients import is_windows_client
 from aeorsync.api.dav.dead_properties import DeadProperties, Properties
 from aeorsync.api.dav.locks import Lock, Locks
 from aeorsync.api.dav.resources import Resource, dav_etag, format_href
-from aeorsync.api.dav.xml_documents import DAV, format_element, format_propstat, parse_document
+from aeorsync.api.dav.xml_documents import (
+    DAV,
+    MEDIA_TYPE,
+    XML_DECLARATION,
+    format_element,
+    format_propstat,
+    parse_document,
+)
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.restore_marker import effective_mtime_s
 from aeorsync.core.times import utc_datetime
 from aeorsync.errors import BadRequestError
+from aeorsync.storage.tree.views import View
 from aeorsync.wire.dates import format_date
 from aeorsync.wire.limits import KIB
 
@@ -59,6 +67,13 @@ class PropfindRequest:
     wants_values: bool = True  # whether it wants values, not only names
 
     @classmethod
+    def of_names(cls, names: Sequence[str]) -> "PropfindRequest":
+        """Return the request for some properties, or for the default ones if there are none."""
+        if sum(map(len, names)) > _MAX_NAMES_LENGTH:
+            raise BadRequestError("the body requests too many properties")
+        return cls(tuple(dict.fromkeys(names)), is_allprop=not names)
+
+    @classmethod
     def parse(cls, body: bytes) -> "PropfindRequest":
         """Read the body of a PROPFIND."""
         if not body.strip():
@@ -80,6 +95,10 @@ class PropfindRequest:
 
 class PropertySerializer:
     """Serializes the rows of one response, loading locks and dead properties lazily."""
+
+    media_type = MEDIA_TYPE
+    document_start = f'{XML_DECLARATION}<D:multistatus xmlns:D="DAV:">'
+    document_end = "</D:multistatus>"
 
     def __init__(self, call: Call, request: PropfindRequest) -> None:
         self._node = call.node
@@ -103,8 +122,11 @@ class PropertySerializer:
             EXECUTABLE: _executable_flag,
         }
 
-    def serialize_row(self, resource: Resource, path: TreePath, *, is_member: bool = False) -> str:
+    def serialize_row(
+        self, view: View, resource: Resource, path: TreePath, *, is_member: bool = False
+    ) -> str:
         """Return the row for a requested path, or for a member of the listed folder."""
+        del view
         request = self._request
         dead = self._dead_properties_of(resource)
         found: Properties = {}

@@ -6,9 +6,9 @@ properties. Only the first page is read immediately. Each later page queues for 
 (`WalkLimit`). A slow client holds neither a slot nor a thread.
 """
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from typing import Final
+from typing import Final, Protocol
 
 from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
@@ -23,6 +23,7 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.paths import TreePath
 from aeorsync.runtime.blocking import raise_if_cancelled
+from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB
 
 MAX_BODY: Final = 256 * KIB
@@ -35,11 +36,26 @@ _PAGES_IN_MEMORY: Final = 4
 _STREAM_MEMORY: Final = _PAGES_IN_MEMORY * _PAGE_BYTES
 
 
-async def respond(call: Call) -> Response:
+class Serializer(Protocol):
+    """Writes the document of one response. Blocking."""
+
+    media_type: str
+    document_start: str
+    document_end: str
+
+    def serialize_row(
+        self, view: View, resource: Resource, path: TreePath, *, is_member: bool = False
+    ) -> str:
+        """Return the row for a requested path, or for a member of the listed folder."""
+
+
+async def respond(
+    call: Call, make_serializer: Callable[[Call, PropfindRequest], Serializer] = PropertySerializer
+) -> Response:
     """Return the response to a PROPFIND; a long one is streamed."""
     depth = read_depth_header(call)
     request = await xml_documents.read_body(call, MAX_BODY, PropfindRequest.parse)
-    listing = _PropfindListing(call, PropertySerializer(call, request), depth)
+    listing = _PropfindListing(call, make_serializer(call, request), depth)
     start = await run_path_lookups(call, listing.first_page)
     call.memory.reserve(len(start))
     if not listing.is_complete:
@@ -48,7 +64,7 @@ async def respond(call: Call) -> Response:
         call.memory.reserve(len(page))
         start += page
     if listing.is_complete:
-        return Response(start, 207, media_type=xml_documents.MEDIA_TYPE)
+        return Response(start, 207, media_type=listing.media_type)
     call.memory.reserve(_STREAM_MEMORY)
     return _StreamedListing(call, start, listing)
 
@@ -56,10 +72,11 @@ async def respond(call: Call) -> Response:
 class _PropfindListing:
     """Serializes the pages of one response. Blocking."""
 
-    def __init__(self, call: Call, serializer: PropertySerializer, depth: int | None) -> None:
+    def __init__(self, call: Call, serializer: Serializer, depth: int | None) -> None:
         """List ``depth`` levels below the path of the request; None means all levels."""
         self._call = call
         self._serializer = serializer
+        self.media_type = serializer.media_type
         self._depth = depth
         self._requested = parse_dav_path(call.raw_path)
         self._folder = self._requested  # where its content is, once the first page was read
@@ -75,12 +92,12 @@ class _PropfindListing:
             copy = find_conflict_copy(node, view, path, access)
             top = resources.resource_at(view, path, access) if copy is None else copy.resource
             link = resources.find_symlink_ancestor(view, self._requested, access)
-        if top is None:
-            raise not_found_error(self._requested)
+            if top is None:
+                raise not_found_error(self._requested)
+            row = self._serializer.serialize_row(view, top, self._requested)
         self._folder = top.content_path
         self._is_behind_symlink = link is not None or top.content_path != top.path
-        row = self._serializer.serialize_row(top, self._requested)
-        start = f'{xml_documents.XML_DECLARATION}<D:multistatus xmlns:D="DAV:">{row}'.encode()
+        start = (self._serializer.document_start + row).encode()
         if self._depth == 0 or not top.is_folder:
             return start + self._finish_document()
         with node.limits.walks.inline_row_limit(
@@ -106,19 +123,21 @@ class _PropfindListing:
                     resource, is_behind_symlink=self._is_behind_symlink
                 ):
                     for one in with_conflict_copies(self._call.node, view, resource, access):
-                        page += self._serialize_member(one)
+                        page += self._serialize_member(view, one)
                 if count >= max_rows or len(page) >= max_bytes:
                     return bytes(page)
         return bytes(page) + self._finish_document()
 
-    def _serialize_member(self, resource: Resource) -> bytes:
+    def _serialize_member(self, view: View, resource: Resource) -> bytes:
         # Entries behind a symlink are shown under the path by which the client reached them.
         shown = self._requested.rstrip("/") + resource.path[len(self._folder.rstrip("/")) :]
-        return self._serializer.serialize_row(resource, TreePath(shown), is_member=True).encode()
+        return self._serializer.serialize_row(
+            view, resource, TreePath(shown), is_member=True
+        ).encode()
 
     def _finish_document(self) -> bytes:
         self.is_complete = True
-        return b"</D:multistatus>"
+        return self._serializer.document_end.encode()
 
 
 class _StreamedListing(Response):
@@ -133,7 +152,7 @@ class _StreamedListing(Response):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send all pages."""
         async with aclosing(self._pages()) as pages:
-            response = StreamingResponse(pages, 207, media_type=xml_documents.MEDIA_TYPE)
+            response = StreamingResponse(pages, 207, media_type=self._listing.media_type)
             await response(scope, receive, send)
 
     async def _pages(self) -> AsyncGenerator[bytes, None]:

@@ -373,7 +373,7 @@ def _bearer_token(scope: Scope, *, in_query: bool) -> str | None:
         if kind.lower() == b"bearer" and text:
             return text.strip().decode("latin-1")
         if kind.lower() == b"basic":
-            if scope["raw_path"].startswith(credentials.DAV_PREFIX):
+            if scope["raw_path"].startswith(credentials.DAV_PREFIXES):
                 credentials.reject_active_content(scope)
             else:
                 credentials.require_same_origin(scope, or_program=True)

@@ -49,6 +49,8 @@ _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 DAV_PREFIX: Final = b"/dav/"
 """The prefix of WebDAV paths."""
+DAV_PREFIXES: Final = (DAV_PREFIX, b"/remote.php/")
+"""That prefix, and the one under which `adapters.nextcloud` presents the same operations."""
 _BEARER_CHALLENGE: Final = (b"www-authenticate", b"Bearer")
 _BASIC_CHALLENGE: Final = (b"www-authenticate", b'Basic realm="aeorsync"')
 _BROWSER_AGENT_PREFIX: Final = b"mozilla/"
@@ -209,7 +211,7 @@ def read_password(credentials: bytes) -> str:
 
 def auth_challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
     """Return the ``WWW-Authenticate`` headers for a 401 response."""
-    if scope["raw_path"].startswith(DAV_PREFIX):
+    if scope["raw_path"].startswith(DAV_PREFIXES):
         return [_BASIC_CHALLENGE]
     agents = [value for name, value in scope["headers"] if name == b"user-agent"]
     is_browser = any(agent.lower().startswith(_BROWSER_AGENT_PREFIX) for agent in agents)

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Any, Protocol, TypeVar
 from uuid import UUID
 
 from starlette.types import Scope
@@ -218,6 +218,14 @@ class Node:
     seen_hosts: set[str] = field(default_factory=set)
     leader: LeaderTracker = field(default_factory=LeaderTracker)
     forwarder: Forwarder = field(default_factory=Forwarder)  # forwards requests to the leader
+    _adapter_states: dict[object, Any] = field(default_factory=dict)
+
+    def adapter_state(self, kind: Callable[[], T]) -> T:
+        """Return this node's only instance of a class that an adapter defines. Thread-safe."""
+        if kind not in self._adapter_states:
+            self._adapter_states.setdefault(kind, kind())
+        state: T = self._adapter_states[kind]
+        return state
 
     @property
     def is_current_tree(self) -> bool:

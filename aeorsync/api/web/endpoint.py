@@ -242,6 +242,7 @@ class Json(Response, Generic[T_co]):
 
 
 Handler = Callable[[Call], Awaitable[Response]]
+ErrorFormat = Callable[[Node, Exception], Response]
 HandlerT = TypeVar("HandlerT", bound=Handler)
 
 
@@ -282,6 +283,8 @@ class Endpoint:
     is_local: bool = False  # whether its changes stay on this node and are not replicated
     # Whether the OpenAPI document includes it. OpenAPI does not support WebDAV methods.
     is_in_openapi: bool = True
+    # Builds the responses to errors, for clients that do not read those of this API.
+    error_response: ErrorFormat | None = None
     # Lowercase names of the headers in ``parameters``.
     declared_headers: frozenset[bytes] = field(init=False)
     # Lowercase names of the headers that are passed to the handler.
@@ -330,6 +333,7 @@ class EndpointOptions(TypedDict, total=False):
     required_parameter: str
     is_local: bool
     is_in_openapi: bool
+    error_response: ErrorFormat
 
 
 class Routes(list[Endpoint]):

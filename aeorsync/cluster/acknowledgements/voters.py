@@ -337,6 +337,11 @@ class OwnVote:
         self._pulled_from: set[int] = set()
         self._lock = asyncio.Lock()
 
+    @property
+    def may_lack_files(self) -> bool:
+        """Whether this node has joined or was restored, and may not have caught up."""
+        return not (self._votes or self._has_crashed)
+
     async def is_voting(self) -> bool:
         """Return whether this node votes."""
         if self._votes is None:

@@ -48,6 +48,8 @@ from aeorsync.storage.store.tables import insert_locations, write_local_record
 NON_VOTING_REASON: Final = LocalRecord("votes", "joining", RAW)
 """The local record of why a node does not vote yet: `CRASHED` or any other value."""
 CRASHED: Final = b"crashed"
+COPY_MARK: Final = LocalRecord("life", "copy", RAW)
+"""The local record of a random value that changes when a data folder turns out to be a copy."""
 _FILE: Final = "opened"
 _NUMBER: Final = slice(68, 72)
 """Where SQLite keeps ``application_id``."""
@@ -80,6 +82,7 @@ def record_open(store: LocalRecordStore, folder: Path) -> None:
         _create_marker(marker)
     if before.file != now.file:
         NON_VOTING_REASON.write(store, b"copied")
+        COPY_MARK.write(store, randomness.token_bytes(16))
     elif (
         not before.is_closed and before.boot != now.boot and NON_VOTING_REASON.read(store) is None
     ):

@@ -120,7 +120,8 @@ def test_body_is_rejected_on_routes_that_take_none(desk: AccessHarness) -> None:
         status, text = send_rejected(
             desk, row.method, valid_request(row.method, row.path)[0], {"dry_run": True}
         )
-        assert (status, "INVALID_FIELD" in text) == (422, True), (row.method, row.path)
+        code = "<s:message>" if row.error_response else "INVALID_FIELD"
+        assert (status, code in text) == (422, True), (row.method, row.path)
         assert "takes no body" in text, (row.method, row.path)
 
 

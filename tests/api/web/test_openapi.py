@@ -11,6 +11,7 @@ from aeorsync.api.app import App
 from aeorsync.api.web.endpoint import Call, Endpoint, Parameter, json_response
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.server.endpoints import ENDPOINTS
+from tests.support.api.access_matrix import OTHER_PROTOCOLS
 from tests.support.api.nodes import NodeClient
 
 
@@ -24,7 +25,8 @@ def test_the_document_lists_every_endpoint(document: Any) -> None:
     told = {(way.upper(), path) for path, ways in document["paths"].items() for way in ways}
     described = [row for row in ENDPOINTS if row.is_in_openapi]
     assert told == {(row.method, row.path.replace(":path}", "}")) for row in described}
-    assert {row.path for row in ENDPOINTS if not row.is_in_openapi} == {"/dav/{path:path}"}
+    others = {row.path.split("/")[1] for row in ENDPOINTS if not row.is_in_openapi}
+    assert others == OTHER_PROTOCOLS
 
 
 def test_every_reference_resolves_and_schema_names_are_identifiers(document: Any) -> None:

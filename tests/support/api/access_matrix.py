@@ -1,6 +1,6 @@
 """Lists every route with a sample request and who may call it."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from aeorsync.core.hashing import chunk_id
@@ -50,6 +50,11 @@ class Row:
 UNKNOWN = "660e8400-e29b-41d4-a716-446655440000"
 FILE, FOLDER, NEW = "/files/{top}/a.txt", "/files/{top}/d/", "/files/{top}/new"
 DAV = "/dav/{path:path}"
+APP_FILES, APP_UPLOADS = (f"/remote.php/dav/{name}/{{path:path}}" for name in ("files", "uploads"))
+OTHER_PROTOCOLS = {"dav", "status.php", "index.php", "remote.php", "ocs"}
+"""The first names of the routes that have specifications of their own."""
+SEARCH = b"""<searchrequest xmlns="DAV:"><basicsearch><from><scope><href>/files/me</href></scope>
+</from></basicsearch></searchrequest>"""
 LOCK = b"""<lockinfo xmlns="DAV:"><lockscope><shared/></lockscope><locktype><write/></locktype>
 </lockinfo>"""
 LINK = {"public_link": {"path": "/{top}/a.txt"}}
@@ -205,6 +210,36 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ],
     ("LOCK", DAV): [Row("/dav/{top}/b", "u", data=LOCK)],
     ("UNLOCK", DAV): [Row("/dav/", TOKEN, status=409, fields={"lock-token": "<urn:x>"})],
+    # The Nextcloud apps. Their files have the rows of WebDAV; see below.
+    ("GET", "/status.php"): [Row("/status.php", ANYBODY)],
+    ("GET", "/index.php/204"): [Row("/index.php/204", ANYBODY, status=204)],
+    ("HEAD", "/remote.php/dav"): [Row("/remote.php/dav", TOKEN)],
+    ("GET", "/ocs/{version}/cloud/capabilities"): [Row("/ocs/v1.php/cloud/capabilities", ANYBODY)],
+    ("GET", "/ocs/{version}/cloud/user"): [Row("/ocs/v1.php/cloud/user", TOKEN)],
+    ("DELETE", "/ocs/{version}/core/apppassword"): [
+        Row("/ocs/v2.php/core/apppassword", TOKEN, status=403)  # no caller here is an app
+    ],
+    ("POST", "/index.php/login/v2"): [Row("/index.php/login/v2", ANYBODY, status=LET_IN)],
+    ("POST", "/index.php/login/v2/poll"): [Row("/index.php/login/v2/poll", ANYBODY, status=404)],
+    ("GET", "/auth/app-logins/{secret}"): [Row("/auth/app-logins/none", TOKEN, status=404)],
+    ("POST", "/auth/app-logins/{secret}"): [Row("/auth/app-logins/none", TOKEN, {}, 404)],
+    **{
+        (method, APP_UPLOADS): [Row(f"/remote.php/dav/uploads/me/{name}", WRITER, status=status)]
+        for method, name, status in (
+            ("MKCOL", "new", LET_IN),
+            ("PUT", "none/1", LET_IN),
+            ("PROPFIND", "none", 404),
+            ("DELETE", "none", 404),
+            ("MOVE", "none/.file", 400),
+        )
+    },
+    ("GET", "/index.php/core/preview"): [
+        Row("/index.php/core/preview?fileId=1", TOKEN, status=404)
+    ],
+    ("GET", "/index.php/apps/files/api/v1/thumbnail/{path:path}"): [
+        Row("/index.php/apps/files/api/v1/thumbnail/9/9/{top}/a.txt", "r", status=415)
+    ],
+    ("SEARCH", "/remote.php/dav"): [Row("/remote.php/dav", TOKEN, status=207, data=SEARCH)],
     # Links
     ("PUT", "/links/{path:path}"): [
         Row("/links/{top}/link", "u", {"target": "b"}, 201),
@@ -395,6 +430,20 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("DELETE", "/system/cron/{id}"): [Row("/system/cron/x", ROOT, status=LET_IN)],
     ("GET", "/system/lifecycle"): [Row("/system/lifecycle", ROOT)],
     ("PUT", "/system/lifecycle"): [Row("/system/lifecycle", ROOT, {}, LET_IN)],
+}
+
+
+def _for_apps(row: Row) -> Row:
+    """Return a row of WebDAV for its second presentation."""
+    prefix = "/remote.php/dav/files/me"
+    fields = {name: text.replace("/dav", prefix) for name, text in row.fields.items()}
+    return replace(row, url=row.url.replace("/dav", prefix), fields=fields)
+
+
+ROWS |= {
+    (method, APP_FILES): list(map(_for_apps, rows))
+    for (method, path), rows in ROWS.items()
+    if path == DAV and method not in {"OPTIONS", "LOCK", "UNLOCK"}
 }
 
 

@@ -126,6 +126,7 @@ class StandaloneMember:
     """A fake cluster member for tests that need no cluster."""
 
     node_id = 7
+    is_joining = False
     snapshot_trees = FakeSnapshotTrees()
     confirmations = FakeConfirmations()
     rebalancer = SimpleNamespace(moves=NO_MOVES)

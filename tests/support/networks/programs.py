@@ -21,6 +21,7 @@ _INSTALL_COMMANDS: Final = {
     "caddy": "scripts/install --proxies",
     "curl": "apt-get install curl",
     "ip": "apt-get install iproute2",
+    "nextcloudcmd": "apt-get install nextcloud-desktop-cmd",
     "nsenter": "apt-get install util-linux",
     "unshare": "apt-get install util-linux",
 }

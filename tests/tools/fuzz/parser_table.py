@@ -21,6 +21,7 @@ from aeorsync.adapters.aeordb import states
 from aeorsync.adapters.aeordb.cycle import _parse_path as parse_foreign_path
 from aeorsync.adapters.dnsplane import messages as dns_messages
 from aeorsync.adapters.dnsplane import records as dns_records
+from aeorsync.adapters.nextcloud.photos import parse_search
 from aeorsync.api import events
 from aeorsync.api.cluster import diff, peers
 from aeorsync.api.cluster.device_reports import parse_exchange_reply
@@ -124,6 +125,7 @@ from aeorsync.wire import peers as wire_terms
 from aeorsync.wire import push as wire_offers
 from aeorsync.wire import tree_nodes as wire_nodes
 from tests.search.samples import read_sample
+from tests.support.api.apps import SEARCH_OF_PHOTOS
 from tests.tools.fuzz.parsers import Parser
 
 SECRET: Final = bytes(range(32))
@@ -1127,6 +1129,12 @@ PARSERS: Final[tuple[Parser, ...]] = (
         [user_record()],
         ("core.auth.users:UserRecord.from_json",),
         to_json,
+    ),
+    Parser(
+        "search of an app",
+        parse_search,
+        [SEARCH_OF_PHOTOS],
+        ("adapters.nextcloud.photos:parse_search",),
     ),
     Parser(
         "password record",

@@ -30,7 +30,7 @@ from aeorsync.server.endpoints import ENDPOINTS
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.tree.views import PinnedViews
 from tests.api.access_harness import STRANGERS, AccessHarness, Caller, callers
-from tests.support.api.access_matrix import DAV, ROWS, fill
+from tests.support.api.access_matrix import OTHER_PROTOCOLS, ROWS, fill
 from tests.support.api.nodes import RunningNode, running
 from tests.support.versionless import versionless_peers
 from tests.tools.requests.strangers import Judge, Maker, Request, may_succeed
@@ -212,7 +212,7 @@ class Walk:
         WebDAV has a specification of its own, and methods that the document cannot hold.
         """
         for (method, path), rows in ROWS.items():
-            for row in () if path == DAV else rows:
+            for row in () if path.split("/")[1] in OTHER_PROTOCOLS else rows:
                 top = self._chance.choice(["open", "secret"])
                 body = row.data or None
                 fields = dict(row.fields)

@@ -34,6 +34,7 @@ export const PAGES = {
   conflicts: { section: "activity", load: () => import("./conflicts/page.js") },
   sharing: { section: "sharing", load: () => import("./sharing/page.js") },
   devices: { section: "devices", load: () => import("./devices/page.js") },
+  approve: { section: "devices", load: () => import("./devices/approve.js") },
   settings: { section: "settings", tab: t`General`, load: () => import("./settings/page.js") },
   keys: { section: "settings", tab: t`API keys`, isAllowed: () => !isMember(), load: () => import("./access/page.js") },
   server: { section: "server", tab: t`Overview`, isAllowed: isAdministrator, load: () => import("./overview.js") },

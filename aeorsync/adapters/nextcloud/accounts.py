@@ -1,0 +1,107 @@
+"""What the apps ask before they sync: the server, its capabilities and the user."""
+
+import re
+from typing import Final
+
+from starlette.responses import Response
+
+from aeorsync.adapters.nextcloud.calls import OPEN_ROUTE_OPTIONS, ROUTE_OPTIONS
+from aeorsync.api.accounts.keys import commit_revocation
+from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes, json_response
+from aeorsync.api.web.problems import RouteError
+from aeorsync.errors import DeniedError
+from aeorsync.runtime import blocking
+
+_MAJOR_VERSION: Final = 32
+"""The Android app warns of servers that it considers outdated, so this must rise over time."""
+_VERSION: Final = f"{_MAJOR_VERSION}.0.0"
+_SUCCESS_CODES: Final = {"v1.php": 100, "v2.php": 200}
+_UNLIMITED: Final = -3
+_PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
+# Android rejects a section that lacks a field which it expects.
+_CAPABILITIES: Final = {
+    "core": {"pollinterval": 30},
+    "dav": {"chunking": "1.0"},
+    "files": {"bigfilechunking": True, "undelete": False, "versioning": False},
+    "files_sharing": {"api_enabled": False, "resharing": False},
+    "checksums": {"supportedTypes": ["SHA1"], "preferredUploadType": "SHA1"},
+    "uploadConflictFiles": True,  # or else one side of a conflict stays on one computer
+}
+
+routes = Routes()
+
+
+def _success_code(call: Call) -> int:
+    code = _SUCCESS_CODES.get(call.request.scope["path_params"]["version"])
+    if code is None:
+        raise RouteError("no such endpoint")
+    return code
+
+
+def _ocs_response(call: Call, data: object) -> Response:
+    meta = {"status": "ok", "statuscode": _success_code(call), "message": "OK"}
+    return json_response({"ocs": {"meta": meta, "data": data}})
+
+
+def names_of(node: Node, caller: Caller) -> tuple[str, str]:
+    """Return an id of a caller's user that needs no escaping in a URL, and the name. Blocking."""
+    user = node.accounts.users.get(caller.user)
+    name = "root" if user is None else user.username
+    return name if _PLAIN_NAME.fullmatch(name) else caller.user.hex, name
+
+
+@routes.add("GET", "/status.php", **OPEN_ROUTE_OPTIONS)
+async def show_status(_call: Call) -> Response:
+    """Tell an app that it has found a server."""
+    state = {"installed": True, "maintenance": False, "needsDbUpgrade": False}
+    version = {"version": f"{_VERSION}.0", "versionstring": _VERSION, "edition": ""}
+    return json_response({**state, **version, "productname": "aeorsync"})
+
+
+@routes.add("GET", "/index.php/204", **OPEN_ROUTE_OPTIONS, status=204)
+async def confirm_connection(_call: Call) -> Response:
+    """Tell the Android app that no captive portal is in the way."""
+    return Response(status_code=204)
+
+
+@routes.add("HEAD", "/remote.php/dav", **ROUTE_OPTIONS)
+async def confirm_login(_call: Call) -> Response:
+    """Tell the Android app how to authenticate."""
+    return Response()
+
+
+@routes.add("GET", "/ocs/{version}/cloud/capabilities", **OPEN_ROUTE_OPTIONS)
+async def list_capabilities(call: Call) -> Response:
+    """List the features that an app may use."""
+    version = {"major": _MAJOR_VERSION, "minor": 0, "micro": 0, "string": _VERSION, "edition": ""}
+    return _ocs_response(call, {"version": version, "capabilities": _CAPABILITIES})
+
+
+@routes.add("GET", "/ocs/{version}/cloud/user", **ROUTE_OPTIONS)
+async def show_user(call: Call) -> Response:
+    """Describe the user of the caller's key."""
+    user_id, name = await blocking.run(names_of, call.node, call.caller)
+    quota = {
+        "quota": _UNLIMITED,
+        "free": _UNLIMITED,
+        "total": _UNLIMITED,
+        "used": 0,
+        "relative": 0,
+    }
+    names = {"id": user_id, "display-name": name, "displayname": name}
+    return _ocs_response(call, {**names, "enabled": True, "quota": quota})
+
+
+@routes.add(
+    "DELETE", "/ocs/{version}/core/apppassword", **ROUTE_OPTIONS, parameters=(IDEMPOTENCY_KEY,)
+)
+async def revoke_app(call: Call) -> Response:
+    """Revoke the caller's key, as an app does when its account is removed."""
+    key_id, response = call.caller.key_id, _ocs_response(call, [])
+    key = None if key_id is None else await blocking.run(call.node.accounts.by_id, key_id)
+    # Someone may have entered a key that other programs use too, such as the root key.
+    if key is None or not key.is_device or key.login == "person":
+        raise DeniedError("this key was not made for an app, so it stays valid")
+    await commit_revocation(call, key.key_id, with_descendants=True)
+    return response

@@ -1,0 +1,128 @@
+"""Translates the requests of these clients into calls of `api.dav`, and errors back."""
+
+import re
+from collections.abc import Mapping
+from typing import Final, TypedDict
+from urllib.parse import quote
+from xml.sax.saxutils import escape
+
+from msgspec.structs import replace
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import Message, Receive
+
+from aeorsync.api.dav.xml_documents import XML_DECLARATION
+from aeorsync.api.request.credentials import DAV_PREFIX
+from aeorsync.api.state.node import Node
+from aeorsync.api.web import problems
+from aeorsync.api.web.endpoint import Access, Call, ErrorFormat
+from aeorsync.core.paths import TreePath
+from aeorsync.errors import AeorError, BadRequestError, UnauthorizedError, UnavailableError
+
+FILES_PREFIX: Final = "/remote.php/dav/files/"
+XML_MEDIA_TYPE: Final = "application/xml; charset=utf-8"
+_FILES_URL: Final = re.compile(rb"(^|<)(?:https?://[^/<>]*)?/remote\.php/dav/files/[^/<>]*/?")
+_NOT_IN_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
+
+
+def xml_text(text: str) -> str:
+    """Return text as the content of an element."""
+    return escape(_NOT_IN_XML.sub("\ufffd", text))
+
+
+def _joining_error() -> UnavailableError:
+    return UnavailableError("this server is still copying the files from the others; try again")
+
+
+def require_complete_tree(node: Node) -> None:
+    """Refuse a request while the node lacks files and keys that its cluster has."""
+    if node.member.is_joining:
+        raise _joining_error()
+
+
+def error_response(node: Node, error: Exception) -> Response:
+    """Return an error as XML, whose message the clients display."""
+    if isinstance(error, UnauthorizedError) and node.member.is_joining:
+        error = _joining_error()  # the iOS app would remove its account
+    plain = problems.error_response(error)
+    message = error.message if isinstance(error, AeorError) else "see the log of the server"
+    body = (
+        f'{XML_DECLARATION}<d:error xmlns:d="DAV:" xmlns:s="http://sabredav.org/ns">'
+        f"<s:message>{xml_text(message)}</s:message></d:error>"
+    )
+    headers = {name: text for name, text in plain.headers.items() if name != "content-length"}
+    return Response(body, plain.status_code, headers | {"content-type": XML_MEDIA_TYPE})
+
+
+class _RouteOptions(TypedDict):
+    access: Access
+    ignores_unknown_parameters: bool
+    is_in_openapi: bool
+    error_response: ErrorFormat
+
+
+ROUTE_OPTIONS: Final[_RouteOptions] = {
+    "access": Access.USER,
+    "ignores_unknown_parameters": True,
+    "is_in_openapi": False,
+    "error_response": error_response,
+}
+OPEN_ROUTE_OPTIONS: Final[_RouteOptions] = {**ROUTE_OPTIONS, "access": Access.OPEN}
+
+
+def _split_user(call: Call) -> tuple[bytes, bytes]:
+    """Return the user in a URL, which is only repeated, and the rest. Neither is decoded."""
+    scope = call.request.scope
+    user, _, rest = scope["raw_path"][len(scope["path_prefix"]) :].partition(b"/")
+    return user, rest
+
+
+def href_prefix(call: Call) -> str:
+    """Return the URL of a request up to its user, without a final slash."""
+    user, _ = _split_user(call)
+    return quote(call.request.scope["path_prefix"] + user, safe="/%@")
+
+
+def _to_dav_address(name: bytes, value: bytes) -> bytes:
+    if name not in {b"destination", b"if"}:
+        return value
+    translated, count = _FILES_URL.subn(rb"\1" + DAV_PREFIX, value.strip())
+    if name == b"destination" and not count:
+        raise BadRequestError(f"the destination must be in {FILES_PREFIX}; nothing was changed")
+    return translated
+
+
+def as_dav_call(call: Call) -> Call:
+    """Return a request as if it had been sent to ``/dav/``."""
+    require_complete_tree(call.node)
+    scope = call.request.scope
+    translated = {
+        **scope,
+        "raw_path": DAV_PREFIX + _split_user(call)[1],
+        "path_prefix": DAV_PREFIX,
+        "headers": [(name, _to_dav_address(name, value)) for name, value in scope["headers"]],
+        "href_prefix": href_prefix(call),
+    }
+    return replace(call, request=Request(translated, call.request.receive))
+
+
+async def _receive_nothing() -> Message:
+    return {"type": "http.request"}
+
+
+def derive_call(
+    call: Call,
+    method: str,
+    path: TreePath,
+    headers: Mapping[bytes, bytes],
+    receive: Receive = _receive_nothing,
+) -> Call:
+    """Return another WebDAV request of the same caller."""
+    scope = {
+        **call.request.scope,
+        "method": method,
+        "raw_path": DAV_PREFIX + quote(path[1:]).encode(),
+        "path_prefix": DAV_PREFIX,
+        "headers": list(headers.items()),
+    }
+    return replace(call, request=Request(scope, receive))

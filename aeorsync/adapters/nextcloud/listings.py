@@ -1,0 +1,196 @@
+"""Writes listings in the form that these clients read.
+
+Apple's clients match the prefixes ``d:``, ``oc:`` and ``nc:`` literally, and read only the first
+``propstat``. Android cannot parse an empty number or date, so an unknown value is "not found".
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterable
+from functools import cached_property, lru_cache
+from typing import Final
+from urllib.parse import quote
+
+from blake3 import blake3
+
+from aeorsync.adapters.nextcloud.calls import XML_MEDIA_TYPE, xml_text
+from aeorsync.adapters.nextcloud.file_ids import FileIds, format_id
+from aeorsync.api.dav.properties import PropfindRequest
+from aeorsync.api.dav.resources import Resource, dav_etag
+from aeorsync.api.dav.xml_documents import DAV, XML_DECLARATION, format_element
+from aeorsync.api.web.endpoint import Call
+from aeorsync.core import paths
+from aeorsync.core.auth.access import Op, not_found_error
+from aeorsync.core.paths import ROOT, TreePath
+from aeorsync.core.restore_marker import effective_mtime_s
+from aeorsync.storage.store.startup_checks import COPY_MARK
+from aeorsync.storage.tree.private_folders import is_in_private_store
+from aeorsync.storage.tree.views import View
+from aeorsync.wire.dates import format_date
+from aeorsync.wire.headers import format_etag
+
+OC: Final = "{http://owncloud.org/ns}"
+NC: Final = "{http://nextcloud.org/ns}"
+MULTISTATUS_START: Final = (
+    f'{XML_DECLARATION}<d:multistatus xmlns:d="DAV:" xmlns:oc="{OC[1:-1]}" xmlns:nc="{NC[1:-1]}">'
+)
+MULTISTATUS_END: Final = "</d:multistatus>"
+_PREFIXES: Final = {DAV: "d", OC: "oc", NC: "nc"}
+_FINGERPRINT: Final = f"{OC}data-fingerprint"
+_LETTERS: Final = (("G", Op.READ), ("D", Op.DELETE), ("NV", Op.UPDATE))
+_FOLDER_DATE_S: Final = 946_684_800
+"""The date of a folder that has no entry. The desktop client rejects 0."""
+_MAX_LISTED_IMAGES: Final = 200_000
+
+
+def _element(name: str, inner: str = "") -> str:
+    namespace, _, local = name.rpartition("}")
+    prefix = _PREFIXES.get(f"{namespace}}}")
+    if prefix is None:
+        return format_element(name, inner)
+    return f"<{prefix}:{local}>{inner}</{prefix}:{local}>" if inner else f"<{prefix}:{local}/>"
+
+
+def format_row(href: str, values: Iterable[tuple[str, str | None]]) -> str:
+    """Return one row, from the names of properties and their XML. None is "not found"."""
+    known, missing = "", ""
+    for name, inner in values:
+        if inner is None:
+            missing += _element(name)
+        else:
+            known += _element(name, inner)
+    statuses = [(known, "200 OK"), *[(missing, "404 Not Found")] * bool(missing)]
+    body = "".join(
+        f"<d:propstat><d:prop>{xml}</d:prop><d:status>HTTP/1.1 {status}</d:status></d:propstat>"
+        for xml, status in statuses
+    )
+    return f"<d:response><d:href>{href}</d:href>{body}</d:response>"
+
+
+def is_shown(view: View, resource: Resource) -> bool:
+    """Whether a resource is listed. A symlink's target can change without changing an ETag."""
+    return resource.content_path == resource.path and not is_in_private_store(view, resource.path)
+
+
+def modified_s(resource: Resource) -> int:
+    """Return when a resource was last modified, in seconds since the Unix epoch."""
+    return _FOLDER_DATE_S if resource.version is None else effective_mtime_s(resource.version)
+
+
+def media_type_of(resource: Resource) -> str | None:
+    """Return the media type of a file, without parameters."""
+    if resource.version is None or resource.is_folder:
+        return None
+    return resource.version.media_type.partition(";")[0] or "application/octet-stream"
+
+
+class ListedImages(OrderedDict[int, TreePath]):
+    """The paths of the images that were listed last, by id. The apps ask for previews by id."""
+
+    def add(self, file_id: int, path: TreePath) -> None:
+        """Remember an image, and forget the oldest one if there are too many."""
+        self[file_id] = path
+        if len(self) > _MAX_LISTED_IMAGES:
+            self.popitem(last=False)
+
+
+class RowSerializer:
+    """Writes the rows of one response; see `api.dav.propfind.Serializer`."""
+
+    media_type = XML_MEDIA_TYPE
+    document_start = MULTISTATUS_START
+    document_end = MULTISTATUS_END
+
+    def __init__(self, call: Call, request: PropfindRequest) -> None:
+        self._node, self._caller, self._access = call.node, call.caller, call.caller.access
+        self._href_prefix: str = call.request.scope.get("href_prefix", "")
+        self._is_sync_client = b"mirall" in call.headers().get(b"user-agent", b"")
+        self._ids: FileIds | None = None
+        self._last_id: tuple[Resource, int] | None = None
+        self._getters: dict[str, Callable[[View, Resource], str | None]] = {
+            f"{DAV}resourcetype": lambda _, entry: "<d:collection/>" if entry.is_folder else "",
+            f"{DAV}getetag": self.etag,
+            f"{DAV}getlastmodified": lambda _, entry: _format_date(modified_s(entry)),
+            f"{DAV}getcontentlength": lambda _, entry: None if entry.is_folder else _size(entry),
+            f"{DAV}getcontenttype": lambda _, entry: (
+                (kind := media_type_of(entry)) and xml_text(kind)
+            ),
+            f"{DAV}displayname": lambda _, entry: xml_text(paths.name(entry.path)),
+            f"{OC}id": lambda view, entry: format_id(self.file_id(view, entry)),
+            f"{OC}fileid": lambda view, entry: str(self.file_id(view, entry)),
+            f"{OC}permissions": lambda _, entry: self._permissions(entry),
+            f"{OC}size": lambda _, entry: _size(entry),
+            f"{NC}has-preview": self._has_preview,
+        }
+        self._names = request.names
+        if request.is_allprop:
+            self._names = tuple(dict.fromkeys((*self._getters, *request.names)))
+
+    def serialize_row(
+        self, view: View, resource: Resource, path: TreePath, *, is_member: bool = False
+    ) -> str:
+        """Return the row for a requested path, or for a member of the listed folder."""
+        if not is_shown(view, resource):
+            if is_member:
+                return ""
+            raise not_found_error(path)
+
+        def value_of(name: str) -> str | None:
+            if name == _FINGERPRINT and not is_member:  # a client may sync any folder
+                return self._fingerprint
+            return self._getters[name](view, resource) if name in self._getters else None
+
+        end = "/" if resource.is_folder and path != ROOT else ""
+        href = self._href_prefix + quote(path) + end
+        return format_row(href, ((name, value_of(name)) for name in self._names))
+
+    def file_id(self, view: View, resource: Resource) -> int:
+        """Return the id of a resource."""
+        if self._ids is None or self._ids.view is not view:
+            self._ids = FileIds(self._node.repository, view, self._node.seal_secret)
+        if self._last_id is None or self._last_id[0] is not resource:
+            self._last_id = resource, self._ids.of(resource.path, resource.created)
+        return self._last_id[1]
+
+    def etag(self, view: View, resource: Resource) -> str:
+        """Return an ETag. That of a folder changes whenever a listing at or below it would."""
+        if resource.version is not None and not resource.is_folder:
+            return dav_etag(resource.version)
+        # After a restore, a client must look into a folder even if it once knew this state.
+        state = view.folder_digest(resource.path) + self._fingerprint.encode()
+        return format_etag(blake3(state, key=self._node.seal_secret).hexdigest(12))
+
+    @cached_property
+    def _fingerprint(self) -> str:
+        """A value that changes whenever files may have vanished without being deleted."""
+        repository = self._node.repository
+        origin = repository.head.node.to_bytes(8) + (COPY_MARK.read(repository) or b"")
+        state = origin + self._caller.owner + self._access.digest
+        return blake3(state, key=self._node.seal_secret).hexdigest(16)
+
+    def _permissions(self, resource: Resource) -> str:
+        access, path = self._access, resource.path
+        letters = "".join(letter for letter, op in _LETTERS if access.may(path, op))
+        if not resource.is_folder:
+            # The desktop client takes an empty value for a missing one, and fails.
+            return (letters + "W" * access.may(path, Op.UPDATE)) or "-"
+        # It also deletes a new file in a folder without these letters, although it is unsent.
+        may_create = self._is_sync_client or access.may(f"{path.rstrip('/')}/new", Op.CREATE)
+        return "G" + letters.removeprefix("G") + "CK" * may_create
+
+    def _has_preview(self, view: View, resource: Resource) -> str:
+        is_image = (media_type_of(resource) or "").startswith("image/")
+        if not is_image or self._node.thumbnails is None:
+            return "false"
+        self._node.adapter_state(ListedImages).add(self.file_id(view, resource), resource.path)
+        return "true"
+
+
+_format_date = lru_cache(4096)(format_date)
+
+
+def _size(resource: Resource) -> str:
+    return (
+        "0"
+        if resource.version is None or resource.is_folder
+        else str(resource.version.content.size)
+    )

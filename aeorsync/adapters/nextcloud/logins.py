@@ -1,0 +1,183 @@
+"""The login of an app, which a person approves in a browser.
+
+    app                                   browser
+    ---                                   -------
+    POST /index.php/login/v2
+    opens the `login` URL, and polls      the console shows the app, and the person approves it
+    receives its password, once
+
+The URL and the token for polling are separate secrets. Pending logins are held in memory.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+from urllib.parse import parse_qs
+
+import msgspec
+from starlette.responses import Response
+
+from aeorsync.adapters.nextcloud.accounts import names_of
+from aeorsync.adapters.nextcloud.calls import OPEN_ROUTE_OPTIONS
+from aeorsync.api.accounts.invitations import add_device
+from aeorsync.api.accounts.keys import issue_key
+from aeorsync.api.accounts.new_devices import machine_name
+from aeorsync.api.accounts.replies import KeyRequest
+from aeorsync.api.dav.clients import USER_AGENT_HEADER
+from aeorsync.api.request import credentials
+from aeorsync.api.state.attempts import RateLimit
+from aeorsync.api.web.endpoint import (
+    IDEMPOTENCY_KEY,
+    NO_STORE,
+    Access,
+    Call,
+    Json,
+    Routes,
+    json_response,
+)
+from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, OverloadedError
+from aeorsync.runtime import blocking, randomness
+from aeorsync.wire.limits import MAX_LOGIN_JSON
+
+LIFETIME_S: Final = 20 * 60
+MAX_PENDING: Final = 1000
+_MAX_PER_ADDRESS: Final = 20
+_POLL_ROUTE: Final = "/index.php/login/v2/poll"
+_APPROVAL_ROUTE: Final = "/auth/app-logins/{secret}"
+
+routes = Routes()
+
+
+class AppLogin(msgspec.Struct, frozen=True):
+    """An app that waits for approval.
+
+    Attributes:
+        name: What the app calls itself. Anyone can choose this text.
+        address: The network address from which it asked.
+    """
+
+    name: str
+    address: str
+
+
+class AppApproval(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The approval of an app.
+
+    Attributes:
+        path: The only folder that it gets. Without it, it gets all shares of the caller's person.
+    """
+
+    path: str | None = None
+
+
+@dataclass(slots=True)
+class _PendingLogin:
+    app: AppLogin
+    secret: str
+    server: str
+    expires_at: float  # in monotonic seconds
+    is_being_approved: bool = False
+    result: dict[str, str] | None = None
+
+
+class _PendingLogins:
+    """The logins of one node, by their tokens. Used on a single event loop."""
+
+    def __init__(self) -> None:
+        self.by_token: dict[str, _PendingLogin] = {}
+        self.by_address = RateLimit(_MAX_PER_ADDRESS, LIFETIME_S)
+
+    @classmethod
+    def of(cls, call: Call) -> "_PendingLogins":
+        logins, now = call.node.adapter_state(cls), call.node.wall.monotonic()
+        for token, login in list(logins.by_token.items()):  # oldest first
+            if login.expires_at > now:
+                break
+            del logins.by_token[token]
+        return logins
+
+
+@routes.add(
+    "POST",
+    "/index.php/login/v2",
+    **OPEN_ROUTE_OPTIONS,
+    parameters=(USER_AGENT_HEADER,),
+    takes_bytes=True,
+)
+async def begin_login(call: Call) -> Response:
+    """Begin the login of an app."""
+    await call.bytes(MAX_LOGIN_JSON)
+    logins, scope, now = _PendingLogins.of(call), call.request.scope, call.node.wall.monotonic()
+    address, server = credentials.client_address(scope), credentials.base_url(scope)
+    if len(logins.by_token) >= MAX_PENDING:
+        raise OverloadedError("too many apps are waiting for approval; try again later")
+    logins.by_address.count_attempt(address, now)
+    name = machine_name(call.headers().get(b"user-agent", b"app").decode(errors="replace"))
+    token, secret = randomness.token_hex(32), randomness.token_hex(32)
+    logins.by_token[token] = _PendingLogin(
+        AppLogin(name, address), secret, server, now + LIFETIME_S
+    )
+    poll = {"token": token, "endpoint": server + _POLL_ROUTE}
+    return json_response(
+        {"poll": poll, "login": f"{server}/console/#/approve/{secret}"}, 200, NO_STORE
+    )
+
+
+@routes.add("POST", _POLL_ROUTE, **OPEN_ROUTE_OPTIONS, takes_bytes=True)
+async def poll_login(call: Call) -> Response:
+    """Return the password of an approved app, once."""
+    form = await call.bytes(MAX_LOGIN_JSON) + b"&" + call.request.scope["query_string"]
+    token = parse_qs(form.decode("latin-1")).get("token", [""])[0]
+    logins = _PendingLogins.of(call).by_token
+    if token not in logins or logins[token].result is None:
+        return Response(status_code=404)  # Android would take a body for the result
+    return json_response(logins.pop(token).result, 200, NO_STORE)
+
+
+def _find_login(call: Call) -> _PendingLogin:
+    logins = {login.secret: login for login in _PendingLogins.of(call).by_token.values()}
+    login = logins.get(call.request.scope["path_params"]["secret"])
+    if login is None or login.is_being_approved:
+        raise NotFoundError("this request has expired or was approved; start again in the app")
+    return login
+
+
+@routes.add("GET", _APPROVAL_ROUTE, access=Access.USER, errors=(NotFoundError,))
+async def show_app_login(call: Call) -> Json[AppLogin]:
+    """Get the app that waits for approval."""
+    return json_response(_find_login(call).app, headers=NO_STORE)
+
+
+@routes.add(
+    "POST",
+    _APPROVAL_ROUTE,
+    access=Access.USER,
+    request=AppApproval,
+    errors=(NotFoundError, ConflictError),
+    parameters=(IDEMPOTENCY_KEY,),
+)
+async def approve_app_login(call: Call) -> Json[AppLogin]:
+    """Give an app a password with at most the caller's access. It is never a root key."""
+    approval = await call.body(AppApproval)
+    login = _find_login(call)
+    if approval.path is None and call.caller.login != "person":
+        raise BadRequestError("choose the folder that the app gets; nothing was changed")
+    login.is_being_approved = True
+    try:
+        password = await _create_password(call, approval, login.app.name)
+        user_id, _ = await blocking.run(names_of, call.node, call.caller)
+    except BaseException:
+        login.is_being_approved = False
+        raise
+    login.result = {"server": login.server, "loginName": user_id, "appPassword": password}
+    return json_response(login.app)
+
+
+async def _create_password(call: Call, approval: AppApproval, name: str) -> str:
+    if approval.path is not None:
+        return (await add_device(call, approval.path, name)).key
+    # The stored response of this request must not be the password.
+    unstored = msgspec.structs.replace(call, idempotency=None)
+    response: Json[str] = await issue_key(
+        unstored, KeyRequest(label=name), lambda text, _: Json(text)
+    )
+    return bytes(response.body).decode()

@@ -1,0 +1,9 @@
+"""The routes of this adapter."""
+
+from typing import Final
+
+from aeorsync.adapters.nextcloud import accounts, files, logins, photos, uploads
+
+ROUTES: Final = tuple(
+    endpoint for module in (accounts, logins, files, uploads, photos) for endpoint in module.routes
+)

@@ -1,0 +1,216 @@
+"""``/remote.php/dav/uploads/USER/ID``: uploads a large file in parts.
+
+MKCOL ID         begins            PROPFIND ID      lists the parts
+PUT ID/NUMBER    adds a part       DELETE ID        cancels
+MOVE ID/.file    sends the joined parts to `Destination` as an ordinary PUT
+"""
+
+import hashlib
+import re
+from collections.abc import Iterator, Mapping
+from typing import Final
+from urllib.parse import quote
+
+from starlette.responses import Response
+from starlette.types import Message
+
+from aeorsync.adapters.nextcloud import files
+from aeorsync.adapters.nextcloud.calls import (
+    ROUTE_OPTIONS,
+    XML_MEDIA_TYPE,
+    as_dav_call,
+    derive_call,
+)
+from aeorsync.adapters.nextcloud.listings import MULTISTATUS_END, MULTISTATUS_START, format_row
+from aeorsync.adapters.nextcloud.upload_records import PartedUpload
+from aeorsync.api.bodies.streaming import next_batch
+from aeorsync.api.dav import propfind, xml_documents
+from aeorsync.api.dav.changes import CONDITION_HEADERS
+from aeorsync.api.dav.clients import IF_HEADER, USER_AGENT_HEADER, header_parameter
+from aeorsync.api.dav.properties import PropfindRequest
+from aeorsync.api.dav.resources import parse_address, require_any_op
+from aeorsync.api.dav.xml_documents import DAV
+from aeorsync.api.files.uploads import UploadBody, receive_file
+from aeorsync.api.request.etag_headers import Headers
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
+from aeorsync.core import paths
+from aeorsync.core.auth.access import Op
+from aeorsync.core.versions import Content
+from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
+from aeorsync.runtime import blocking
+
+_ROUTE: Final = "/remote.php/dav/uploads/{path:path}"
+_LAST_STEP: Final = ".file"
+_PART_NAME: Final = re.compile(r"([0-9]{1,20})(?:-[0-9]{1,20})?")
+_LENGTH: Final = re.compile(rb"[0-9]{1,19}")
+_DESTINATION: Final = header_parameter("Destination", "URL of the file.")
+_FILE_HEADERS: Final = (
+    *CONDITION_HEADERS,
+    *files.UPLOAD_HEADERS,
+    IF_HEADER,
+    USER_AGENT_HEADER,
+    header_parameter("X-OC-Mtime", "Modification time in seconds."),
+    header_parameter("OC-Checksum", "SHA1 or MD5 that the file must have."),
+)
+"""The headers of the last step that describe the file."""
+
+routes = Routes()
+
+
+def _read_request(request: Call) -> tuple[Call, PartedUpload, str]:
+    """Return the translated request, its upload, and the name within it. Check the permissions."""
+    call = as_dav_call(request)
+    access = call.caller.access
+    if not access.may_write_somewhere():
+        raise DeniedError("this app may not store files anywhere")
+    if destination := call.request.headers.get("destination"):
+        require_any_op(access, parse_address(destination), Op.CREATE, Op.UPDATE)
+    upload_id, _, name = call.raw_path.strip("/").partition("/")
+    return call, PartedUpload(call.node, call.caller, upload_id), name
+
+
+def _read_length(headers: Headers, name: bytes) -> int | None:
+    text = headers.get(name)
+    if text is not None and not _LENGTH.fullmatch(text):
+        raise BadRequestError(f"{name.decode()} is not a number; nothing was stored")
+    return None if text is None else int(text)
+
+
+@routes.add(
+    "MKCOL", _ROUTE, **ROUTE_OPTIONS, status=201, parameters=(_DESTINATION, *files.UPLOAD_HEADERS)
+)
+async def begin_upload(request: Call) -> Response:
+    """Begin an upload in parts."""
+    call, upload, _ = _read_request(request)
+    if rejection := await call.node.member.write_rejection_reason():
+        raise ReadOnlyError(rejection)
+    await blocking.run(upload.begin, _read_length(call.headers(), b"oc-total-length"))
+    return Response(status_code=201)
+
+
+@routes.add(
+    "PUT", _ROUTE, **ROUTE_OPTIONS, status=201, parameters=(_DESTINATION,), takes_bytes=True
+)
+async def add_part(request: Call) -> Response:
+    """Store one part of an upload."""
+    call, upload, name = _read_request(request)
+    size = _read_length(call.headers(), b"content-length")
+    if size is None or not _PART_NAME.fullmatch(name):
+        raise BadRequestError("a part needs a number as its name, and a Content-Length")
+    body = UploadBody(call, call.headers())
+    await blocking.run(upload.reserve_part, size)
+    _, get_content = await receive_file(call, body)
+    await blocking.run(lambda: upload.add_part(name, get_content()))
+    return Response(status_code=201)
+
+
+@routes.add("PROPFIND", _ROUTE, **ROUTE_OPTIONS, status=207, takes_bytes=True)
+async def list_parts(request: Call) -> Response:
+    """List the parts of an upload that have arrived."""
+    call, upload, _ = _read_request(request)
+    await xml_documents.read_body(call, propfind.MAX_BODY, PropfindRequest.parse)
+    parts, _ = await blocking.run(upload.read)
+    href = f"{call.request.scope['href_prefix']}/{quote(call.raw_path.strip('/'))}/"
+    rows = [format_row(href, [(f"{DAV}resourcetype", "<d:collection/>")])]
+    rows += (
+        format_row(
+            href + name, [(f"{DAV}resourcetype", ""), (f"{DAV}getcontentlength", str(part.size))]
+        )
+        for name, part in parts.items()
+    )
+    return Response(
+        MULTISTATUS_START + "".join(rows) + MULTISTATUS_END, 207, media_type=XML_MEDIA_TYPE
+    )
+
+
+@routes.add("DELETE", _ROUTE, **ROUTE_OPTIONS, status=204)
+async def cancel_upload(request: Call) -> Response:
+    """Cancel an upload."""
+    _, upload, name = _read_request(request)
+    if name:  # the desktop client then begins again
+        raise BadRequestError("a single part cannot be deleted; delete the whole upload")
+    await blocking.run(upload.cancel)
+    return Response(status_code=204)
+
+
+@routes.add(
+    "MOVE",
+    _ROUTE,
+    **ROUTE_OPTIONS,
+    status=201,
+    extra_statuses=(204,),
+    parameters=(
+        *_FILE_HEADERS,
+        _DESTINATION,
+        header_parameter("Overwrite", "With `F`, only if the destination does not exist."),
+        IDEMPOTENCY_KEY,
+    ),
+)
+async def finish_upload(request: Call) -> Response:
+    """Store the parts of an upload as one file."""
+    call, upload, name = _read_request(request)
+    given = call.headers()
+    if name != _LAST_STEP or b"destination" not in given:
+        raise BadRequestError(f"to finish an upload, move {_LAST_STEP} to a Destination")
+    path = parse_address(call.request.headers["destination"])
+    parts, total = await blocking.run(upload.read)
+    ordered = sorted(parts.items(), key=lambda part: _number_of(part[0]))
+    names = {parameter.name.lower().encode() for parameter in _FILE_HEADERS}
+    headers = {name: text for name, text in given.items() if name in names}
+    headers[b"content-length"] = b"%d" % sum(part.size for part in parts.values())
+    if total is not None:
+        headers.setdefault(b"oc-total-length", b"%d" % total)
+    if given.get(b"overwrite", b"").upper() == b"F":
+        headers[b"if-none-match"] = b"*"
+
+    def read_file() -> Iterator[bytes]:  # runs after the conditions were checked
+        if headers.keys().isdisjoint((b"oc-total-length", b"oc-checksum")):
+            _require_all_parts(dict(ordered))
+            _reject_missing_last_byte(call.raw_path.partition("/")[0], paths.name(path), headers)
+        if call.node.repository.touch_file_chunks(list(parts.values()))[0]:
+            upload.cancel()
+            raise BadRequestError("the server no longer has some parts; send the file again")
+        for _, part in ordered:
+            yield from map(bytes, call.node.repository.read(part))
+
+    pieces = read_file()
+
+    async def receive() -> Message:
+        piece = await blocking.run(next_batch, pieces)
+        return {"type": "http.request", "body": piece, "more_body": bool(piece)}
+
+    response = await files.put(derive_call(call, "PUT", path, headers, receive))
+    await blocking.run(upload.finish)
+    return response
+
+
+def _number_of(part_name: str) -> int:
+    return int(part_name.partition("-")[0])
+
+
+def _require_all_parts(parts: Mapping[str, Content]) -> None:
+    """Reject parts that are neither counted from 0 or 1, nor named by their offsets."""
+    numbers, offsets = list(map(_number_of, parts)), [0]
+    for part in parts.values():
+        offsets.append(offsets[-1] + part.size)
+    counted = (list(range(first, first + len(parts))) for first in (0, 1))
+    if not parts or numbers not in (*counted, offsets[:-1]):
+        raise BadRequestError("a part of the upload is missing; nothing was stored")
+
+
+def _reject_missing_last_byte(upload_id: str, name: str, headers: Headers) -> None:
+    """Reject an upload of the Android app, which omits a last part of exactly one byte.
+
+    Its id is the MD5 of the file's name, time in milliseconds and true size.
+    """
+    seconds = headers.get(b"x-oc-mtime", b"")
+    if not _LENGTH.fullmatch(seconds):
+        return
+    true_size = int(headers[b"content-length"]) + 1
+    for time_ms in range(int(seconds) * 1000, (int(seconds) + 1) * 1000):
+        text = f"{name}{time_ms}{true_size}".encode()
+        if hashlib.md5(text, usedforsecurity=False).hexdigest() == upload_id.rjust(32, "0"):
+            raise BadRequestError(
+                "the app has not sent the last byte of this file; nothing was stored. Upload it "
+                "in a browser instead"
+            )

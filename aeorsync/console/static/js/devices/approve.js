@@ -1,0 +1,48 @@
+/** The page at which a person lets a phone or desktop app sign in. */
+import { folderChoice } from "../access/folder-choice.js";
+import { displayName } from "../files/names.js";
+import { ApiError, getJson, requestJson } from "../parts/api.js";
+import { cardSection, pageHeading } from "../parts/components.js";
+import { h, replaceContent } from "../parts/dom.js";
+import { icon } from "../parts/icons.js";
+import { t } from "../parts/translation.js";
+import { currentSession } from "../session.js";
+
+export const title = t`Connect an app`;
+
+/** @param {HTMLElement} main @param {import("../pages.js").PageLocation} place @param {AbortSignal} signal */
+export async function show(main, { path: secret }, signal) {
+  const url = `/auth/app-logins/${encodeURIComponent(secret.slice(1) || "none")}`;
+  const showResult = (/** @type {string} */ text) => replaceContent(main, pageHeading(title), h("p", { role: "status" }, text));
+  /** @type {{name: string, address: string} | null} */
+  const app = await getJson(url, signal).catch((error) => {
+    if (error instanceof ApiError && error.status === 404) return null;
+    throw error;
+  });
+  if (!app) return showResult(t`This request has expired or was already approved. Start again in the app.`);
+  const isPerson = currentSession().person?.login === "person";
+  const choice = folderChoice();
+  const folderArea = h("div", null, !isPerson && choice.element);
+  /** @param {string} label @param {HTMLElement[]} parts */
+  const scope = (label, ...parts) => h("label", null, h("input", { type: "radio", name: "scope", checked: !parts.length, onchange: () => folderArea.replaceChildren(...parts) }), label);
+  const errorMessage = h("p", { class: "refused", role: "alert" });
+  /** @param {Event} event */
+  const approve = async (event) => {
+    event.preventDefault();
+    await requestJson("POST", url, { json: { path: choice.element.isConnected ? choice.path() : null } }).then(
+      () => showResult(t`The app is connected. Return to it now. You can revoke it under Devices.`),
+      (error) => (errorMessage.textContent = error.message),
+    );
+  };
+  const form = h(
+    "form",
+    { class: "stack settings", onsubmit: approve },
+    h("p", null, h("strong", null, h("bdi", null, displayName(app.name))), t` at ${app.address} asks to read and change your files.`),
+    h("p", { class: "hint" }, icon("alert"), t`Approve only if you have just started this in the app yourself. If someone sent you this link, they would get your files.`),
+    isPerson && h("fieldset", { class: "ways" }, h("legend", { class: "unseen" }, t`What the app gets`), scope(t`All my folders`), scope(t`One folder`, choice.element)),
+    folderArea,
+    errorMessage,
+    h("div", null, h("button", { class: "primary" }, t`Approve`), " ", h("a", { class: "button", href: "#/files" }, t`Cancel`)),
+  );
+  replaceContent(main, pageHeading(title), cardSection(t`An app wants to sign in`, [], form));
+}

@@ -1,0 +1,179 @@
+"""The real desktop client and rclone sync with a node, and delete nothing that nobody deleted."""
+
+import io
+import os
+import random
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+from PIL import Image
+
+from tests.support.api.apps import FILES, UPLOADS, rows_of
+from tests.support.checkout import ROOT
+from tests.support.commands.machines import accept
+from tests.support.networks import programs
+from tests.support.nodes import NodeProcess, wait_until
+
+FILM = random.Random(1).randbytes(11_000_001)
+
+
+@pytest.fixture
+def node(tmp_path):
+    with NodeProcess(tmp_path / "data") as node:
+        yield node
+
+
+@pytest.fixture
+def password(node):
+    login = accept(node, None, person="ada", sign_in=True).key
+    return node.request("POST", "/auth/keys", login, json={"label": "app"}).json()["key"]
+
+
+def run(home, *words, **variables):
+    environment = {"PATH": os.environ["PATH"], "HOME": str(home), "LC_ALL": "C.UTF-8", **variables}
+    return subprocess.run(words, env=environment, capture_output=True, check=False, timeout=120)
+
+
+class Computer:
+    """A folder that ``nextcloudcmd`` syncs. It hangs at a question if all its files are gone."""
+
+    def __init__(self, folder: Path, node: NodeProcess, password: str) -> None:
+        self.folder, self.node, self.password = folder, node, password
+        folder.mkdir()
+
+    def sync(self) -> int:
+        words = "--non-interactive", "-u", "ada", "-p", self.password, self.folder, self.node.url
+        sizes = dict.fromkeys(("OWNCLOUD_CHUNK_SIZE", "OWNCLOUD_MAX_CHUNK_SIZE"), "5000000")
+        return run(
+            self.folder.parent, programs.require("nextcloudcmd"), *words, **sizes
+        ).returncode
+
+    def write(self, path: str, data: bytes) -> None:
+        (self.folder / path).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / path).write_bytes(data)
+        os.utime(self.folder / path, (1_700_000_000 + len(data),) * 2)  # it waits for new files
+
+    @property
+    def files(self) -> dict[str, bytes]:
+        paths = (path for path in self.folder.rglob("[!.]*") if path.is_file())
+        return {str(path.relative_to(self.folder)): path.read_bytes() for path in paths}
+
+
+@pytest.fixture
+def laptop(tmp_path, node, password):
+    return Computer(tmp_path / "laptop", node, password)
+
+
+def test_files_renames_and_conflicts_sync_both_ways(node, laptop):
+    node.put("/ada/trip/plan.txt", b"plan")
+    laptop.write("ada/Büro & #1/film.bin", FILM)
+    assert laptop.sync() == 0
+    assert node.read("/ada/Büro & %231/film.bin") == FILM
+    os.link(laptop.folder / "ada/trip/plan.txt", laptop.folder.with_name("same-inode"))
+    node.request_json("PATCH", "/files/ada/trip", json={"to": "/ada/norway"})
+    assert laptop.sync() == 0
+    assert (laptop.folder / "ada/norway/plan.txt").stat().st_nlink == 2  # not downloaded again
+    node.put("/ada/norway/plan.txt", b"theirs")
+    laptop.write("ada/norway/plan.txt", b"my version")
+    laptop.sync()
+    assert laptop.sync() == 0
+    stored = {node.read(path) for path in node.paths() if "norway" in path}
+    assert stored == set(laptop.files.values()) - {FILM} == {b"theirs", b"my version"}
+
+
+def test_a_read_only_folder_keeps_an_unsent_file_and_an_ended_share_keeps_all(node, laptop):
+    node.put("/club/news.txt", b"news")
+    node.put("/ada/own.txt", b"own")
+    node.post("/auth/shares", path="/club", person="ada")
+    assert laptop.sync() == 0
+    laptop.write("club/mine.txt", b"mine")
+    expected = {"club/news.txt": b"news", "club/mine.txt": b"mine", "ada/own.txt": b"own"}
+    laptop.sync()
+    assert laptop.files == expected
+    node.request_json("DELETE", "/auth/shares?path=/club&person=ada")
+    for _ in range(3):
+        laptop.sync()
+        assert laptop.files == expected
+    assert node.paths() == {"/club/news.txt", "/ada/own.txt"}
+
+
+@pytest.mark.parametrize("is_snapshot", [False, True], ids=["copy", "rolled-back-disk"])
+def test_a_restored_node_gets_the_newer_files_back(node, laptop, is_snapshot):
+    backup = node.data.with_name("backup")
+    node.put("/ada/old.txt", b"old")
+    node.stop()
+    shutil.copytree(node.data, backup, ignore=shutil.ignore_patterns("reserve"))
+    node.start()
+    laptop.write("ada/new.txt", b"new")
+    assert laptop.sync() == 0
+    node.stop()
+    if is_snapshot:
+        (backup / "opened").unlink()  # as the manual says
+    shutil.rmtree(node.data)
+    backup.rename(node.data)
+    node.start()
+    assert laptop.sync() == 0
+    assert (laptop.files["ada/new.txt"], node.read("/ada/new.txt")) == (b"new", b"new")
+
+
+def test_a_deletion_still_arrives_after_a_restart(node, laptop):
+    for name in ("gone", "kept"):
+        node.put(f"/ada/{name}", b"x")
+    assert laptop.sync() == 0
+    node.restart()
+    node.delete("/ada/gone")
+    assert laptop.sync() == 0
+    assert list(laptop.files) == ["ada/kept"]
+
+
+def test_a_node_that_has_just_joined_causes_no_deletion(node, laptop, tmp_path):
+    node.put("/ada/plan.txt", b"plan")
+    assert laptop.sync() == 0
+    with node.start_peer(tmp_path / "peer", "--auto-sync", "off") as laptop.node:
+        assert laptop.node.request("PROPFIND", FILES, laptop.password).status_code == 503
+        assert (laptop.sync() != 0, list(laptop.files)) == (True, ["ada/plan.txt"])
+        laptop.node.restart("--auto-sync", "on")
+        wait_until(lambda: laptop.node.request("PROPFIND", FILES, laptop.password).is_success)
+        assert (laptop.sync(), list(laptop.files)) == (0, ["ada/plan.txt"])
+    assert node.request("PROPFIND", FILES, laptop.password).is_success
+
+
+def test_an_upload_resumes_and_previews_work_after_a_crash(node, password):
+    Image.new("RGB", (800, 600)).save(photo := io.BytesIO(), "JPEG")
+    with node.client(password) as app:
+        app.request("MKCOL", f"{UPLOADS}/up").raise_for_status()
+        app.put(f"{UPLOADS}/up/1", content=FILM).raise_for_status()
+        app.put(f"{FILES}/ada/a.jpg", content=photo.getvalue()).raise_for_status()
+        row = rows_of(app.request("PROPFIND", f"{FILES}/ada/a.jpg"))["/ada/a.jpg"]
+    node.kill()
+    node.start()
+    with node.client(password) as app:
+        assert f">{len(FILM)}<" in app.request("PROPFIND", f"{UPLOADS}/up").text
+        app.put(f"{UPLOADS}/up/2", content=b"end").raise_for_status()
+        app.request("MOVE", f"{UPLOADS}/up/.file", headers={"destination": f"{FILES}/ada/film"})
+        by_id = f"/index.php/core/preview?fileId={row['fileid']}&x=256&y=256&a=1"
+        for url in (by_id, "/index.php/apps/files/api/v1/thumbnail/256/256/ada/a.jpg"):
+            assert Image.open(io.BytesIO(app.get(url).content)).size == (512, 384)
+    assert (node.read("/ada/film"), row["has-preview"]) == (FILM + b"end", "true")
+    assert (
+        node.request("GET", by_id, accept(node, None, person="bob", sign_in=True).key).status_code
+        == 404
+    )
+
+
+def test_rclone_uploads_in_parts_and_finds_no_difference(node, password, tmp_path):
+    rclone = ROOT / ".venv/rclone/bin/rclone"
+    if not rclone.exists():
+        programs.unavailable("no rclone 1.63 or later; run tests/support/install-rclone")
+    secret = run(tmp_path, rclone, "obscure", password).stdout.decode().strip()
+    remote = {"TYPE": "webdav", "URL": node.url + FILES, "VENDOR": "nextcloud", "USER": "ada"}
+    remote |= {"PASS": secret, "NEXTCLOUD_CHUNK_SIZE": "5Mi"}
+    variables = {f"RCLONE_CONFIG_NAS_{name}": text for name, text in remote.items()}
+    (tmp_path / "local").mkdir()
+    (tmp_path / "local/film.bin").write_bytes(FILM)
+    for command in (["copy"], ["check", "--download"]):
+        done = run(tmp_path, rclone, *command, tmp_path / "local", "nas:ada/films", **variables)
+        assert done.returncode == 0, done.stderr
+    assert node.read("/ada/films/film.bin") == FILM

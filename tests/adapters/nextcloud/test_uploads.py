@@ -1,0 +1,88 @@
+"""An upload in parts stores the whole file or nothing, and cannot hold much space."""
+
+import hashlib
+
+import pytest
+
+from aeorsync.adapters.nextcloud import upload_records
+from tests.support.api.apps import FILES, UPLOADS, App
+
+DAY_MS = 86_400_000
+
+
+@pytest.mark.parametrize(
+    "names",
+    [("0", "1", "2"), ("000001", "000002", "000003"), ("0-1", "2-3", "4-4")],
+    ids=["desktop", "android", "rclone"],
+)
+def test_parts_are_joined_in_order_however_they_are_named_and_sent(call, app, names):
+    app.send_parts("up", dict(reversed(list(zip(names, (b"ab", b"cd", b"e"), strict=True)))))
+    assert call.read("/ada/file") is None
+    assert app.finish("up", "/ada/file").status_code == 201
+    assert call.read("/ada/file") == b"abcde"
+    assert app("PROPFIND", f"{UPLOADS}/up").status_code == 404
+
+
+@pytest.mark.parametrize(
+    ("parts", "headers", "status"),
+    [
+        ({"1": b"a", "3": b"c"}, {}, 400),
+        ({}, {}, 400),
+        ({"1": b"a"}, {"oc_total_length": "2"}, 400),
+        ({"1": b"a"}, {"oc_checksum": "SHA1:" + "0" * 40}, 400),
+        ({"1": b"a"}, {"if_match": '"old"'}, 412),
+        ({"1": b"a"}, {"if": f'<{FILES}/ada/file> (["old"])'}, 412),
+        ({"1": b"a"}, {"overwrite": "F"}, 412),
+    ],
+)
+def test_an_incomplete_damaged_or_outdated_upload_stores_nothing(
+    call, app, parts, headers, status
+):
+    call.json("PUT", "/files/ada/file", content="kept")
+    app.send_parts("up", parts)
+    assert app.finish("up", "/ada/file", **headers).status_code == status
+    assert call.read("/ada/file") == b"kept"
+
+
+@pytest.mark.parametrize(("true_size", "status"), [(4, 201), (5, 400)])
+def test_an_upload_of_android_without_its_last_byte_is_refused(call, app, true_size, status):
+    name = hashlib.md5(b"film.mp41700000000789%d" % true_size, usedforsecurity=False).hexdigest()
+    app.send_parts(name, {"000001": b"film"})
+    assert app.finish(name, "/ada/film.mp4", x_oc_mtime="1700000000").status_code == status
+    assert (call.read("/ada/film.mp4") is None) is (status == 400)
+
+
+def test_a_part_that_was_cut_off_is_not_listed(app):
+    app.send_parts("up", {"1": b"whole"})
+    assert app("PUT", f"{UPLOADS}/up/2", b"cut", content_length="5").status_code == 400
+    assert app("PROPFIND", f"{UPLOADS}/up").text.count("<d:getcontentlength>") == 1
+
+
+def test_an_upload_belongs_to_its_key_and_to_a_place_where_it_may_write(call, app, ada):
+    app.send_parts("up", {"1": b"a"})
+    assert App(call, ada.key).finish("up", "/ada/file").status_code == 404
+    assert app.finish("up", "/elsewhere").status_code == 403
+    reader = App(call, call.here.key(("**", "-r--l---")))
+    assert reader("MKCOL", f"{UPLOADS}/up").status_code == 403
+
+
+def test_abandoned_and_cancelled_uploads_count_for_a_day(call, app, monkeypatch):
+    monkeypatch.setattr(upload_records, "MAX_BYTES", 10)
+    app.send_parts("abandoned", {"1": b"12345"})
+    app.send_parts("cancelled", {"1": b"12345"})
+    assert app("DELETE", f"{UPLOADS}/cancelled").status_code == 204
+    app.send_parts("next", {})
+    assert app("PUT", f"{UPLOADS}/next/1", b"1").status_code == 507
+    call.here.wait(DAY_MS)
+    assert app.finish("abandoned", "/ada/file").status_code == 404
+    app.send_parts("later", {"1": b"1234567890"})
+    assert len(call.repository.list_records("uploads in parts")) == 1
+
+
+def test_unfinished_uploads_leave_half_of_the_free_space(call, app, monkeypatch):
+    monkeypatch.setattr(call.repository.store.disk_space, "available_bytes", lambda: 1000)
+    statuses = [
+        app("MKCOL", f"{UPLOADS}/{size}", oc_total_length=size).status_code
+        for size in ("501", "500")
+    ]
+    assert statuses == [507, 201]
