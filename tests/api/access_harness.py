@@ -78,13 +78,17 @@ def callers(here: RunningNode) -> Iterator[Caller]:
         yield Caller(f"key {name}", here.make_key(user_id=seeded_uuid(), rules=rules)[0], flags)
         bound = here.make_key(rules=(KeyRule("**", "crudlify"),), bounds=(rules,))[0]
         yield Caller(f"bounded key {name}", bound, flags)
+
+
+def login_caller(here: RunningNode) -> Caller:
+    """Return a device of a person with whom ``/open`` is shared."""
     person = here.make_user(username="ada").user_id
     share = ShareTerms(person, parse("/open"), "edit", with_history=True)
     here.node.people.share(share, Intent()).result(30)
     key, record = new_root_key(here.node.wall.now_ms())
     login = as_device_key(msgspec.structs.replace(record, user_id=person, login="person"))
     here.node.people.sign_in(login, Intent()).result(30)
-    yield Caller("login", key, "crudl---")
+    return Caller("login", key, "crudl---")
 
 
 def build_initial_tree(draft: Draft) -> None:
@@ -137,7 +141,7 @@ class AccessHarness:
         self._built = (b"", b"", 0)
         self.reset()
         self.reset_versions()
-        self.callers = list(callers(here))
+        self.callers = [*callers(here), login_caller(here)]
 
     def reset(self) -> None:
         """Restore the initial tree."""

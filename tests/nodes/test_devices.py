@@ -40,7 +40,16 @@ def test_invite_and_accept_sync_a_folder_between_two_fresh_machines(machine: Mak
     assert "specify a local folder" in said
     made = first.ask("invite", str(notes), AEORSYNC_URL=url)
     assert made["path"] == "/notes"
-    assert set(made) == {"code", "command", "outside_command", "path", "url", "expires_at"}
+    assert set(made) == {
+        "code",
+        "command",
+        "outside_command",
+        "path",
+        "url",
+        "expires_at",
+        "link",
+        "person",
+    }
     assert (first.home / ".local/share/aeorsync/root.key").exists()
     said = second.run("accept", url, made["code"], str(others))
     assert_mentions(said, "1 file", "stays in sync")
