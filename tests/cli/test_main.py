@@ -6,6 +6,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+import typer
 from typer.testing import CliRunner
 
 from aeorsync import __version__
@@ -164,6 +165,14 @@ def test_a_bug_shows_its_traceback_in_debug_mode(
     output = aeorsync("start", code=Exit.FAILED).err
     assert "Traceback (most recent call last)" in output
     assert output.endswith("error: ValueError: oh (this is a bug)\n")
+
+
+def test_the_help_fits_one_screen_and_help_all_lists_every_command() -> None:
+    lines = CliRunner().invoke(app, ["--help"]).output.splitlines()
+    assert (lines[0], len(lines) <= 24, max(map(len, lines)) <= 80) == ("Start here:", True, True)
+    listed = CliRunner().invoke(app, ["help", "all"]).output.split()
+    commands = typer.main.get_group(app).commands
+    assert [name for name in commands if not commands[name].hidden and name not in listed] == []
 
 
 def test_the_help_names_every_flag_and_variable_and_gives_examples() -> None:

@@ -249,3 +249,10 @@ def test_a_shared_file_is_suspended_while_another_file_is_in_conflict_with_it(ca
     [suspension] = ada.json("GET", "/auth/suspensions")["suspensions"]
     ada.json("POST", "/auth/suspensions/resume", json={"id": suspension["id"], "path": PLAN})
     assert bob.can_read(PLAN)
+
+
+@pytest.mark.usefixtures("ada")
+def test_an_emergency_reset_makes_administrators_ordinary_members(call):
+    admin = sign_in(call, "grace", is_admin=True)
+    call.here.node.accounts.reset_root(call.repository.now_ms())
+    assert (admin.can_read(PLAN), admin.can_write("/grace/note")) == (False, True)
