@@ -12,6 +12,9 @@ another identity, which suspends its links and grants until their owner resumes 
 The second node cannot recognize a new file that was written after the new folder was made. The
 first one can, so the suspension begins when both have synced.
 
+Two items that two nodes move to one path are separated in the same way, if nothing else
+tells them apart.
+
 A write that crosses a plain rename stays at the old path. `find_strays` reports it, so that a
 denial of the new path can cover it.
 """
@@ -19,13 +22,14 @@ denial of the new path can cover it.
 from collections.abc import Callable, Iterator
 
 from aeorsync.core.merge import new_versions
-from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.paths import TreePath, ancestors, from_key, to_key
 from aeorsync.core.versions import Kind, Version
 from aeorsync.storage.changes import file_identity
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import live_versions
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Reference
+from aeorsync.storage.tree.move_records import FROM, record_key
 from aeorsync.storage.tree.views import is_system_key
 
 
@@ -49,7 +53,9 @@ def separate(draft: Draft, is_bound: Callable[[bytes], bool]) -> None:
     for key in draft.peer_merged_keys:
         if is_system_key(key):
             continue
-        if _replaces_folder_with_leftovers(draft, key):
+        if _replaces_folder_with_leftovers(draft, key) or (
+            is_bound(key) and _has_twins(draft, key)
+        ):
             mixed.add(from_key(key))
         for folder in find_bound(key.rpartition(b"\0")[0]):
             if any(_predates(draft, key, version, folder) for version in _arrivals(draft, key)):
@@ -118,6 +124,22 @@ def _replaces_folder_with_leftovers(draft: Draft, key: bytes) -> bool:
     if record is None or record.executable or record.node == draft.node:
         return False
     return any(_is_leftover(draft, from_key(inner)) for inner in draft.keys_inside(path))
+
+
+def _has_twins(draft: Draft, key: bytes) -> bool:
+    """Whether two nodes have moved different items to a key, which have the same identity.
+
+    All items of one commit have the same identity, and a move to an unused path keeps it.
+    """
+    entry = draft.entry(key)
+    if entry is None or len(entry.versions) == 1 or len(items.live_identities(entry)) != 1:
+        return False
+    writers = [set(dict(version.context)) for version in entry.versions if not version.deleted]
+    if set.intersection(*writers):  # they have a common history
+        return False
+    keys = (record_key(path, FROM) for path in (from_key(key), *ancestors(from_key(key))))
+    records = filter(None, map(draft.entry, filter(None, keys)))
+    return any(len({move.target for move in record.versions}) > 1 for record in records)
 
 
 def _is_leftover(draft: Draft, path: TreePath) -> bool:

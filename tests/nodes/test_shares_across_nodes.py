@@ -1,10 +1,10 @@
-"""A restore on one node gives shared folders back on the others too."""
+"""Shares stay with their items when a restore or a rename happens on another node."""
 
 import time
 
 from tests.support.commands.machines import accept
 from tests.support.idle import await_idle
-from tests.support.nodes import pair
+from tests.support.nodes import pair, pause
 
 
 def test_a_restore_that_undoes_another_nodes_archiving_suspends_only_the_successor(tmp_path):
@@ -25,3 +25,20 @@ def test_a_restore_that_undoes_another_nodes_archiving_suspends_only_the_success
                 node.request("GET", "/files/docs/client/miller", key) for key in (first, second)
             )
             assert [reply.status_code for reply in replies] == [200, 404]
+
+
+def test_two_folders_of_one_commit_that_get_one_name_on_two_nodes_are_not_shared_as_one(tmp_path):
+    with pair(tmp_path) as (a, b):
+        for name in ("public", "secret"):
+            a.put(f"/first/{name}/{name}")
+        a.post("/files/copy", paths=["/first"], destination="/docs", exact=True)
+        guest = accept(a, "/docs/public").key
+        await_idle(a, b)
+        pause(a, b, is_paused=True)
+        for node, name in ((a, "public"), (b, "secret")):
+            node.request_json("PATCH", f"/files/docs/{name}", json={"to": "/docs/new"})
+        pause(a, b, is_paused=False)
+        await_idle(a, b)
+        for node in (a, b):
+            assert node.read("/docs/new/secret")
+            assert node.request("GET", "/files/docs/new/secret", guest).status_code == 404
