@@ -1,8 +1,9 @@
 """The timeline of a directory groups its changes, and marks damage with the point just before."""
 
 import cProfile
+import random
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 import pytest
 
@@ -10,6 +11,7 @@ from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.core.timeline.grouping import ChangeGroup
+from aeorsync.runtime import randomness
 from aeorsync.storage.changes import moves
 from aeorsync.storage.changes.operations import FileState, delete, put_file, rename
 from aeorsync.storage.commit.intent import Intent
@@ -323,6 +325,14 @@ def test_an_old_page_decodes_only_the_first_of_the_later_versions_of_a_file(
     assert len(decoded) == 2 * 50
 
 
+@pytest.fixture
+def fixed_tree_shape() -> Iterator[None]:
+    """History keys contain random ids, which decide where the nodes of the tree end."""
+    with randomness.use_random_source(random.Random(0)):
+        yield
+
+
+@pytest.mark.usefixtures("fixed_tree_shape")
 def test_an_old_page_does_not_cost_more_with_each_later_day(node, clock) -> None:
     def calls_per_file() -> float:
         with node.view() as view, cProfile.Profile() as profile:
