@@ -30,7 +30,9 @@ def server() -> Iterator[WindowsNode]:
         yield running
         assert running.stop() == 0
         # One test damages the search index, which may crash the indexer.
-        assert not [one for one in problems(running) if "Indexer" not in one.get("exception", "")]
+        assert not [
+            one for one in problems(running) if "WorkerExitedError" not in one.get("exception", "")
+        ]
 
 
 def problems(node: WindowsNode) -> list[dict]:
