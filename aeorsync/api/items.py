@@ -1,4 +1,4 @@
-"""``POST /sync/locate`` and ``/sync/move``: find and move items by their identity.
+"""``POST /sync/locate``, ``/sync/move`` and ``/sync/copies``: act on items by their identity.
 
 A synced folder uses them to rename a directory as a whole, on its disk or on the server. A caller
 learns only of moves between paths that it may see, and where a folder that is shared with it went.
@@ -36,6 +36,8 @@ from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.items import (
     MAX_LOCATED,
+    CopiesReply,
+    CopiesRequest,
     ItemLocation,
     LocateReply,
     LocateRequest,
@@ -89,6 +91,47 @@ async def move_item(call: Call) -> Json[MoveItemReply]:
         lambda by: call.node.repository.commit(operation, by),
         lambda _: json_response(MoveItemReply(to)),
     )
+
+
+@routes.add(
+    "POST",
+    "/sync/copies",
+    access=Access.USER,
+    request=CopiesRequest,
+    parameters=(IDEMPOTENCY_KEY,),
+    revisions=Revisions.CURRENT,
+)
+async def announce_copies(call: Call) -> Json[CopiesReply]:
+    """Extend the denials of files and folders to the paths at which they will be uploaded."""
+    permissions.require_login(call)
+    request = await call.body(CopiesRequest, limits.MAX_BLOBS_JSON)
+    if len(request.items) > MAX_LOCATED:
+        raise TooLargeError(f"a request may list at most {MAX_LOCATED} items")
+    originals = await blocking.run(_permitted_copies, call.caller.access, request)
+
+    def operation(draft: Draft) -> None:
+        strays = {
+            to: [reference.path for reference in (item, *items.destinations(draft, item))]
+            for to, item in originals.items()
+        }
+        call.node.accounts.bindings.deny_strays(draft, strays)
+
+    return await call.commit(
+        lambda by: call.node.repository.commit(operation, by),
+        lambda _: json_response(CopiesReply(len(originals))),
+    )
+
+
+def _permitted_copies(access: rules.Access, request: CopiesRequest) -> dict[TreePath, Reference]:
+    originals = {
+        paths.parse(copy.to): Reference(paths.parse(copy.path), copy.created)
+        for copy in request.items
+    }
+    return {
+        to: item
+        for to, item in originals.items()
+        if to != paths.ROOT and _may_see(access, item.path) and access.may(to, Op.CREATE)
+    }
 
 
 def _locate_all(node: Node, caller: Caller, wanted: Mapping[str, int]) -> LocateReply:

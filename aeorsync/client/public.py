@@ -98,7 +98,7 @@ from aeorsync.wire.devices import (
     RevokedItem,
 )
 from aeorsync.wire.framing import Chunk, Codec
-from aeorsync.wire.items import ItemLocation
+from aeorsync.wire.items import ItemCopy, ItemLocation
 from aeorsync.wire.sync import (
     Changes,
     ClientVersion,
@@ -178,6 +178,7 @@ __all__ = [
     "HistoryRow",
     "HttpsExpectedError",
     "InlineChunk",
+    "ItemCopy",
     "ItemLocation",
     "Kept",
     "Key",

@@ -70,3 +70,37 @@ class MoveItemReply(msgspec.Struct, frozen=True):
     """
 
     path: str
+
+
+class ItemCopy(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A file or folder that a client will upload under a new name, because it cannot move it.
+
+    Attributes:
+        path: A path that it had.
+        created: Its identity at that path.
+        to: The path of the upload.
+    """
+
+    path: str
+    created: Identity
+    to: str
+
+
+class CopiesRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The uploads to which the denials of their originals must apply.
+
+    Attributes:
+        items: The files and folders.
+    """
+
+    items: list[ItemCopy]
+
+
+class CopiesReply(msgspec.Struct, frozen=True):
+    """The result of announcing copies. It does not tell whether anyone is denied them.
+
+    Attributes:
+        accepted: The number of copies whose original the caller may see, and that it may create.
+    """
+
+    accepted: int

@@ -280,6 +280,68 @@ def test_a_denied_item_stays_denied_however_a_client_renames_it(a, b, c, how):
     assert set(c.all_contents) <= {"pub/flyer"}
 
 
+@pytest.mark.parametrize("denied", ["first", "first/pay"])
+def test_a_denial_covers_a_second_offline_rename_of_a_deleted_directory(a, b, c, denied):
+    create_and_sync(a, b, "hr/pay", "flyer")
+    a.root_request("DELETE", f"/files{a.remote}/hr?recursive=true")
+    a.move("hr", "first")
+    a.write("hr/notice", "notice")
+    a.sync()
+    deny(c, denied)
+    b.move("hr", "second")
+    sync(b, c)
+    assert b.texts["second/pay"] == "hr/pay"
+    assert c.texts == {"flyer": "flyer", "hr/notice": "notice"}
+
+
+@pytest.mark.parametrize("is_one_item", [True, False])
+def test_a_denial_covers_an_offline_rename_of_a_restored_conflict(a, b, c, is_one_item):
+    create_and_sync(a, b, "hr/flyer", *["hr/pay"] * is_one_item)
+    create_conflict(a, b, path="hr/pay")
+    a.root_request("POST", "/versions/snapshots", json={"name": a.remote[1:]})
+    a.move("hr", "old")
+    a.write("hr/notice", "notice")
+    sync(a, b)
+    a.root_request("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
+    deny(c, "hr/pay")
+    for who, name in ((a, "first"), (b, "second")):
+        who.move("old", name)
+    sync(a, b, c)
+    assert set(c.all_contents) == {"hr/flyer"}
+
+
+def test_a_directory_that_is_downloaded_under_a_vacated_name_keeps_its_identity(a, b):
+    create_and_sync(a, b, "job/old")
+    a.root_request("DELETE", f"/files{a.remote}/job?recursive=true")
+    a.root_request("PUT", f"/files{a.remote}/job/new", content=b"new")
+    b.move("job", "kept")
+    b.sync()
+    visit = create_public_link(b, "job")
+    b.move("job", "done")
+    b.write("job/next", "next")
+    b.sync()
+    assert (visit("new"), visit("next")) == ("new", None)
+
+
+@pytest.mark.parametrize("has_unsent_work", [False, True])
+def test_an_offline_rename_yields_to_a_restore_that_undoes_an_archiving(a, b, has_unsent_work):
+    create_and_sync(a, b, "job/first")
+    a.root_request("POST", "/versions/snapshots", json={"name": a.remote[1:]})
+    a.move("job", "old")
+    a.write("job/second", "second")
+    sync(a, b)
+    a.root_request("POST", f"/versions/restore{a.remote}", json={"snapshot": a.remote[1:]})
+    b.move("old", "older")
+    if has_unsent_work:
+        b.write("job/unsent", "unsent")
+    sync(b, a, b)
+    assert a.texts == b.texts
+    if has_unsent_work:
+        assert set(b.all_contents) == {"job/first", "unsent"}
+    else:
+        assert set(b.names) == {"job", "job/first"}
+
+
 class TestDeselection:
     @pytest.fixture
     def b(self, person) -> Person:

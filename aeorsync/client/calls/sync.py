@@ -52,6 +52,9 @@ from aeorsync.wire.framing import Chunk, Kind
 from aeorsync.wire.headers import REMAINING_BYTES_HEADER, REQUEST_ID_HEADER
 from aeorsync.wire.items import (
     MAX_LOCATED,
+    CopiesReply,
+    CopiesRequest,
+    ItemCopy,
     ItemLocation,
     LocateReply,
     LocateRequest,
@@ -170,6 +173,13 @@ class SyncCalls(BaseCalls):
         """Move a file or directory. Raises `ItemMovedError` if another one has taken its path."""
         call = Call(method="POST", path="/sync/move", body=MoveItemRequest(path, created, to))
         await self._request_json(call, MoveItemReply)
+
+    async def announce_copies(self, copies: Sequence[ItemCopy]) -> None:
+        """Extend the denials of some items to the paths at which they will be uploaded."""
+        for at in range(0, len(copies), MAX_LOCATED):
+            outgoing = CopiesRequest(list(copies[at : at + MAX_LOCATED]))
+            call = Call(method="POST", path="/sync/copies", body=outgoing, may_repeat=True)
+            await self._request_json(call, CopiesReply)
 
     async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Ask the server for the current status of some versions.

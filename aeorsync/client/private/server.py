@@ -78,7 +78,7 @@ from aeorsync.wire.blobs import (
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import parse_closed
-from aeorsync.wire.items import ItemLocation
+from aeorsync.wire.items import ItemCopy, ItemLocation
 from aeorsync.wire.sync import (
     Changes,
     ClientVersion,
@@ -320,6 +320,9 @@ class PrivateServer:
     async def move_item(self, path: str, created: int, to: str) -> None:  # noqa: ARG002
         """See `Server.move_item`. A private folder has no identities, so no item is found."""
         raise NotFoundError(f"not found: {path}")
+
+    async def announce_copies(self, copies: Sequence[ItemCopy]) -> None:
+        """See `Server.announce_copies`. Nothing inside a private folder is denied."""
 
     async def version_status(self, versions: Mapping[str, ClientVersion]) -> VersionStatusReply:
         """Return the current status of some versions, as reported by the node."""

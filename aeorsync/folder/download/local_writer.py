@@ -33,7 +33,7 @@ from aeorsync.folder.chunks import (
     split_chunk_ids,
 )
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk import file_content
+from aeorsync.folder.disk import directory_ids, file_content
 from aeorsync.folder.disk.directory import (
     Directory,
     EntryChangedError,
@@ -51,6 +51,7 @@ from aeorsync.folder.disk.root import (
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Content, Fingerprint, SyncedState
+from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import DeleteLocal, Download
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import files, processes
@@ -227,8 +228,13 @@ class LocalWriter:
             if refused.isdisjoint(local.path_and_ancestors(download.path))
         ]
 
-    def make_folders(self, downloads: Iterable[Download]) -> StateUpdates:
+    def make_folders(self, downloads: Sequence[Download]) -> StateUpdates:
         """Create folders, the outer ones first, in place of files and symlinks."""
+        # If a synced directory has left such a path, the new one must not inherit its ID.
+        missing = (step.path for step in downloads if not is_folder(step.fingerprint))
+        directory_ids.store_ids(
+            self._context.ledger, dict.fromkeys(missing, directory_ids.UNKNOWN)
+        )
 
         def make(folders: OpenDirectories, download: Download) -> StateUpdates:
             folder, name = folders.open_parent(download.path), local.name(download.path)

@@ -31,7 +31,7 @@ from aeorsync.wire.blobs import CommitReply, CommitRequest, ConfigReply
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import NS_PER_MS, parse_closed
-from aeorsync.wire.items import ItemLocation
+from aeorsync.wire.items import ItemCopy, ItemLocation
 from aeorsync.wire.sync import ClientVersion, DiffReply, VersionStatusReply
 from aeorsync.wire.trash import TrashReply, TrashRequest
 
@@ -70,6 +70,9 @@ class Server(Protocol):
 
     async def move_item(self, path: str, created: int, to: str) -> None:
         """Move a file or directory, unless another one has taken its path."""
+
+    async def announce_copies(self, copies: Sequence[ItemCopy]) -> None:
+        """Extend the denials of some items to the paths at which they will be uploaded."""
 
     async def deletion_times(
         self, versions: Mapping[str, ClientVersion], *, confirm: bool = False

@@ -14,6 +14,7 @@ moved directory, it gets a number, so that the two are not mixed.
 """
 
 from collections.abc import Collection, Mapping
+from contextlib import suppress
 
 from aeorsync.core import paths as tree_paths
 from aeorsync.core.reconcile import Direction
@@ -31,7 +32,7 @@ from aeorsync.folder.moves.records import PathMap, move_records
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime import blocking
-from aeorsync.wire.items import ItemLocation
+from aeorsync.wire.items import ItemCopy, ItemLocation
 
 
 class Follower:
@@ -196,12 +197,14 @@ class Follower:
         renames = self._plan_renames(moved)
         to_do = [rename for rename in renames if rename.disk_path != rename.target]
         if to_do and self._may_rename:
-            aside = on_disk.plan_making_room(context, to_do)
+            obsolete = self._find_obsolete(to_do, moved)
+            aside = on_disk.plan_making_room(context, to_do, obsolete)
             new_paths = PathMap({r.disk_path: r.target for r in (*renames, *aside)})
             ignored = self._find_ignored([*to_do, *aside])
             withheld = unsent.withhold(context, map(new_paths.apply, ignored))
             on_disk.rename_all(context, [*renames, *aside])
-            for rename in (r for r in aside if r.disk_path == r.target):
+            renames += (rename for rename in aside if rename.synced_path in obsolete)
+            for rename in (r for r in aside if r.disk_path == r.target and r not in renames):
                 self._set_aside.add(rename.target)
                 text = (
                     f"the server has another directory of this name; yours is now {rename.target}"
@@ -211,6 +214,16 @@ class Follower:
         done = [rename for rename in renames if rename.disk_path == rename.target]
         paths = PathMap({r.synced_path: r.target for r in done if r.synced_path != r.target})
         return [rename for rename in done if paths.get(rename.synced_path) is not None]
+
+    def _find_obsolete(self, renames: list[Rename], moved: Mapping[str, str | None]) -> set[str]:
+        """Return the deleted, unchanged directories whose names are needed to avoid a copy."""
+        changed = {*moved, *self._changes, *local.ancestor_folders(self._changes)}
+        wanted = {rename.target for rename in renames if rename.synced_path in moved}
+        return {
+            path
+            for path in (wanted & self._locations.keys()) - changed
+            if self._locations[path].state == "gone" and is_folder(self._rows.get(path))
+        }
 
     def _plan_renames(self, moved: Mapping[str, str | None]) -> list[Rename]:
         journal, selected = self._ledger.journal, PathFilter(self._context.root, self._rules)
@@ -322,8 +335,29 @@ class Follower:
 
     # What cannot follow
 
-    def give_up(self, moved: Mapping[str, str | None]) -> set[str]:
-        """Leave the remaining items to the plan, and return the paths to scan again. Blocking."""
+    async def give_up(self, moved: Mapping[str, str | None]) -> set[str]:
+        """Leave the remaining items to the plan, and return the paths to scan again."""
+        if self._may_move and self._pair.may_upload:
+            copies = await blocking.run(self._find_copies, moved)
+            with suppress(NotFoundError):  # an older node has responded
+                await self._context.server.announce_copies(copies)
+        return await blocking.run(self._forget_identities, moved)
+
+    def _find_copies(self, moved: Mapping[str, str | None]) -> list[ItemCopy]:
+        """Return the displaced items that the plan will upload under their user's new names."""
+        absolute, present = self._context.scope.absolute, set(moved.values())
+        present.update(path for path, change in self._changes.items() if change.fingerprint)
+        files = dict(on_disk.find_moved_files(self._context, self._changes, self._displaced))
+        by_user = PathMap({old: new for old, new in {**moved, **files}.items() if new})
+        originals = {path: path for path in self._displaced}
+        originals |= {path: copy.path for path, copy in self._ledger.conflict_copies().items()}
+        return [
+            ItemCopy(absolute(original), self._displaced[original][0], absolute(new))
+            for path, original in originals.items()
+            if original in self._displaced and (new := by_user.get(path)) and new in present
+        ]
+
+    def _forget_identities(self, moved: Mapping[str, str | None]) -> set[str]:
         ledger, scope = self._ledger, self._context.scope
         shared = {
             p for p, at in self._locations.items() if at.is_successor_shared and p not in moved

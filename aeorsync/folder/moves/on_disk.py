@@ -102,8 +102,13 @@ def find_moved_files(
             yield old[0], None if change.synced else path
 
 
-def plan_making_room(context: PassContext, renames: list[Rename]) -> list[Rename]:
-    """Return other names for the unsynced entries that have the new names of directories."""
+def plan_making_room(
+    context: PassContext, renames: list[Rename], obsolete: Collection[str]
+) -> list[Rename]:
+    """Return other names for the entries that have the new names of directories.
+
+    These are unsynced entries, and the ``obsolete`` directories, which the plan will delete.
+    """
     root, ledger, leaving = context.root, context.ledger, {r.disk_path for r in renames}
 
     def is_free(path: str) -> bool:
@@ -116,7 +121,7 @@ def plan_making_room(context: PassContext, renames: list[Rename]) -> list[Rename
         with suppress(AeorError):
             if (
                 leaving.isdisjoint(local.path_and_ancestors(target))
-                and ledger.synced_state(target) is None
+                and (target in obsolete or ledger.synced_state(target) is None)
                 and is_folder(root.fingerprint(rename.disk_path))
                 and root.fingerprint(target) is not None
             ):

@@ -63,7 +63,7 @@ async def follow_moves(
             scanned.isdisjoint(local.path_and_ancestors(p)) for p in wanted - sent
         ):
             return replace(again, paths=None if needs_all else scanned | wanted)
-    changed = await follower.follow(moved, sent) or await blocking.run(follower.give_up, moved)
+    changed = await follower.follow(moved, sent) or await follower.give_up(moved)
     if not changed and len(attempted) == count:
         return None
     return replace(again, paths=None if scanned is None or "" in changed else scanned | changed)

@@ -135,12 +135,13 @@ def forward_restored(draft: Draft, restored: Iterable[tuple[TreePath, TreePath]]
         winner = move_records.winning_version(draft, to_key(path))
         if winner is None or winner.deleted:
             continue
-        location = items.locate(draft.view, Reference(source, winner.created))
-        later = location.reference
-        remains = later.created in items.live_identities(draft.entry(to_key(later.path)))
-        if location.fate is not Fate.UNKNOWN and later != (path, winner.created) and not remains:
-            content = winner.content.hash if winner.kind == Kind.FILE else b""
-            forward(draft, Move(later.path, path, later.created, winner.created, content=content))
+        content = winner.content.hash if winner.kind == Kind.FILE else b""
+        others = items.live_identities(draft.entry(to_key(path))) - {winner.created}
+        for created in (*sorted(others), winner.created):
+            later, fate, _ = items.locate(draft.view, Reference(source, created))
+            remains = later.created in items.live_identities(draft.entry(to_key(later.path)))
+            if fate is not Fate.UNKNOWN and later != (path, created) and not remains:
+                forward(draft, Move(later.path, path, later.created, created, content=content))
 
 
 def set_identity(draft: Draft, directory: TreePath, created: int) -> None:

@@ -6,7 +6,7 @@ move also stores the new paths in that commit, for older nodes, which know only 
 """
 
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import TypeVar
 
@@ -26,7 +26,7 @@ from aeorsync.storage.records.bound_rules import RuleList, Suspension
 from aeorsync.storage.records.json_records import RecordEditor, RecordStore
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree import items
-from aeorsync.storage.tree.items import Reference, TreeReader
+from aeorsync.storage.tree.items import TreeReader
 from aeorsync.storage.tree.views import View
 
 R = TypeVar("R", KeyRecord, UserRecord)
@@ -121,8 +121,7 @@ class Bindings:
         if draft.peer_merged_keys:
             crossed_writes.separate(draft, self.depends_on)
             if strays := crossed_writes.find_strays(draft, in_directories=bool(self._dependents)):
-                self._deny_strays(self._keys.edit(draft), strays)
-                self._deny_strays(self._users.edit(draft), strays)
+                self.deny_strays(draft, {stray.path: [to] for stray, to in strays.items()})
             return 0
         edited = self._dependents and [key for key in draft.edited if key in self._dependents]
         if not edited:
@@ -131,7 +130,14 @@ class Bindings:
             paths = set().union(*(self._dependents[key] for key in edited))
         return sum(self._store(draft, path) for path in sorted(paths))
 
-    def _deny_strays(self, records: RecordEditor[R], strays: Mapping[Reference, TreePath]) -> None:
+    def deny_strays(self, draft: Draft, strays: Mapping[TreePath, Collection[TreePath]]) -> None:
+        """Extend denials to the second paths of items; see `bound_rules.deny_strays`."""
+        self._deny_strays_in(self._keys.edit(draft), strays)
+        self._deny_strays_in(self._users.edit(draft), strays)
+
+    def _deny_strays_in(
+        self, records: RecordEditor[R], strays: Mapping[TreePath, Collection[TreePath]]
+    ) -> None:
         with suppress(CorruptError):
             for record_name in records.names():
                 if stored := records.get(record_name):

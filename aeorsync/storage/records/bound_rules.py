@@ -222,20 +222,19 @@ def _directory_of_vacant(
     return None
 
 
-def deny_strays(rules: RuleList, strays: Mapping[Reference, TreePath]) -> RuleList:
-    """Deny what stayed at an old path, if its item has moved to a denied one."""
+def deny_strays(rules: RuleList, strays: Mapping[TreePath, Collection[TreePath]]) -> RuleList:
+    """Deny each path whose item also has a denied one. ``strays`` has those other paths."""
     denied = {TreePath(rule.item.path) for rule in rules if rule.item and rule.is_denial}
+    added = list[KeyRule]()
 
     def is_denied(path: TreePath) -> bool:
         return not denied.isdisjoint((path, *ancestors(path)))
 
-    added = (
-        KeyRule(glob, NO_FLAGS, BoundItem(stray.path))
-        for stray, moved_to in strays.items()
-        if is_denied(moved_to) and not is_denied(stray.path)
-        for glob in _globs(stray.path)
-    )
-    return (*dict.fromkeys(added), *rules)
+    for stray in sorted(strays) if denied else ():
+        if any(map(is_denied, strays[stray])) and not is_denied(stray):
+            denied.add(stray)
+            added += (KeyRule(glob, NO_FLAGS, BoundItem(stray)) for glob in _globs(stray))
+    return (*added, *rules)
 
 
 def bind_newcomers(rules: RuleList, tree: TreeReader, lost: Collection[BoundItem]) -> RuleList:
