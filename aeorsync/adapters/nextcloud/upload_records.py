@@ -5,7 +5,9 @@ so an upload resumes after a restart. Every part that an account has sent counts
 until the upload is completed or a day has passed, because a cancelled part still takes space.
 """
 
+import hashlib
 import threading
+from collections.abc import Iterable
 from typing import Final
 
 import msgspec
@@ -34,9 +36,28 @@ class _Upload(msgspec.Struct, frozen=True):
     sent_parts: int = 0
 
 
-class _UploadLock:
+class RunningChecksum:
+    """The SHA-1 of the parts in the order of their arrival, which is usually that of the file.
+
+    It saves most of the time of joining them. It is kept in memory only.
+    """
+
+    def __init__(self, earlier: "RunningChecksum | None" = None) -> None:
+        self.sha1: hashlib._Hash = (
+            hashlib.sha1(usedforsecurity=False) if earlier is None else earlier.sha1.copy()
+        )
+        self.part_hashes: blake3 = blake3() if earlier is None else earlier.part_hashes.copy()
+
+    def covers(self, parts: Iterable[Content]) -> bool:
+        """Whether this is the checksum of exactly these parts, in this order."""
+        expected = blake3(b"".join(part.hash for part in parts))
+        return self.part_hashes.digest() == expected.digest()
+
+
+class _SharedState:
     def __init__(self) -> None:
         self.lock = threading.Lock()
+        self.checksums: dict[str, RunningChecksum] = {}
 
 
 _UPLOADS: Final = LocalRecordMap("uploads in parts", msgpack_encoding(_Upload))
@@ -52,7 +73,8 @@ class PartedUpload:
     def __init__(self, node: Node, caller: Caller, upload_id: str) -> None:
         self._store, self._account = node.repository, caller.quota_account
         self._now_ms = node.wall.now_ms()
-        self._lock = node.adapter_state(_UploadLock).lock
+        shared = node.adapter_state(_SharedState)
+        self._lock, self._checksums = shared.lock, shared.checksums
         self._name = blake3(caller.owner + upload_id.encode()).hexdigest(16)
         self._record, self._parts = _UPLOADS.at(self._name), _parts_of(self._name)
 
@@ -83,12 +105,21 @@ class PartedUpload:
             )
             self._record.write(self._store, sent)
 
-    def add_part(self, name: str, content: Content) -> None:
-        """List a part that has arrived completely. Android resumes after the listed ones."""
+    def checksum(self) -> RunningChecksum:
+        """Return a copy of the checksum of the parts so far. Never blocks."""
+        return RunningChecksum(self._checksums.get(self._name))
+
+    def add_part(self, name: str, content: Content, checksum: RunningChecksum) -> None:
+        """List a part that has arrived completely. Android resumes after the listed ones.
+
+        ``checksum`` has been fed the bytes of the part.
+        """
         self._store.flush()
+        checksum.part_hashes.update(content.hash)
         with self._lock:
             self._require_upload()
             self._parts.at(name).write(self._store, content)
+            self._checksums[self._name] = checksum
 
     def read(self) -> tuple[dict[str, Content], int | None]:
         """Return the parts by name, and the size that the client has announced."""
@@ -140,6 +171,7 @@ class PartedUpload:
             )
 
     def _remove(self, name: str) -> None:
+        self._checksums.pop(name, None)
         parts = _parts_of(name)
         for part in self._store.list_records(parts.space):
             parts.at(part).remove(self._store)

@@ -22,7 +22,7 @@ from aeorsync.adapters.nextcloud.calls import (
     derive_call,
 )
 from aeorsync.adapters.nextcloud.listings import MULTISTATUS_END, MULTISTATUS_START, format_row
-from aeorsync.adapters.nextcloud.upload_records import PartedUpload
+from aeorsync.adapters.nextcloud.upload_records import PartedUpload, RunningChecksum
 from aeorsync.api.bodies.streaming import next_batch
 from aeorsync.api.dav import propfind, xml_documents
 from aeorsync.api.dav.changes import CONDITION_HEADERS
@@ -55,6 +55,17 @@ _FILE_HEADERS: Final = (
 """The headers of the last step that describe the file."""
 
 routes = Routes()
+
+
+class _PartBody(UploadBody):
+    def __init__(self, call: Call, checksum: RunningChecksum) -> None:
+        super().__init__(call, call.headers())
+        self.checksum = checksum
+
+    async def read_piece(self) -> bytes:
+        piece = await super().read_piece()
+        self.checksum.sha1.update(piece)
+        return piece
 
 
 def _read_request(request: Call) -> tuple[Call, PartedUpload, str]:
@@ -97,10 +108,10 @@ async def add_part(request: Call) -> Response:
     size = _read_length(call.headers(), b"content-length")
     if size is None or not _PART_NAME.fullmatch(name):
         raise BadRequestError("a part needs a number as its name, and a Content-Length")
-    body = UploadBody(call, call.headers())
+    body = _PartBody(call, upload.checksum())
     await blocking.run(upload.reserve_part, size)
     _, get_content = await receive_file(call, body)
-    await blocking.run(lambda: upload.add_part(name, get_content()))
+    await blocking.run(lambda: upload.add_part(name, get_content(), body.checksum))
     return Response(status_code=201)
 
 
@@ -162,16 +173,21 @@ async def finish_upload(request: Call) -> Response:
         headers.setdefault(b"oc-total-length", b"%d" % total)
     if given.get(b"overwrite", b"").upper() == b"F":
         headers[b"if-none-match"] = b"*"
+    is_verifiable = not headers.keys().isdisjoint((b"oc-total-length", b"oc-checksum"))
+    checksum = upload.checksum()
+    is_equal = headers.get(b"oc-checksum") == b"SHA1:" + checksum.sha1.hexdigest().encode()
+    if is_equal and checksum.covers(part for _, part in ordered):
+        del headers[b"oc-checksum"]  # any other checksum is verified while the parts are joined
 
-    def read_file() -> Iterator[bytes]:  # runs after the conditions were checked
-        if headers.keys().isdisjoint((b"oc-total-length", b"oc-checksum")):
+    def read_file() -> Iterator[bytes | memoryview]:  # runs after the conditions were checked
+        if not is_verifiable:
             _require_all_parts(dict(ordered))
             _reject_missing_last_byte(call.raw_path.partition("/")[0], paths.name(path), headers)
         if call.node.repository.touch_file_chunks(list(parts.values()))[0]:
             upload.cancel()
             raise BadRequestError("the server no longer has some parts; send the file again")
         for _, part in ordered:
-            yield from map(bytes, call.node.repository.read(part))
+            yield from call.node.repository.read(part)
 
     pieces = read_file()
 

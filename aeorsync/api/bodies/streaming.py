@@ -275,9 +275,9 @@ async def stream_in_threads(
         await blocking.run_shielded(generator.close)
 
 
-def next_batch(generator: Iterator[bytes]) -> bytes:
+def next_batch(generator: Iterator[bytes | memoryview]) -> bytes:
     """Return about `BATCH_BYTES` of pieces from a generator; none at its end. Blocking."""
-    pieces: list[bytes] = []
+    pieces: list[bytes | memoryview] = []
     size = 0
     for piece in generator:
         pieces.append(piece)

@@ -44,6 +44,18 @@ def test_an_incomplete_damaged_or_outdated_upload_stores_nothing(
     assert call.read("/ada/file") == b"kept"
 
 
+@pytest.mark.parametrize("sent", ["12", "21", "112"])
+@pytest.mark.parametrize("expected", [b"12", b"21", b"112"])
+def test_a_checksum_applies_to_the_file_however_its_parts_arrived(call, app, sent, expected):
+    app.send_parts("up", {})
+    for name in sent:
+        app("PUT", f"{UPLOADS}/up/{name}", name.encode())
+    sha1 = hashlib.sha1(expected, usedforsecurity=False).hexdigest()
+    reply = app.finish("up", "/ada/file", oc_checksum=f"SHA1:{sha1}")
+    stored = (reply.status_code, call.read("/ada/file"))
+    assert stored == ((201, b"12") if expected == b"12" else (400, None))
+
+
 @pytest.mark.parametrize(("true_size", "status"), [(4, 201), (5, 400)])
 def test_an_upload_of_android_without_its_last_byte_is_refused(call, app, true_size, status):
     name = hashlib.md5(b"film.mp41700000000789%d" % true_size, usedforsecurity=False).hexdigest()
