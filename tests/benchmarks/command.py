@@ -16,6 +16,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.benchmarks import chart, machine_info, recording
+from tests.benchmarks.apps import APP_WORKS
 from tests.benchmarks.client_time import CLIENT_WORKS
 from tests.benchmarks.cluster import CLUSTER_WORKS
 from tests.benchmarks.comparison import CONTEST_WORKS
@@ -66,6 +67,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **SEARCH_WORKS,
     **PRIVATE_WORKS,
     **MOUNT_WORKS,
+    **APP_WORKS,
 }
 
 
