@@ -4,8 +4,8 @@ import hashlib
 import os
 import statistics
 import time
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Iterable
+from contextlib import closing
 from pathlib import Path
 
 from tests.benchmarks import measuring, web_servers
@@ -17,28 +17,28 @@ from tests.support.api.apps import FILES, UPLOADS
 
 PART_SIZE = 10 << 20
 POLL = b'<propfind xmlns="DAV:"><prop><getetag/></prop></propfind>'
+Request = tuple[str, str, object, dict[str, str]]
 
 
-def send(node: NodeProcess, method: str, url: str, body: object, headers: dict[str, str]) -> None:
-    connection = measuring.connect(node)
-    connection.request(method, url, body, measuring.headers_of(node) | headers)
-    reply = connection.getresponse()
-    text = reply.read()
-    connection.close()
-    if reply.status >= 300:
-        raise WrongError(f"{method} {url} answered {reply.status}: {text!r}")
-
-
-def seconds_of(action: Callable[[], object]) -> float:
-    began = time.perf_counter()
-    action()
-    return time.perf_counter() - began
+def time_requests(node: NodeProcess, requests: Iterable[Request]) -> list[float]:
+    """Send requests on one connection, and return the seconds that each took."""
+    seconds = []
+    with closing(measuring.connect(node)) as connection:
+        for method, url, body, headers in requests:
+            began = time.perf_counter()
+            connection.request(method, url, body, measuring.headers_of(node) | headers)
+            reply = connection.getresponse()
+            text = reply.read()
+            seconds.append(time.perf_counter() - began)
+            if reply.status >= 300:
+                raise WrongError(f"{method} {url} answered {reply.status}: {text!r}")
+    return seconds
 
 
 def time_small_request(node: NodeProcess, *, is_poll: bool) -> float:
     poll = ("PROPFIND", f"{FILES}/", POLL, {"depth": "0"})
     request = poll if is_poll else ("GET", f"/files{path_of('wide', 0)}", None, {})
-    return statistics.median(seconds_of(partial(send, node, *request)) for _ in range(300))
+    return statistics.median(time_requests(node, [request] * 500))
 
 
 def time_upload(node: NodeProcess, *, in_parts: bool) -> float:
@@ -57,7 +57,7 @@ def time_upload(node: NodeProcess, *, in_parts: bool) -> float:
     else:
         requests = [("PUT", target, parts, {"content-length": str(size), **checksum})]
     os.sync()
-    return seconds_of(lambda: [send(node, *request) for request in requests])
+    return sum(time_requests(node, requests))
 
 
 def bench_apps(folder: Path, figures: Figures) -> None:
@@ -77,7 +77,7 @@ def bench_apps(folder: Path, figures: Figures) -> None:
             times = ratio(app, plain)
             spread, is_met = (times.low, times.high), times.median <= target
             figures.add(name, times.median, "x", f"<= {target}", met=is_met, spread=spread)
-            medians = (f"{statistics.median(row.values()) * 1000:,.1f}" for row in (app, plain))
+            medians = (f"{statistics.median(row.values()) * 1000:,.2f}" for row in (app, plain))
             rows.append(
                 [name, *medians, f"{times.median:.2f} ({spread[0]:.2f} to {spread[1]:.2f})"]
             )
