@@ -8,7 +8,7 @@ from aeorsync.api.web.router import Router
 from aeorsync.desktop.page.forwarding import is_forwarded
 from aeorsync.errors import AeorError
 from aeorsync.server.endpoints import ENDPOINTS
-from tests.support.api.access_matrix import APP_FILES, APP_UPLOADS, ROWS
+from tests.support.api.access_matrix import APP_FILES, APP_TRASH, APP_UPLOADS, APP_VERSIONS, ROWS
 from tests.support.api.fork_requests import CHANGES, READS
 
 
@@ -64,7 +64,8 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     others -= {"PUT /blobs/chunks/{hash}", "DELETE /console/session", "PUT /addresses/mapping"}
     others -= {"PUT /addresses/public", "PUT /auth/password"}
     others -= {"OPTIONS /dav/{path:path}", "PROPFIND /dav/{path:path}"}
-    others -= {f"PROPFIND {APP_FILES}", "SEARCH /remote.php/dav"}
+    others -= {f"PROPFIND {route}" for route in (APP_FILES, APP_TRASH, APP_VERSIONS)}
+    others -= {"SEARCH /remote.php/dav"}
     others -= {f"{method} {APP_UPLOADS}" for method in ("MKCOL", "PUT", "PROPFIND", "DELETE")}
     others -= {"POST /index.php/login/v2", "POST /index.php/login/v2/poll"}
     others -= {"POST /s/{path:path}"}  # a password, or the address of a download

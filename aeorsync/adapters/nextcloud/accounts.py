@@ -5,11 +5,13 @@ from typing import Final
 
 from starlette.responses import Response
 
-from aeorsync.adapters.nextcloud.calls import OPEN_ROUTE_OPTIONS, ROUTE_OPTIONS
+from aeorsync.adapters.nextcloud.calls import OPEN_ROUTE_OPTIONS, ROUTE_OPTIONS, is_sync_client
 from aeorsync.api.accounts.keys import commit_revocation
+from aeorsync.api.dav.clients import USER_AGENT_HEADER
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes, json_response
 from aeorsync.api.web.problems import RouteError
+from aeorsync.core.auth.public_links import DEFAULT_DAYS
 from aeorsync.errors import DeniedError
 from aeorsync.runtime import blocking
 
@@ -23,8 +25,11 @@ _PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]*")
 _CAPABILITIES: Final = {
     "core": {"pollinterval": 30},
     "dav": {"chunking": "1.0"},
-    "files": {"bigfilechunking": True, "undelete": False, "versioning": False},
-    "files_sharing": {"api_enabled": False, "resharing": False},
+    "files": {
+        "bigfilechunking": True,
+        **dict.fromkeys(("undelete", "versioning"), True),
+        **dict.fromkeys(("delete_from_trash", "version_deletion", "version_labeling"), False),
+    },
     "checksums": {"supportedTypes": ["SHA1"], "preferredUploadType": "SHA1"},
     "uploadConflictFiles": True,  # or else one side of a conflict stays on one computer
 }
@@ -32,7 +37,8 @@ _CAPABILITIES: Final = {
 routes = Routes()
 
 
-def _success_code(call: Call) -> int:
+def success_code(call: Call) -> int:
+    """Return the status code that means success in the version of OCS in the URL."""
     code = _SUCCESS_CODES.get(call.request.scope["path_params"]["version"])
     if code is None:
         raise RouteError("no such endpoint")
@@ -40,7 +46,7 @@ def _success_code(call: Call) -> int:
 
 
 def _ocs_response(call: Call, data: object) -> Response:
-    meta = {"status": "ok", "statuscode": _success_code(call), "message": "OK"}
+    meta = {"status": "ok", "statuscode": success_code(call), "message": "OK"}
     return json_response({"ocs": {"meta": meta, "data": data}})
 
 
@@ -71,11 +77,34 @@ async def confirm_login(_call: Call) -> Response:
     return Response()
 
 
-@routes.add("GET", "/ocs/{version}/cloud/capabilities", **OPEN_ROUTE_OPTIONS)
+@routes.add(
+    "GET",
+    "/ocs/{version}/cloud/capabilities",
+    **OPEN_ROUTE_OPTIONS,
+    parameters=(USER_AGENT_HEADER,),
+)
 async def list_capabilities(call: Call) -> Response:
     """List the features that an app may use."""
     version = {"major": _MAJOR_VERSION, "minor": 0, "micro": 0, "string": _VERSION, "edition": ""}
-    return _ocs_response(call, {"version": version, "capabilities": _CAPABILITIES})
+    capabilities = {**_CAPABILITIES, "files_sharing": _sharing_capabilities(call)}
+    return _ocs_response(call, {"version": version, "capabilities": capabilities})
+
+
+def _sharing_capabilities(call: Call) -> dict[str, object]:
+    is_enabled = call.node.sharing.is_enabled
+    links = {
+        **dict.fromkeys(("enabled", "upload", "upload_files_drop", "multiple_links"), is_enabled),
+        "send_mail": False,
+        # Only a new link can get a password. The desktop client would invent one without asking.
+        "password": {"enforced": False, "askForOptionalPassword": not is_sync_client(call)},
+        "expire_date": {"enabled": True, "days": DEFAULT_DAYS, "enforced": False},
+    }
+    return {
+        **dict.fromkeys(("api_enabled", "resharing"), is_enabled),
+        "group_sharing": False,
+        "default_permissions": 1,
+        "public": links,
+    }
 
 
 @routes.add("GET", "/ocs/{version}/cloud/user", **ROUTE_OPTIONS)

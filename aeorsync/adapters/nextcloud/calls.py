@@ -70,7 +70,7 @@ ROUTE_OPTIONS: Final[_RouteOptions] = {
 OPEN_ROUTE_OPTIONS: Final[_RouteOptions] = {**ROUTE_OPTIONS, "access": Access.OPEN}
 
 
-def _split_user(call: Call) -> tuple[bytes, bytes]:
+def split_user(call: Call) -> tuple[bytes, bytes]:
     """Return the user in a URL, which is only repeated, and the rest. Neither is decoded."""
     scope = call.request.scope
     user, _, rest = scope["raw_path"][len(scope["path_prefix"]) :].partition(b"/")
@@ -79,8 +79,13 @@ def _split_user(call: Call) -> tuple[bytes, bytes]:
 
 def href_prefix(call: Call) -> str:
     """Return the URL of a request up to its user, without a final slash."""
-    user, _ = _split_user(call)
+    user, _ = split_user(call)
     return quote(call.request.scope["path_prefix"] + user, safe="/%@")
+
+
+def is_sync_client(call: Call) -> bool:
+    """Whether the desktop client sent a request."""
+    return b"mirall" in call.headers().get(b"user-agent", b"")
 
 
 def _to_dav_address(name: bytes, value: bytes) -> bytes:
@@ -98,7 +103,7 @@ def as_dav_call(call: Call) -> Call:
     scope = call.request.scope
     translated = {
         **scope,
-        "raw_path": DAV_PREFIX + _split_user(call)[1],
+        "raw_path": DAV_PREFIX + split_user(call)[1],
         "path_prefix": DAV_PREFIX,
         "headers": [(name, _to_dav_address(name, value)) for name, value in scope["headers"]],
         "href_prefix": href_prefix(call),

@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from blake3 import blake3
 
-from aeorsync.adapters.nextcloud.calls import XML_MEDIA_TYPE, xml_text
+from aeorsync.adapters.nextcloud.calls import XML_MEDIA_TYPE, is_sync_client, xml_text
 from aeorsync.adapters.nextcloud.file_ids import FileIds, format_id
 from aeorsync.api.dav.properties import PropfindRequest
 from aeorsync.api.dav.resources import Resource, dav_etag
@@ -39,7 +39,6 @@ _FINGERPRINT: Final = f"{OC}data-fingerprint"
 _LETTERS: Final = (("G", Op.READ), ("D", Op.DELETE), ("NV", Op.UPDATE))
 _FOLDER_DATE_S: Final = 946_684_800
 """The date of a folder that has no entry. The desktop client rejects 0."""
-_MAX_LISTED_IMAGES: Final = 200_000
 
 
 def _element(name: str, inner: str = "") -> str:
@@ -83,14 +82,22 @@ def media_type_of(resource: Resource) -> str | None:
     return resource.version.media_type.partition(";")[0] or "application/octet-stream"
 
 
-class ListedImages(OrderedDict[int, TreePath]):
-    """The paths of the images that were listed last, by id. The apps ask for previews by id."""
+class ListedFiles(OrderedDict[int, TreePath]):
+    """The paths of the files that were listed last, by id. The apps ask for versions by id."""
+
+    capacity = 20_000
 
     def add(self, file_id: int, path: TreePath) -> None:
-        """Remember an image, and forget the oldest one if there are too many."""
+        """Remember a file, and forget the oldest one if there are too many."""
         self[file_id] = path
-        if len(self) > _MAX_LISTED_IMAGES:
+        if len(self) > self.capacity:
             self.popitem(last=False)
+
+
+class ListedImages(ListedFiles):
+    """The same for images, which other files must not evict. The apps ask for previews by id."""
+
+    capacity = 200_000
 
 
 class RowSerializer:
@@ -103,7 +110,7 @@ class RowSerializer:
     def __init__(self, call: Call, request: PropfindRequest) -> None:
         self._node, self._caller, self._access = call.node, call.caller, call.caller.access
         self._href_prefix: str = call.request.scope.get("href_prefix", "")
-        self._is_sync_client = b"mirall" in call.headers().get(b"user-agent", b"")
+        self._is_sync_client = is_sync_client(call)
         self._ids: FileIds | None = None
         self._last_id: tuple[Resource, int] | None = None
         self._getters: dict[str, Callable[[View, Resource], str | None]] = {
@@ -149,6 +156,8 @@ class RowSerializer:
             self._ids = FileIds(self._node.repository, view, self._node.seal_secret)
         if self._last_id is None or self._last_id[0] is not resource:
             self._last_id = resource, self._ids.of(resource.path, resource.created)
+            if not (resource.is_folder or self._is_sync_client):
+                self._node.adapter_state(ListedFiles).add(self._last_id[1], resource.path)
         return self._last_id[1]
 
     def etag(self, view: View, resource: Resource) -> str:
@@ -157,6 +166,7 @@ class RowSerializer:
             return dav_etag(resource.version)
         # After a restore, a client must look into a folder even if it once knew this state.
         state = view.folder_digest(resource.path) + self._fingerprint.encode()
+        state += bytes([self._node.sharing.is_enabled])  # it decides about the letter R
         return format_etag(blake3(state, key=self._node.seal_secret).hexdigest(12))
 
     @cached_property
@@ -170,6 +180,8 @@ class RowSerializer:
     def _permissions(self, resource: Resource) -> str:
         access, path = self._access, resource.path
         letters = "".join(letter for letter, op in _LETTERS if access.may(path, op))
+        if self._node.sharing.is_enabled and letters.startswith("G"):
+            letters += "R"  # whoever may read an entry may create a public link to it
         if not resource.is_folder:
             # The desktop client takes an empty value for a missing one, and fails.
             return (letters + "W" * access.may(path, Op.UPDATE)) or "-"

@@ -133,14 +133,15 @@ async def _list_images_again(call: Call) -> None:
             call.node.adapter_state(ListedImages),
         )
         with call.node.tree.view() as view:
-            for resource in _walk(call, view, ROOT):
+            for resource in walk_shown(call, view, ROOT):
                 if (media_type_of(resource) or "").startswith("image/"):
                     images.add(serializer.file_id(view, resource), resource.path)
 
     await call.run_queued(scan)
 
 
-def _walk(call: Call, view: View, folder: TreePath) -> Iterator[Resource]:
+def walk_shown(call: Call, view: View, folder: TreePath) -> Iterator[Resource]:
+    """Yield everything below a folder that listings show to the caller."""
     for _, resource in walk_resources(view, folder, call.caller.access, None, is_deep=True):
         blocking.raise_if_cancelled()
         if resource is not None and is_shown(view, resource):
@@ -239,7 +240,7 @@ async def search_files(call: Call) -> Response:
     def respond() -> str:
         choose = heapq.nsmallest if search.is_oldest_first else heapq.nlargest
         with call.node.tree.view() as view:
-            matching = filter(search.matches, _walk(call, view, search.folder))
+            matching = filter(search.matches, walk_shown(call, view, search.folder))
             return "".join(
                 serializer.serialize_row(view, resource, resource.path, is_member=True)
                 for resource in choose(search.limit, matching, key=modified_s)

@@ -2,8 +2,10 @@
 
 from typing import Final
 
-from aeorsync.adapters.nextcloud import accounts, files, logins, photos, uploads
+from aeorsync.adapters.nextcloud import accounts, files, history, links, logins, photos, uploads
 
 ROUTES: Final = tuple(
-    endpoint for module in (accounts, logins, files, uploads, photos) for endpoint in module.routes
+    endpoint
+    for module in (accounts, logins, files, uploads, photos, history, links)
+    for endpoint in module.routes
 )

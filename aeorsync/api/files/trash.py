@@ -122,9 +122,15 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
 async def restore(call: Call) -> Json[RestoredReply]:
     """Restore the entry that was most recently deleted at a path."""
     request = await call.body(RestoreRequest)
-    path = paths.parse(request.path)
+    return await restore_deleted(call, paths.parse(request.path), is_recursive=request.recursive)
+
+
+async def restore_deleted(
+    call: Call, path: TreePath, *, is_recursive: bool
+) -> Json[RestoredReply]:
+    """Restore a deleted entry, and optionally the entries that were deleted with a folder."""
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted_error(path).message)
-    if request.recursive:
+    if is_recursive:
         last = await blocking.run(_last_deleted, call.node, path)
         if last is None or last.kind == Kind.DIRECTORY:
             return await restore_folder(call, path)
@@ -186,6 +192,13 @@ def _list_deleted(
 
 def _is_readable(access: rules.Access, path: TreePath, deletion: Version) -> bool:
     return access.may(path, Op.READ) and access.history_includes(path, deletion.updated)
+
+
+def readable_deletions(view: View, path: TreePath, access: rules.Access) -> Iterator[DeletedPath]:
+    """Yield the deletions at and below a path that a caller may see, in tree order."""
+    return (
+        deletion for deletion in _tombstones(view, path, "") if _is_readable(access, *deletion)
+    )
 
 
 def _deleted_page(

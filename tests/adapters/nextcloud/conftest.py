@@ -24,3 +24,11 @@ def ada(call):
 def app(call, ada):
     """Ada's app, with an app password."""
     return App(call, ada.json("POST", "/auth/keys", json={"label": "phone"})["key"])
+
+
+@pytest.fixture
+def bob(call):
+    """The app of another person."""
+    return App(
+        call, sign_in(call, "bob").json("POST", "/auth/keys", json={"label": "phone"})["key"]
+    )

@@ -101,14 +101,14 @@ def test_the_fingerprint_changes_with_the_access_but_not_with_the_files(call, ap
     assert app.property("/ada", "data-fingerprint") != before
 
 
-@pytest.mark.parametrize(("agent", "letters"), [(DESKTOP, "GCK"), (ANDROID, "G")])
+@pytest.mark.parametrize(("agent", "letters"), [(DESKTOP, "GRCK"), (ANDROID, "GR")])
 def test_only_the_desktop_client_is_told_that_a_read_only_folder_accepts_files(
     call, app, agent, letters
 ):
     call.json("PUT", "/files/club/news", content="x")
     call.json("POST", "/auth/shares", json={"path": "/club", "person": "ada"})
     app.agent = agent
-    assert [row["permissions"] for row in app.list("/club").values()] == [letters, "G"]
+    assert [row["permissions"] for row in app.list("/club").values()] == [letters, "GR"]
     assert app("PUT", f"{FILES}/club/mine", b"x").status_code == 403
 
 

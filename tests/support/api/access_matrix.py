@@ -51,6 +51,10 @@ UNKNOWN = "660e8400-e29b-41d4-a716-446655440000"
 FILE, FOLDER, NEW = "/files/{top}/a.txt", "/files/{top}/d/", "/files/{top}/new"
 DAV = "/dav/{path:path}"
 APP_FILES, APP_UPLOADS = (f"/remote.php/dav/{name}/{{path:path}}" for name in ("files", "uploads"))
+APP_TRASH, APP_VERSIONS = (APP_FILES.replace("files", name) for name in ("trashbin", "versions"))
+TRASH, VERSIONS = "/remote.php/dav/trashbin/me", "/remote.php/dav/versions/me"
+SHARING = "/ocs/{version}/apps/files_sharing/api/v1"
+SHARES = "/ocs/v2.php/apps/files_sharing/api/v1/shares"
 OTHER_PROTOCOLS = {"dav", "status.php", "index.php", "remote.php", "ocs"}
 """The first names of the routes that have specifications of their own."""
 SEARCH = b"""<searchrequest xmlns="DAV:"><basicsearch><from><scope><href>/files/me</href></scope>
@@ -240,6 +244,39 @@ ROWS: dict[tuple[str, str], list[Row]] = {
         Row("/index.php/apps/files/api/v1/thumbnail/9/9/{top}/a.txt", "r", status=415)
     ],
     ("SEARCH", "/remote.php/dav"): [Row("/remote.php/dav", TOKEN, status=207, data=SEARCH)],
+    ("PROPFIND", APP_TRASH): [
+        Row(f"{TRASH}/trash", TOKEN, status=207),
+        Row(TRASH + "/trash/{top}~1gone", "r", status=207),
+    ],
+    ("MOVE", APP_TRASH): [
+        Row(
+            TRASH + "/trash/{top}~1gone",
+            "c",
+            status=201,
+            fields={"destination": f"{TRASH}/restore/gone"},
+        )
+    ],
+    ("DELETE", APP_TRASH): [Row(TRASH + "/trash/{top}~1gone", TOKEN, status=403)],
+    # A URL cannot hold an id in advance. `tests/adapters/nextcloud` tests those of others.
+    ("PROPFIND", APP_VERSIONS): [Row(f"{VERSIONS}/versions/1", TOKEN, status=404)],
+    ("GET", APP_VERSIONS): [Row(f"{VERSIONS}/versions/1/1", TOKEN, status=404)],
+    ("MOVE", APP_VERSIONS): [
+        Row(
+            f"{VERSIONS}/versions/1/1",
+            TOKEN,
+            status=404,
+            fields={"destination": f"{VERSIONS}/restore/1"},
+        )
+    ],
+    ("GET", f"{SHARING}/sharees"): [Row(SHARES.replace("shares", "sharees"), TOKEN)],
+    ("GET", f"{SHARING}/shares"): [Row(SHARES + "?path=/{top}/a.txt", TOKEN)],
+    ("POST", f"{SHARING}/shares"): [
+        Row(SHARES, "r", {"path": "/{top}/a.txt", "shareType": 3}, needs_grant=True)
+    ],
+    **{
+        (method, SHARING + "/shares/{id}"): [Row(f"{SHARES}/0", TOKEN, status=404)]
+        for method in ("GET", "PUT", "DELETE")
+    },
     # Links
     ("PUT", "/links/{path:path}"): [
         Row("/links/{top}/link", "u", {"target": "b"}, 201),
