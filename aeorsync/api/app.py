@@ -68,7 +68,7 @@ from aeorsync.api.cluster import (
     seen_versions,
     status,
 )
-from aeorsync.api.console import archives, markdown, qr_codes, sessions, sign_in_links
+from aeorsync.api.console import archives, markdown, qr_codes, sessions, sign_in_links, sso
 from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.dav import changes as dav_changes
 from aeorsync.api.dav import locking, moving, proppatch, reading
@@ -146,6 +146,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
             retention,
             sessions,
             sign_in_links,
+            sso,
             qr_codes,
             markdown,
             archives,

@@ -21,6 +21,7 @@ import msgspec
 
 from aeorsync.config import toml, values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
+from aeorsync.config.sso import read_sso_settings
 from aeorsync.config.switches import DEBUG_VARIABLE, DISCOVERY_VARIABLE
 from aeorsync.config.table import MAX_RETENTION_S, SETTINGS, WEEK, Setting
 from aeorsync.config.target import (
@@ -49,6 +50,7 @@ from aeorsync.core.addresses import (
     SrvService,
     is_loopback,
 )
+from aeorsync.core.auth.sso import SsoSettings
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
@@ -167,6 +169,7 @@ class Settings(msgspec.Struct, frozen=True):
     # The shared database and bucket, or None to store data in the data folder.
     shared: SharedStoreLocation | None = None
     announce: bool = True  # whether the node announces itself on the local network
+    sso: SsoSettings | None = None  # None without single sign-on
 
     @property
     def has_tls(self) -> bool:
@@ -332,6 +335,7 @@ def _build_settings(given: Mapping[str, RawValue]) -> Settings:
     return Settings(
         data=values.parse_path(given["data"]),
         shared=parse_shared(given),
+        sso=read_sso_settings(given),
         auth=auth,
         identity_file=identity_file,
         host=values.parse_host(given["host"]),
@@ -471,6 +475,8 @@ def _check_consistency(settings: Settings) -> Settings:
             "auth is disabled and a proxy is trusted: anyone who can reach the proxy could "
             "read and change every file. Use --auth self"
         )
+    if settings.sso is not None and (settings.auth is AuthMode.DISABLED or not settings.console):
+        raise config_error("single sign-on does not work with --auth disabled or --console off")
     if settings.join is not None and settings.join_token is None:
         raise config_error(
             f"--join needs a root key of that cluster: aeorsync login {settings.join} stores it,"

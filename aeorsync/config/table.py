@@ -114,6 +114,42 @@ SETTINGS: Final = (
         metavar="MODE",
     ),
     Setting(
+        name="oidc_issuer",
+        other_flags=(),
+        toml="auth.oidc.issuer",
+        help="Issuer URL of the OpenID Connect provider for single sign-on.",
+        metavar="URL",
+    ),
+    Setting(
+        name="oidc_client_id",
+        other_flags=(),
+        toml="auth.oidc.client_id",
+        help="Client id of this node at that provider.",
+        metavar="ID",
+    ),
+    Setting(
+        name="oidc_client_secret_file",
+        other_flags=(),
+        toml="auth.oidc.client_secret_file",
+        help="File that contains the client secret.",
+        metavar="FILE",
+    ),
+    Setting(
+        name="oidc_url",
+        other_flags=(),
+        toml="auth.oidc.url",
+        help="URL at which browsers reach this node. The provider redirects to URL/console/.",
+        metavar="URL",
+    ),
+    Setting(
+        name="oidc_groups",
+        other_flags=(),
+        toml="auth.oidc.groups",
+        help="Comma-separated folders to share with the provider's groups.",
+        metavar="GROUP=view|edit:/FOLDER,...",
+        kind=list,
+    ),
+    Setting(
         name="host",
         toml="server.host",
         default="0.0.0.0",  # noqa: S104  # a sync server must be reachable

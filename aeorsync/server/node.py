@@ -298,6 +298,7 @@ async def _start(
         thumbnails=await blocking.run(open_thumbnails, settings, data),
         public_address=public,
         sharing=PublicLinkSettings(settings.share, settings.share_url),
+        sso=settings.sso,
     )
     supervisor = Supervisor()
     stack.push_async_callback(_stop, node, supervisor, web)

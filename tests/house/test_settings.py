@@ -37,6 +37,7 @@ def test_every_setting_but_the_file_itself_is_a_field() -> None:
     # These make one field, `shared`.
     place = {"store", "postgres", "s3", "s3_credentials", "own_url"}
     names = {setting.name for setting in SETTINGS} - {"config"} - place | {"shared"}
+    names = {"sso" if name.startswith("oidc_") else name for name in names}
     # `merge` is a one-time flag and never appears in a config file.
     assert names == set(Settings.__struct_fields__) - {"identity_file", "merge"}
 

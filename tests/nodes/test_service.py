@@ -104,6 +104,8 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
             "keep_versions": "1d", "announce": "off", "thumbnails": "auto",
             "public_port": str(free_port()), "acme_directory": "https://acme.example/dir",
             "advertise_url": "https://nas.example", "config": str(tmp_path / "aeorsync.toml"),
+            "oidc_issuer": REFUSING_URL, "oidc_client_id": "nas", "oidc_groups": "all=view:/",
+            "oidc_url": "https://nas.example", "oidc_client_secret_file": str(tmp_path / "oidc"),
         }  # fmt: skip
         shared = {
             "store": "shared", "postgres": database.conninfo, "s3": bucket.url,

@@ -100,6 +100,7 @@ async def create_key(call: Call) -> Json[KeyMade] | Json[PublicLinkMade]:
     request = await call.body(KeyRequest)
     if request.public_link is not None:
         return await create_public_link(call, request)
+    permissions.reject_sso_login(call, "create API keys or app passwords")
     return await issue_key(
         call, request, lambda *created: json_response(_key_reply(*created), 201, NO_STORE)
     )

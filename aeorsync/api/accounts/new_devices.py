@@ -99,15 +99,11 @@ async def sign_in_machine(
     """
     now = node.wall.now_ms()
     existing = await blocking.run(machine.find_device, node, user_id)
-    if existing is None:
-        known = await blocking.run(node.accounts.all)
-        own = [key for key in known if key.user_id == user_id and key.is_usable(now)]
-        label = unused_label(machine_name(machine.name), own)
-        existing = machine.new_device(key_template(node, user_id, label))
-    text, device = existing
+    text, device = existing or await new_machine_device(node, machine, user_id)
     login = replace(
         device,
         login="person",
+        is_sso=UNSET,
         made_by=None,  # it no longer depends on whoever first invited the device
         made_on=proof if isinstance(proof, UUID) and proof != device.key_id else UNSET,
         expires_at=delegation.expiry_ms(now, delegation.MAX_DAYS),
@@ -117,6 +113,14 @@ async def sign_in_machine(
     password = proof if isinstance(proof, PasswordRecord) else None
     writing = await blocking.run(node.people.sign_in, login, by, password)
     return text, await blocking.await_result(writing)
+
+
+async def new_machine_device(node: Node, machine: Machine, user_id: UUID) -> tuple[str, KeyRecord]:
+    """Return the key and the unsaved record of a user's new device, with an unused name."""
+    known, now = await blocking.run(node.accounts.all), node.wall.now_ms()
+    own = [key for key in known if key.user_id == user_id and key.is_usable(now)]
+    label = unused_label(machine_name(machine.name), own)
+    return machine.new_device(key_template(node, user_id, label))
 
 
 def machine_name(requested: str, person: str | None = None) -> str:

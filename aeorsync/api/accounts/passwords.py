@@ -10,7 +10,7 @@ import msgspec
 
 from aeorsync.api.accounts.new_devices import Machine, sign_in_machine
 from aeorsync.api.accounts.people import describe_person
-from aeorsync.api.request import credentials
+from aeorsync.api.request import credentials, permissions
 from aeorsync.api.web.endpoint import (
     NO_STORE,
     Access,
@@ -125,6 +125,7 @@ async def set_password(call: Call) -> Json[PasswordSet]:
             "only a person who is signed in has a password; nothing was changed. To add a "
             "person: aeorsync invite --person NAME"
         )
+    permissions.reject_sso_login(call, "set a password")
     credentials.require_encryption(call.request.scope)
     password = check_password(request.password)
     if (await blocking.run(describe_person, node, caller)).needs_current_password and (

@@ -50,6 +50,7 @@ class CurrentPerson(msgspec.Struct, frozen=True, kw_only=True):
         owned: The folders in which the caller may share with people.
         has_password: Whether the person has set a password.
         needs_current_password: Whether this login must give the password to change it.
+        is_sso: Whether this login comes from single sign-on.
     """
 
     name: str | None = None
@@ -59,6 +60,7 @@ class CurrentPerson(msgspec.Struct, frozen=True, kw_only=True):
     owned: Sequence[str] = ()
     has_password: bool = False
     needs_current_password: bool = False
+    is_sso: bool = False
 
 
 class PersonItem(msgspec.Struct, frozen=True, kw_only=True):
@@ -150,6 +152,7 @@ def describe_person(node: Node, caller: Caller) -> CurrentPerson:
         owned=owned_folders(accounts, caller),
         has_password=has_password,
         needs_current_password=has_password and node.wall.now_ms() >= (key.may_reset_until or 0),
+        is_sso=bool(key.is_sso),
     )
 
 

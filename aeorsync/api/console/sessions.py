@@ -37,7 +37,7 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.wire import limits
 
-_SET_COOKIE_HEADER = Parameter(
+SET_COOKIE_HEADER = Parameter(
     "Set-Cookie", {"type": "string"}, "Sets or clears the session cookie.", "header"
 )
 routes = Routes()
@@ -97,14 +97,14 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
     "/console/session",
     access=Access.GUEST,
     request=SignIn,
-    response_headers=(_SET_COOKIE_HEADER,),
+    response_headers=(SET_COOKIE_HEADER,),
 )
 async def sign_in(call: Call) -> Json[Session]:
     """Sign a browser in. The response sets a cookie."""
     node = call.node
     request = await call.body(SignIn, limits.MAX_LOGIN_JSON)
     if node.is_auth_disabled:
-        return await _session_response(call, Caller(ROOT))
+        return await show_caller(call, Caller(ROOT))
     if sum(map(bool, (request.key, request.link, request.username))) != 1:
         raise BadRequestError("signing in requires either a name, an API key or a sign-in link")
     credential = request.key or request.link
@@ -119,6 +119,12 @@ async def sign_in(call: Call) -> Json[Session]:
             if request.key
             else _redeem_sign_in_link(call, credential)
         )
+    return await begin_session(call, record)
+
+
+async def begin_session(call: Call, record: KeyRecord) -> Json[Session]:
+    """Sign a browser in with a key. The response sets the cookie."""
+    node = call.node
     token = await blocking.await_result(
         node.accounts.sessions.begin(record.key_id, record.expires_at, in_browser=True)
     )
@@ -128,7 +134,7 @@ async def sign_in(call: Call) -> Json[Session]:
     caller = Caller(
         record.user_id, key_id=record.key_id, access=access, login=record.login or None
     )
-    reply = await _session_response(call, caller)
+    reply = await show_caller(call, caller)
     reply.headers["Set-Cookie"] = format_cookie(call.request.scope, token.text)
     return reply
 
@@ -147,12 +153,12 @@ async def _redeem_sign_in_link(call: Call, code: str) -> KeyRecord:
     return record
 
 
-@routes.add("GET", "/console/session", access=Access.GUEST, response_headers=(_SET_COOKIE_HEADER,))
+@routes.add("GET", "/console/session", access=Access.GUEST, response_headers=(SET_COOKIE_HEADER,))
 async def show_session(call: Call) -> Json[Session | None]:
     """Get the current session, or null if no one is signed in."""
     if call.caller is ANONYMOUS:
         return json_response(None, headers=NO_STORE)
-    reply = await _session_response(call, call.caller)
+    reply = await show_caller(call, call.caller)
     if call.caller.session is not None:
         # Renew the cookie's lifetime.
         reply.headers["Set-Cookie"] = format_cookie(call.request.scope, call.caller.session.text)
@@ -164,7 +170,7 @@ async def show_session(call: Call) -> Json[Session | None]:
     "/console/session",
     access=Access.GUEST,
     status=204,
-    response_headers=(_SET_COOKIE_HEADER,),
+    response_headers=(SET_COOKIE_HEADER,),
 )
 async def sign_out(call: Call) -> Response:
     """Sign out. All nodes then reject the cookie."""
@@ -174,7 +180,8 @@ async def sign_out(call: Call) -> Response:
     return Response(status_code=204, headers={"Set-Cookie": format_cookie(call.request.scope, "")})
 
 
-async def _session_response(call: Call, caller: Caller) -> Json[Session]:
+async def show_caller(call: Call, caller: Caller) -> Json[Session]:
+    """Return the response that describes a caller's session."""
     accounts, key_id = call.node.accounts, caller.key_id
     key = None if key_id is None else await blocking.run(accounts.by_id, key_id)
     reply = Session(

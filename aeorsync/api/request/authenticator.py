@@ -332,6 +332,7 @@ class Authenticator:
             ancestor_key_id=self.node.accounts.find_ancestor_key_id(record),
             secret=api_keys.derive_holder_secret(sent_key) if sent_key else b"",
             login=record.login or None,
+            is_sso=bool(record.is_sso),
         )
         stale_at = min((one.expires_at for one in grants), default=math.inf)
         return _CachedKey(generation, record, caller, stale_at)

@@ -66,6 +66,15 @@ def reject_administrator(call: Call, action: str) -> None:
         )
 
 
+def reject_sso_login(call: Call, action: str) -> None:
+    """Reject a login from single sign-on for an action that would let it outlast its day."""
+    if call.caller.is_sso:
+        raise DeniedError(
+            f"a browser that used single sign-on cannot {action}; nothing was changed. To "
+            "connect a device or an app, add it under Devices or approve its request"
+        )
+
+
 def require_folder_access(call: Call, folder: TreePath) -> None:
     """Reject a caller that may not list a folder."""
     if not call.caller.access.may_list(folder):

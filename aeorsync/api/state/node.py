@@ -29,6 +29,7 @@ from aeorsync.core import dots
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.auth.api_keys import KeyRecord, LoginKind
 from aeorsync.core.auth.refresh_tokens import RefreshToken
+from aeorsync.core.auth.sso import SsoSettings
 from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.remote.forwarding import Forwarder
 from aeorsync.runtime import blocking
@@ -67,6 +68,7 @@ class Caller:
     # cookie.
     secret: bytes = field(default=b"", repr=False, compare=False)
     login: LoginKind | None = None  # set if the key has the shares of its user
+    is_sso: bool = False  # whether the key is a login from single sign-on
 
     @property
     def quota_account(self) -> bytes:
@@ -214,6 +216,7 @@ class Node:
     thumbnails: Thumbnails | None = None  # None if they are turned off
     public_address: PublicAddressSwitch | None = None  # None where no server listens on a port
     sharing: PublicLinkSettings = field(default_factory=PublicLinkSettings)
+    sso: SsoSettings | None = None  # None without single sign-on
     # Host names by which root callers reached the node over HTTPS.
     seen_hosts: set[str] = field(default_factory=set)
     leader: LeaderTracker = field(default_factory=LeaderTracker)

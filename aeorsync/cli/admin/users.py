@@ -116,7 +116,7 @@ def add(
 
 
 @users.command("set", epilog=EPILOG)
-def change(  # its options
+def change(  # noqa: PLR0913  # its options
     user: UserArgument,
     *,
     name: Annotated[str | None, typer.Option(help="The new user name.")] = None,
@@ -127,6 +127,12 @@ def change(  # its options
     admin: Annotated[
         bool | None,
         typer.Option("--admin/--no-admin", help="Make the person an administrator, or stop that."),
+    ] = None,
+    sso_subject: Annotated[
+        str | None,
+        typer.Option(
+            metavar="SUBJECT", help="Link this single sign-on account to the user; '' to unlink."
+        ),
     ] = None,
     rules: AccessOptions,
     no_rules: Annotated[
@@ -147,13 +153,17 @@ def change(  # its options
     body = _request_fields(notes, api_rules) | rules.follow_field(node)
     body.update({} if name is None else {"username": name})
     body.update({} if enable is None else {"is_active": enable})
-    if not body and admin is None:
+    if not body and admin is None and sso_subject is None:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     url_path = f"/system/users/{find_user_id(node, user)}"
     reply = cast(
         "JsonOf[UserReply]", caller.request("PATCH" if body else "GET", url_path, body or None)
     )
     lines = [] if admin is None else [_set_administrator(node, reply["username"], is_admin=admin)]
+    if sso_subject is not None:
+        link = {"user_id": reply["user_id"], "subject": sso_subject or None}
+        send_person_request(node, "PUT", "/auth/sso-link", link)
+        lines.append(Text(f"The account was {'linked' if sso_subject else 'unlinked'}."))
     caller.show(reply, lambda response: [_users_table([response]), *lines] if body else lines)
     warn_of_unmatched_denials(node, api_rules)
     if enable is False or admin is False or api_rules:

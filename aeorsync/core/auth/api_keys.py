@@ -162,6 +162,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     is_owner: bool | UnsetType = UNSET  # whether the person of a share may share its folder
     made_on: UUID | UnsetType = UNSET  # the login on which it was made
     may_reset_until: int | UnsetType = UNSET  # until when a login may replace a lost password
+    is_sso: bool | UnsetType = UNSET  # whether single sign-on made this login or share
 
     @property
     def is_share(self) -> bool:
@@ -277,6 +278,7 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
         in_browser=of_device.in_browser,
         login=of_device.login,
         is_owner=all(version.is_owner for version in versions) or UNSET,
+        is_sso=any(version.is_sso for version in versions) or UNSET,
         made_on=next((version.made_on for version in versions if version.made_on), UNSET),
         keeps_made=(bool(revoked) and all(one.keeps_made for one in revoked)) or UNSET,
         is_revoked=any(one.is_revoked for one in versions),

@@ -3,6 +3,7 @@
     /.aeordb-system/api-keys/<key id>.json           `Accounts`
     /.aeordb-system/users/<user id>.json             `Users`
     /.aeordb-system/passwords/<user id>.json         `storage.records.people`
+    /.aeordb-system/sso-links/<account id>.json      `storage.records.sso`
 
 The records are files in the system namespace, so they replicate to every node like ordinary files.
 """
@@ -20,11 +21,13 @@ from aeorsync.core.auth.access_union import unite
 from aeorsync.core.auth.api_keys import ApiKey, KeyRecord, KeyRule
 from aeorsync.core.auth.people import PasswordRecord
 from aeorsync.core.auth.refresh_tokens import RefreshToken
+from aeorsync.core.auth.sso import LinkRecord, merge_links
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord, are_confusable, normalize_username
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime import randomness
+from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.bindings import Bindings
@@ -52,6 +55,7 @@ KEY_RETENTION_MS = 90 * DAY_MS
 USER_SCHEMA = RecordSchema("users", UserRecord.from_json, users.merge_records, users.MAX_RECORD)
 USERS = USER_SCHEMA.path
 PASSWORD_SCHEMA = RecordSchema("passwords", PasswordRecord.from_json, people.merge_passwords, 4096)
+SSO_LINK_SCHEMA = RecordSchema("sso-links", LinkRecord.from_json, merge_links, 4096)
 
 
 class Accounts:
@@ -68,6 +72,7 @@ class Accounts:
         self._identity_keys = given
         self.users = Users(repository)
         self.passwords = RecordStore(repository, PASSWORD_SCHEMA)
+        self.sso_links = RecordStore(repository, SSO_LINK_SCHEMA)
         self.sessions = LoginSessions(repository)  # login sessions started with these keys
         self.bindings = Bindings(self.keys, self.users.records)
         self.public_links = PublicLinks(self.keys, self.bindings)  # the keys that are public links
@@ -105,7 +110,8 @@ class Accounts:
     def access(self, record: KeyRecord) -> Access | None:
         """Return the permissions of a key; None when its user was deleted or deactivated.
 
-        Raises `BadRequestError` if a rule cannot be read.
+        The result is also None for a single sign-on login whose person has become an
+        administrator. Raises `BadRequestError` if a rule cannot be read.
         """
         if record.user_id == ROOT:
             limits: Sequence[Sequence[KeyRule]] = ()
@@ -118,7 +124,7 @@ class Accounts:
             grants = [one for one in self.valid_grants(record) if one.is_limited]
             is_administrator = not any(limits) and any(map(people.makes_administrator, grants))
             if is_administrator and record.login == "person":
-                return EVERYTHING
+                return None if record.is_sso else EVERYTHING
             if record.login:  # it also has what the rules of its user grant
                 grants.append(msgspec.structs.replace(record, rules=()))
             access = unite(
@@ -224,7 +230,7 @@ class Accounts:
             raise NotFoundError("there is no such user, or they were deactivated")
         made = delegation.inherit_parent_limits(record, self._require_parent_key(keys, parent_key))
         login = self._require_parent_key(keys, record.made_on or None)
-        if login is not None and made.ends_with:
+        if login is not None and made.ends_with and not login.is_sso:
             made = msgspec.structs.replace(made, expires_at=min(made.expires_at, login.expires_at))
         if len(made.to_json()) > MAX_NEW_RECORD_BYTES:
             text = "the rules of this key, combined with those of its parent keys, are too long"
@@ -329,9 +335,18 @@ class Accounts:
             passwords = self.passwords.edit(keys.draft)
             if passwords.get(str(user_id)) is not None:
                 passwords.remove(str(user_id))
+            self.remove_sso_links(keys.draft, user_id)
             self.revoke_in(keys, _key_ids_of_user(keys, user_id))
 
         return self.keys.commit(operation, by)
+
+    def remove_sso_links(self, draft: Draft, user_id: UUID) -> bool:
+        """Unlink the provider's accounts of a user in a draft. Return whether there were any."""
+        links = self.sso_links.edit(draft)
+        names = [name for name in links.names() if links.get(name) == LinkRecord(user_id)]
+        for name in names:
+            links.remove(name)
+        return bool(names)
 
     def reset_root(self, now_ms: int) -> tuple[str, int]:
         """Revoke all root keys and administrators' shares, and create a new root key. Blocking.

@@ -68,13 +68,13 @@ class People:
                     )
                 make_folder(keys.draft, new_folder)
             for terms in shares:
-                self._put_share(keys, terms)
+                self.put_share(keys, terms)
 
         return self._accounts.keys.commit(operation, by)
 
     def share(self, terms: ShareTerms, by: Intent) -> "Future[KeyRecord]":
         """Create a share, or change the one that the person has for this path."""
-        return self._accounts.keys.commit(lambda keys: self._put_share(keys, terms), by)
+        return self._accounts.keys.commit(lambda keys: self.put_share(keys, terms), by)
 
     def unshare(self, user_id: UUID, path: TreePath, by: Intent) -> "Future[set[UUID]]":
         """End a share. The future returns the links, keys and guests that have ended with it."""
@@ -94,7 +94,8 @@ class People:
         shares = map(self._accounts.bindings.current, stored)
         return [share for share in shares if to_nfc(devices.folder_of(share)) == to_nfc(path)]
 
-    def _put_share(self, keys: RecordEditor[KeyRecord], terms: ShareTerms) -> KeyRecord:
+    def put_share(self, keys: RecordEditor[KeyRecord], terms: ShareTerms) -> KeyRecord:
+        """Create or change a share in a draft; see `share`."""
         new = _new_share(keys, terms)
         existing = self._shares_at(keys, terms.user_id, terms.path)
         if not existing:

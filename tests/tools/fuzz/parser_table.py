@@ -65,6 +65,7 @@ from aeorsync.core.auth import (
     people,
     refresh_tokens,
     serials,
+    sso,
     tokens,
     users,
 )
@@ -1141,6 +1142,13 @@ PARSERS: Final[tuple[Parser, ...]] = (
         people.PasswordRecord.from_json,
         [people.PasswordRecord("$argon2id$v=19$m=65536,t=2,p=1$c2FsdA$aGFzaA").to_json()],
         ("core.auth.people:PasswordRecord.from_json",),
+        to_json,
+    ),
+    Parser(
+        "single sign-on link",
+        sso.LinkRecord.from_json,
+        [sso.LinkRecord(UUID(int=7)).to_json()],
+        ("core.auth.sso:LinkRecord.from_json",),
         to_json,
     ),
     Parser(

@@ -238,6 +238,7 @@ function eventAffectsFolder({ type, payload }, folder) {
 
 /** For a limited key, the node reports forbidden paths as missing. @param {BrowserLocation} here */
 const folderNotFoundView = ({ path, snapshot, link }) =>
+  (path === "/" && !snapshot && emptyState("files", t`Nothing is shared with you yet`, t`Folders appear here when someone shares them with you.`)) ||
   emptyState(
     "files",
     snapshot ? t`This folder did not exist at that time` : t`Folder not found`,

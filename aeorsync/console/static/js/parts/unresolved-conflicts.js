@@ -1,5 +1,5 @@
 /** The unresolved conflicts, fetched once and shared by all views. */
-import { getJson } from "./api.js";
+import { ApiError, getJson } from "./api.js";
 import { coalesceCalls, subscribeToEvents } from "./events.js";
 import { showError } from "./notices.js";
 
@@ -20,7 +20,8 @@ export function startTrackingConflicts(signal) {
   };
   const scheduleRefresh = coalesceCalls(400, () => refresh().catch(showError));
   subscribeToEvents(signal, ({ type }) => /^(conflicts|entries|versions_restored|reset)/.test(type) && scheduleRefresh());
-  refresh().catch(showError);
+  // A person without any folder is refused, and has no conflicts.
+  refresh().catch((error) => (error instanceof ApiError && error.status === 403) || showError(error));
 }
 
 /** @param {AbortSignal} signal @param {(unresolved: UnresolvedConflicts) => void} show called immediately if the conflicts are loaded, and on each change */

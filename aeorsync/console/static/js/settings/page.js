@@ -1,4 +1,4 @@
-/** The Settings page: the password, app passwords and the appearance. */
+/** The Settings page: the password, single sign-on, app passwords and the appearance. */
 import { openRevokeDeviceDialog } from "../devices/revoke-dialog.js";
 import { displayName } from "../files/names.js";
 import { getJson, requestJson } from "../parts/api.js";
@@ -10,6 +10,7 @@ import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
 import { setTheme } from "../shell.js";
+import { getSsoOffer, startSso } from "../sso.js";
 import { openPasswordDialog } from "./password.js";
 
 export const title = t`Settings`;
@@ -22,7 +23,10 @@ export async function show(main, _, signal) {
     /** @type {import("../api-types.js").DeviceList} */
     const { items } = await getJson("/devices", signal);
     const apps = items.filter(({ kind, username }) => kind === "app" && username === currentSession().username);
-    replaceContent(accountArea, passwordSection(draw), appPasswordSection(apps, draw));
+    const offer = await getSsoOffer();
+    const isSso = currentSession().person?.is_sso;
+    const ssoCard = offer && !currentSession().is_root && ssoSection(offer, draw);
+    replaceContent(accountArea, !isSso && passwordSection(draw), ssoCard, appPasswordSection(apps, draw));
   };
   replaceContent(main, pageHeading(title), accountArea, appearanceSection());
   if (isPerson) await draw();
@@ -38,6 +42,22 @@ function passwordSection(onSet) {
   return cardSection(t`Password`, [], h("div", { class: "stack settings" }, h("p", null, text), action));
 }
 
+/** @param {import("../sso.js").SsoOffer} offer @param {() => unknown} onUnlinked */
+function ssoSection({ provider, url, is_linked: isLinked }, onUnlinked) {
+  const card = (/** @type {string} */ text, /** @type {HTMLElement[]} */ ...action) => cardSection(t`Single sign-on`, [], h("div", { class: "stack settings" }, h("p", null, text), action));
+  if (currentSession().person?.is_sso) return card(t`You signed in through ${provider}. This browser stays signed in for a day.`);
+  if (isLinked) {
+    const unlink = () => requestJson("PUT", "/auth/sso-link", { json: { subject: null } }).then(onUnlinked);
+    return card(t`You can also sign in with your account at ${provider}.`, h("button", { "data-key": "sso", onclick: withBusyButton(unlink) }, t`Unlink account`));
+  }
+  const link = async () => location.assign(await startSso({ link: true }));
+  const action =
+    new URL(url).origin === location.origin
+      ? h("button", { "data-key": "sso", onclick: withBusyButton(link) }, t`Link account`)
+      : h("a", { href: `${url}/console/#/settings` }, t`Continue at ${url}`);
+  return card(t`Link your account at ${provider} to sign in with it.`, action);
+}
+
 /** @param {import("../api-types.js").Device[]} apps @param {() => unknown} onChanged */
 function appPasswordSection(apps, onChanged) {
   const row = (/** @type {import("../api-types.js").Device} */ { id, name, created_at: createdAt }) =>
@@ -47,10 +67,12 @@ function appPasswordSection(apps, onChanged) {
       h("div", { class: "grow" }, h("strong", { class: "clip" }, displayName(name)), h("small", null, t`Created `, relativeTime(createdAt))),
       h("button", { class: "quiet", "aria-label": t`Revoke ${displayName(name)}`, onclick: withBusyButton(() => openRevokeDeviceDialog(id, onChanged)) }, t`Revoke`),
     );
+  const isSso = currentSession().person?.is_sso;
+  const emptyText = isSso ? t`Apps that you approve are listed here.` : t`An app that connects with WebDAV needs a password of its own. It opens all of your folders.`;
   return cardSection(
     t`App passwords`,
-    [h("button", { class: "quiet", "data-key": "app", onclick: () => openNewAppPasswordDialog(onChanged) }, icon("plus"), t`New app password`)],
-    apps.length ? h("ul", { class: "lines" }, apps.map(row)) : h("p", { class: "soft" }, t`An app that connects with WebDAV needs a password of its own. It opens all of your folders.`),
+    isSso ? [] : [h("button", { class: "quiet", "data-key": "app", onclick: () => openNewAppPasswordDialog(onChanged) }, icon("plus"), t`New app password`)],
+    apps.length ? h("ul", { class: "lines" }, apps.map(row)) : h("p", { class: "soft" }, emptyText),
   );
 }
 
