@@ -43,7 +43,8 @@ def listed(app, **query):
 def visit(call, link, method="GET", name="a.txt", password=None):
     basic = "Basic " + b64encode(f":{password}".encode()).decode()
     headers = {} if password is None else {"authorization": basic}
-    request = call.client.build_request(method, f"/s/{link['token']}/{name}")
+    query = "?download=true" if method == "GET" else ""  # the page itself names no file
+    request = call.client.build_request(method, f"/s/{link['token']}/{name}{query}")
     del request.headers["authorization"]
     request.headers.update(headers)
     return call.run(call.client.send(request)).status_code
@@ -101,9 +102,7 @@ def test_the_password_and_the_expiry_of_a_new_link_are_enforced(call, app):
 def test_an_upload_link_accepts_files_and_shows_none(call, app):
     link = data(create(app, permissions=4, publicUpload="true"))
     assert (link["permissions"], visit(call, link, "PUT", "new.txt")) == (4, 201)
-    tokens = (link["token"], data(create(app))["token"])
-    pages = [call("GET", f"/s/{token}/", token="").text for token in tokens]
-    assert ["a.txt" in page for page in pages] == [False, True]
+    assert (visit(call, link) >= 400, visit(call, data(create(app)))) == (True, 200)
 
 
 @pytest.mark.parametrize(
