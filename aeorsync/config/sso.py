@@ -18,11 +18,12 @@ _GROUP_FOLDER: Final = re.compile(r"(.+?)=(view|edit):(/.*)")
 
 def read_sso_settings(given: Mapping[str, RawValue]) -> SsoSettings | None:
     """Return the settings of single sign-on, or None if none of them is set."""
-    if not any(value.text for name, value in given.items() if name.startswith("oidc_")):
+    present = [value for name, value in given.items() if name.startswith("oidc_") and value.text]
+    if not present:
         return None
     if missing := [name for name in _REQUIRED if not given[f"oidc_{name}"].text.strip()]:
-        name = missing[0]
-        raise config_error(f"single sign-on needs auth.oidc.{name} (AEORSYNC_OIDC_{name.upper()})")
+        setting = f"auth.oidc.{missing[0]} (AEORSYNC_OIDC_{missing[0].upper()})"
+        raise config_error(f"{present[0].origin}: single sign-on also needs {setting}")
     url, groups = _encrypted_url(given["oidc_url"]), given["oidc_groups"]
     if urlsplit(url).path:
         raise given["oidc_url"].error("is not an origin like https://files.example")

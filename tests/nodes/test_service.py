@@ -104,14 +104,14 @@ def test_service_accepts_every_setting(tmp_path: Path) -> None:
             "keep_versions": "1d", "announce": "off", "thumbnails": "auto",
             "public_port": str(free_port()), "acme_directory": "https://acme.example/dir",
             "advertise_url": "https://nas.example", "config": str(tmp_path / "aeorsync.toml"),
-            "oidc_issuer": REFUSING_URL, "oidc_client_id": "nas", "oidc_groups": "all=view:/",
-            "oidc_url": "https://nas.example", "oidc_client_secret_file": str(tmp_path / "oidc"),
         }  # fmt: skip
         shared = {
             "store": "shared", "postgres": database.conninfo, "s3": bucket.url,
             "s3_credentials": str(tmp_path / "bucket.json"), "own_url": REFUSING_URL,
             "auth": f"file://{tmp_path / 'shared/identity'}", "tls_cert": cert, "tls_key": key,
             "trusted_proxies": "127.0.0.1", "cluster_ca": cert,
+            "oidc_issuer": REFUSING_URL, "oidc_client_id": "nas", "oidc_groups": "all=view:/",
+            "oidc_url": "https://nas.example", "oidc_client_secret_file": str(tmp_path / "oidc"),
         }  # fmt: skip
         others = {"data", "host", "port", "log_format", "join", "join_token", "fingerprint"}
         assert {one.name for one in SETTINGS} == alone.keys() | shared.keys() | others

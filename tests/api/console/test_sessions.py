@@ -56,6 +56,7 @@ def test_sign_in_sets_an_http_only_cookie(call: NodeClient) -> None:
             "owned": ["/"],
             "has_password": False,
             "needs_current_password": False,
+            "is_sso": False,
         },
         "public_url": None,
     }
