@@ -72,6 +72,12 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("POST", "/auth/refresh"): [Row("/auth/refresh", ANYBODY, {"refresh_token": "x"}, 401)],
     ("POST", "/console/session"): [Row("/console/session", ANYBODY, {"key": "aeor_k_"}, 401)],
     ("GET", "/console/session"): [Row("/console/session", ANYBODY)],
+    ("GET", "/console/sso"): [Row("/console/sso", ANYBODY)],
+    ("POST", "/console/sso"): [Row("/console/sso", ANYBODY, {}, 409)],
+    ("PUT", "/console/sso"): [Row("/console/sso", ANYBODY, {"ticket": "", "query": ""}, 409)],
+    ("PUT", "/auth/sso-link"): [
+        Row("/auth/sso-link", ROOT, {"subject": None, "user_id": UNKNOWN}, 404)
+    ],
     ("POST", "/console/links"): [Row("/console/links", TOKEN, status=201)],
     ("POST", "/console/archives"): [Row("/console/archives", TOKEN, {"paths": []}, 400)],
     ("GET", "/console/archives/{name}"): [Row("/console/archives/0", TOKEN, status=404)],
