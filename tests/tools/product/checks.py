@@ -5,12 +5,13 @@ from collections.abc import Callable, Collection
 
 from aeorsync.config.settings import Exit
 from tests.tools.folders.trees import Seen, original_of
+from tests.tools.product.apps import AppsRoute
 from tests.tools.product.model import (
     InvariantError,
     Placed,
 )
 from tests.tools.product.routes import RefusedError, Route
-from tests.tools.product.scripts import is_denied, is_within
+from tests.tools.product.scripts import DENIED, is_denied, is_within, moved
 from tests.tools.product.webdav import WebDavRoute
 from tests.tools.product.world import World, changed_paths
 
@@ -24,6 +25,51 @@ def require_versions(world: World, rule: str, found: set[Placed], expected: set[
         describe = world.model.contents.describe
         detail = f"missing: {describe(expected - found)}; extra: {describe(found - expected)}"
         raise InvariantError("truth", rule, detail)
+
+
+def check_app_listing(world: World) -> None:
+    """An app that lists only the folders with new ETags knows exactly the files that it may see.
+
+    It would delete a file that is missing, and never download one whose ETag is out of date.
+    """
+    route = world.routes.get(AppsRoute.name)
+    if not isinstance(route, AppsRoute):
+        return
+    seen = world.site.tree(route.node)
+    listed = route.list_files()
+    if world.site.tree(route.node) is not seen:
+        return  # a watching client or a merge has changed the files in the meantime
+    markers = {path for path in seen.tree if f"{path}.private" in seen.tree}
+    # Only the model in `items` knows where a denial is after a rename.
+    renamed = _later_names(world, DENIED) if route.is_limited else set()
+
+    def is_checked(path: str) -> bool:
+        return path not in markers and not any(is_within(path, name) for name in renamed)
+
+    listed = {path: row for path, row in listed.items() if is_checked(original_of(path))}
+    contents = {
+        path: leaf.content
+        for path, leaf in seen.tree.items()
+        if leaf.kind == "file" and is_checked(path) and not (route.is_limited and is_denied(path))
+        if not any(is_within(path, f"{marker}.private") for marker in markers)
+    }
+    originals = {original_of(path) for path in listed}
+    if originals != contents.keys() or contents.keys() - listed.keys():
+        detail = str(sorted(listed.keys() ^ contents.keys()))
+        raise InvariantError("convergence", "an app lists the wrong files", detail)
+    for path, content in contents.items():
+        if route.content_by_etag.setdefault(listed[path].etag, content) != content:
+            raise InvariantError("convergence", "an app misses a change", path)
+    if len({row.file_id for row in listed.values()}) != len(listed):
+        raise InvariantError("truth", "two files have the same id in an app", str(listed))
+    world.cover(route.name, (), *["private"] * bool(world.diary))
+
+
+def _later_names(world: World, path: str) -> set[str]:
+    names = {path}
+    for source, target in world.model.renames:
+        names |= {moved(name, source, target) for name in names}
+    return names - {path}
 
 
 def require_refusal(

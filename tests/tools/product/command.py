@@ -22,6 +22,7 @@ from tests.tools.crashes.stories import scratch
 from tests.tools.product.items import running as items
 from tests.tools.product.running import LENGTH, RunResult, coverage_table, run_script, run_seed
 from tests.tools.product.scripts import (
+    APPS_SEED_OFFSET,
     FEATURES,
     FIRST_DESKTOP_SEED,
     FIRST_MOUNT_SEED,
@@ -87,13 +88,14 @@ def _options() -> argparse.Namespace:
 
 
 def _random_seed() -> int:
-    """Return a seed that has a mount, if this user can mount."""
+    """Return a seed that has the apps, and a mount if this user can mount."""
+    offset = APPS_SEED_OFFSET + random.randrange(10**6)
     try:
         fuse.require_support()
     except MountError as error:
         _say(f"The runs have no mount: {error}")
-        return FIRST_DESKTOP_SEED + random.randrange(10**6)
-    return FIRST_MOUNT_SEED + random.randrange(10**6)
+        return FIRST_DESKTOP_SEED + offset
+    return FIRST_MOUNT_SEED + offset
 
 
 def _run_item_seeds(

@@ -6,10 +6,12 @@ from functools import partial
 from typing import Final
 
 from tests.tools.folders.trees import TEMP_PREFIX, Seen
+from tests.tools.product.apps import UPLOAD_STYLES
 from tests.tools.product.device import SIDE_FOLDERS
 from tests.tools.product.laptop_steps import diary_laptop
 from tests.tools.product.model import DRAFT_LINES
 from tests.tools.product.scripts import (
+    APPS_SEED_OFFSET,
     DENIED,
     DESKTOP_FEATURES,
     FEATURES,
@@ -47,11 +49,13 @@ _OTHER_OPTIONS: Final = (
 
 
 def draw_features(source: random.Random, seed: int) -> frozenset[str]:
-    omitted = ("mount", *(LATER_FEATURES if seed < FIRST_FULL_SEED else ()))
+    omitted = ("mount", "apps", *(LATER_FEATURES if seed < FIRST_FULL_SEED else ()))
     omitted += SYSTEMS if seed < FIRST_SYSTEMS_SEED else ()
     omitted += DESKTOP_FEATURES if seed < FIRST_DESKTOP_SEED else ()
     chosen = {one for one in (*FEATURES, *SETUP) if one not in omitted and source.random() < 0.5}
     chosen |= {"mount"} if seed >= FIRST_MOUNT_SEED else set()
+    if seed >= FIRST_DESKTOP_SEED and seed % FIRST_DESKTOP_SEED >= APPS_SEED_OFFSET:
+        chosen.add("apps")
     return frozenset(chosen if "peer" in chosen else chosen - {"placement"})
 
 
@@ -131,7 +135,8 @@ class StepGenerator:
 
     def _route(self, verb: str) -> str:
         routes = [name for name, route in self._world.routes.items() if verb in route.verbs]
-        return self._source.choice(routes + ["webdav"] * 2 * ("webdav" in routes))
+        preferred = [name for name in ("webdav", "apps") if name in routes]
+        return self._source.choice(routes + preferred * 2)
 
     def _actor(self, verb: str) -> str:
         return self._laptop() if self._chance(0.45) else self._route(verb)
@@ -176,7 +181,8 @@ class StepGenerator:
         return next((name for name in names if name not in tree), spare.lstrip("/"))
 
     def _save(self, who: str, path: str) -> Step:
-        styles = {"webdav": STYLES} | dict.fromkeys(self._world.laptops, ("in-place", "move-over"))
+        styles = {"webdav": STYLES, "apps": UPLOAD_STYLES}
+        styles |= dict.fromkeys(self._world.laptops, ("in-place", "move-over"))
         return ["save", who, path, *([self._source.choice(styles[who])] if who in styles else [])]
 
     def _age(self) -> str:
@@ -241,8 +247,8 @@ class StepGenerator:
         yield self._save(slow, path) if is_laptop else ["open", slow, path]
         yield self._save(fast, path)
         yield from self._maybe_sync(fast, 1)
-        if slow == "webdav" and self._chance(0.3):
-            yield self._source.choice([["roam", "webdav"], ["restart", "1"]])
+        if slow in {"webdav", "apps"} and self._chance(0.3):
+            yield self._source.choice([["roam", slow], ["restart", "1"]])
         yield ["sync", slow] if is_laptop else self._save(slow, path)
         yield from self._maybe_sync(fast)
 

@@ -41,6 +41,7 @@ from tests.tools.product import (
     subfolder_steps,
     syncing,
 )
+from tests.tools.product.checks import check_app_listing
 from tests.tools.product.drawing import StepGenerator, draw_features
 from tests.tools.product.frozen import check_frozen_paths
 from tests.tools.product.laptop_steps import release_left_behind
@@ -161,6 +162,7 @@ def _perform(world: World, step: Step) -> None:
     world.check_secrets()
     check_frozen_paths(world)
     device_steps.check_devices(world)
+    check_app_listing(world)
 
 
 def _observe(world: World) -> None:

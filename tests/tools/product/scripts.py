@@ -81,8 +81,10 @@ FIRST_DESKTOP_SEED: Final = 10**8
 """Only seeds from here on choose from `DESKTOP_FEATURES`."""
 FIRST_MOUNT_SEED: Final = 10**9
 """All seeds from here on have a mount, and no lower seed has one."""
-SETUP: Final = ("watching", "peer", "new-node", *SYSTEMS, "mount")
-"""Parts of a run that cost a process each, and are therefore switched on and off like features."""
+APPS_SEED_OFFSET: Final = FIRST_DESKTOP_SEED // 2
+"""The second half of each range of `FIRST_DESKTOP_SEED` seeds, except the first, has the apps."""
+SETUP: Final = ("watching", "peer", "new-node", *SYSTEMS, "mount", "apps")
+"""Parts of a run that are costly, and are therefore switched on and off like features."""
 
 
 @dataclass(frozen=True)

@@ -31,28 +31,26 @@ def temporary_names(path: str) -> tuple[str, str, str]:
 
 
 class WebDavRoute(Route):
-    """A phone or laptop with one key, which moves between two network addresses.
-
-    At the second one, it uses the URLs of the Nextcloud apps wherever they have the method.
-    """
+    """A phone or laptop with one key, which moves between two network addresses."""
 
     name = "webdav"
+    prefix = "/dav"
     verbs = frozenset({"open", "save", "delete", "rename", "copy", "probe", "roam"})
 
     def __init__(self, site: Deployment, account: Account, *, is_limited: bool) -> None:
         super().__init__(site, account, is_limited=is_limited)
         self._clients = [site.http(account.node, None, one) for one in ("127.0.0.1", "127.0.0.2")]
-        self._prefixes = ["/dav", "/remote.php/dav/files/me"]
         self.style = STYLES[0]
 
     def roam(self) -> None:
         self._clients.reverse()
-        self._prefixes.reverse()
 
     def call(self, method: str, path: str, **how: Any) -> httpx.Response:
+        return self._request(method, self.prefix + path, **how)
+
+    def _request(self, method: str, url: str, **how: Any) -> httpx.Response:
         login = ("me", self.account.key)
-        prefix = "/dav" if method in {"LOCK", "UNLOCK", "PROPFIND"} else self._prefixes[0]
-        return accepted(self._clients[0].request(method, quote(prefix + path), auth=login, **how))
+        return accepted(self._clients[0].request(method, quote(url), auth=login, **how))
 
     def read(self, path: str) -> ReadResult:
         return ReadResult(self.call("GET", path).content, "read")
@@ -116,5 +114,5 @@ class WebDavRoute(Route):
                 self.call("MKCOL", str(parent))
 
     def _transfer(self, method: str, source: str, target: str, overwrite: str) -> None:
-        headers = {"Destination": quote(self._prefixes[0] + target), "Overwrite": overwrite}
+        headers = {"Destination": quote(self.prefix + target), "Overwrite": overwrite}
         self.call(method, source, headers=headers)

@@ -15,6 +15,7 @@ from tests.support.command_runner import CommandRunner
 from tests.support.nodes import NodeProcess
 from tests.support.restricted.systems import MACOS, WINDOWS, Capability, System
 from tests.tools.folders.trees import Seen, digest
+from tests.tools.product.apps import AppsRoute
 from tests.tools.product.device import NEVER_GRANTED, SIDE_FILE, SIDE_FOLDERS
 from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
 from tests.tools.product.model import (
@@ -117,9 +118,8 @@ class World:
         for folder in (*SIDE_FOLDERS, NEVER_GRANTED) if "devices" in features else ():
             site.nodes[0].put(f"{folder}/{SIDE_FILE}", self.model.contents.new())
         self.routes: dict[str, Route] = {}
-        for number, route in enumerate(
-            (HttpRoute, WebDavRoute, ConsoleRoute, LibraryRoute, CommandRoute)
-        ):
+        routes = (HttpRoute, WebDavRoute, ConsoleRoute, LibraryRoute, CommandRoute)
+        for number, route in enumerate((*routes, *[AppsRoute] * ("apps" in features))):
             # Which routes get the limited keys varies with the other features.
             is_limited = has_rules and (number + len(features)) % 2 == 0
             account = site.account(route.name, number, is_limited=is_limited)
