@@ -99,6 +99,19 @@ def test_a_read_only_folder_keeps_an_unsent_file_and_an_ended_share_keeps_all(no
     assert node.paths() == {"/club/news.txt", "/ada/own.txt"}
 
 
+def test_unsent_work_follows_a_renamed_share_and_the_next_folder_stays_hidden(node, laptop):
+    node.put("/club/trip/plan.txt", b"plan")
+    node.put("/ada/own.txt", b"own")
+    node.post("/auth/shares", path="/club/trip", person="ada", role="edit")
+    assert laptop.sync() == 0
+    laptop.write("club/trip/plan.txt", b"my edit")
+    node.request_json("PATCH", "/files/club/trip", json={"to": "/club/norway"})
+    node.put("/club/trip/next.txt", b"not for Ada")
+    assert laptop.sync() == 0
+    assert laptop.files == {"club/norway/plan.txt": b"my edit", "ada/own.txt": b"own"}
+    assert node.read("/club/norway/plan.txt") == b"my edit"
+
+
 @pytest.mark.parametrize("is_snapshot", [False, True], ids=["copy", "rolled-back-disk"])
 def test_a_restored_node_gets_the_newer_files_back(node, laptop, is_snapshot):
     backup = node.data.with_name("backup")
