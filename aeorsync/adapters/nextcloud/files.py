@@ -15,11 +15,17 @@ from aeorsync.adapters.nextcloud.calls import (
     error_response,
 )
 from aeorsync.adapters.nextcloud.file_ids import format_id
-from aeorsync.adapters.nextcloud.listings import RowSerializer
+from aeorsync.adapters.nextcloud.listings import RowSerializer, is_private_marker
 from aeorsync.api.dav import changes, moving, propfind, proppatch, reading
 from aeorsync.api.dav.clients import dav_response, header_parameter
 from aeorsync.api.dav.properties import PropfindRequest
-from aeorsync.api.dav.resources import parse_dav_path, resource_at, to_tree_path
+from aeorsync.api.dav.resources import (
+    find_symlink_ancestor,
+    parse_dav_path,
+    resource_at,
+    to_tree_path,
+    walk_resources,
+)
 from aeorsync.api.request.credentials import DAV_PREFIX
 from aeorsync.api.web.endpoint import (
     READ_CONSISTENCY_PARAMETERS,
@@ -31,7 +37,7 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.api.web.problems import MethodError
 from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.paths import TreePath, ancestors
-from aeorsync.errors import BadRequestError
+from aeorsync.errors import BadRequestError, DeniedError
 from aeorsync.runtime import blocking
 
 _MAKES_PARENTS: Final = (b"x-nc-webdav-auto-mkcol", b"x-nc-webdav-automkcol")
@@ -55,6 +61,7 @@ async def put(call: Call) -> Response:
             "the upload does not have the length in OC-Total-Length; nothing was stored. Send it "
             "again"
         )
+    await blocking.run(_reject_symlink, call)
     if b"1" in map(headers.get, _MAKES_PARENTS):
         for folder in await blocking.run(_missing_parents, call):
             with suppress(MethodError):  # another upload has just created it
@@ -62,6 +69,36 @@ async def put(call: Call) -> Response:
                     replace(derive_call(call, "MKCOL", folder, {}), idempotency=None)
                 )
     return await _with_identity(call, await changes.put(call))
+
+
+def _reject_symlink(call: Call) -> None:
+    """Refuse to write through a symlink. The app cannot see it, and takes the name for free."""
+    requested, access = parse_dav_path(call.raw_path), call.caller.access
+    with call.node.tree.view() as view:
+        link = find_symlink_ancestor(view, requested, access)
+        resource = resource_at(view, link or to_tree_path(view, requested, access), access)
+    if resource is not None and resource.content_path != resource.path:
+        raise DeniedError(
+            f"{resource.path} is a symlink, which this app cannot show; nothing was stored. Use "
+            "another name"
+        )
+
+
+async def _delete(call: Call) -> Response:
+    await call.run_queued(lambda: _reject_private_folders(call))
+    return await changes.delete(call)
+
+
+def _reject_private_folders(call: Call) -> None:
+    access = call.caller.access
+    with call.node.tree.view() as view:
+        folder = to_tree_path(view, parse_dav_path(call.raw_path), access)
+        for path, resource in walk_resources(view, folder, access, None, is_deep=True):
+            if resource is not None and is_private_marker(resource):
+                raise DeniedError(
+                    f"{path} is a private folder, which this app cannot show; nothing was "
+                    "deleted. Delete it in the console first"
+                )
 
 
 def _missing_parents(call: Call) -> list[TreePath]:
@@ -114,6 +151,7 @@ def _present_dav_routes() -> Iterator[Endpoint]:
     handlers = {
         "PROPFIND": _list,
         "PUT": put,
+        "DELETE": _delete,
         "MKCOL": _make_folder,
         "PROPPATCH": _patch_properties,
     }

@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 from blake3 import blake3
 
+from aeorsync.adapters.nextcloud.access_periods import access_period
 from aeorsync.adapters.nextcloud.calls import XML_MEDIA_TYPE, is_sync_client, xml_text
 from aeorsync.adapters.nextcloud.file_ids import FileIds, format_id
 from aeorsync.api.dav.properties import PropfindRequest
@@ -21,6 +22,7 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.paths import ROOT, TreePath
+from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.restore_marker import effective_mtime_s
 from aeorsync.storage.store.startup_checks import COPY_MARK
 from aeorsync.storage.tree.private_folders import is_in_private_store
@@ -65,14 +67,26 @@ def format_row(href: str, values: Iterable[tuple[str, str | None]]) -> str:
     return f"<d:response><d:href>{href}</d:href>{body}</d:response>"
 
 
+def is_private_marker(resource: Resource) -> bool:
+    """Whether a resource is the marker file of a private folder."""
+    return resource.version is not None and is_marker_type(resource.version.media_type)
+
+
 def is_shown(view: View, resource: Resource) -> bool:
-    """Whether a resource is listed. A symlink's target can change without changing an ETag."""
+    """Whether a resource is listed. A symlink's target can change without changing an ETag.
+
+    If a folder turned into a marker file, the desktop client would upload its plaintext again.
+    """
+    if is_private_marker(resource):
+        return False
     return resource.content_path == resource.path and not is_in_private_store(view, resource.path)
 
 
 def modified_s(resource: Resource) -> int:
     """Return when a resource was last modified, in seconds since the Unix epoch."""
-    return _FOLDER_DATE_S if resource.version is None else effective_mtime_s(resource.version)
+    if resource.version is None:
+        return _FOLDER_DATE_S
+    return max(1, effective_mtime_s(resource.version))  # the desktop client rejects 0
 
 
 def media_type_of(resource: Resource) -> str | None:
@@ -165,16 +179,21 @@ class RowSerializer:
         if resource.version is not None and not resource.is_folder:
             return dav_etag(resource.version)
         # After a restore, a client must look into a folder even if it once knew this state.
-        state = view.folder_digest(resource.path) + self._fingerprint.encode()
+        state = view.folder_digest(resource.path) + self._origin + self._access.digest
         state += bytes([self._node.sharing.is_enabled])  # it decides about the letter R
         return format_etag(blake3(state, key=self._node.seal_secret).hexdigest(12))
 
     @cached_property
+    def _origin(self) -> bytes:
+        """A value that identifies the key and this copy of the node's data."""
+        repository = self._node.repository
+        copy = repository.head.node.to_bytes(8) + (COPY_MARK.read(repository) or b"")
+        return copy + self._caller.owner
+
+    @cached_property
     def _fingerprint(self) -> str:
         """A value that changes whenever files may have vanished without being deleted."""
-        repository = self._node.repository
-        origin = repository.head.node.to_bytes(8) + (COPY_MARK.read(repository) or b"")
-        state = origin + self._caller.owner + self._access.digest
+        state = self._origin + access_period(self._node, self._caller)
         return blake3(state, key=self._node.seal_secret).hexdigest(16)
 
     def _permissions(self, resource: Resource) -> str:

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from aeorsync.adapters.nextcloud import file_ids
+from aeorsync.core.private.layout import MARKER_TYPE
 from aeorsync.storage.tree import move_records
 from tests.support.api.apps import ANDROID, DESKTOP, FILES, SEARCH_OF_PHOTOS, UPLOADS, App, rows_of
 from tests.support.api.people import sign_in
@@ -178,3 +179,35 @@ def test_the_photo_tab_finds_the_newest_media_that_the_app_may_see(call, app):
     everything = SEARCH_OF_PHOTOS.replace(b">2<", b">9<")
     assert len(rows_of(app("SEARCH", "/remote.php/dav", everything))) == 3
     assert app("SEARCH", "/remote.php/dav", everything.replace(b"2001-", b"x")).status_code == 400
+
+
+def test_an_upload_does_not_overwrite_the_target_of_a_symlink_that_it_cannot_see(call, app):
+    call.json("PUT", "/files/ada/dir/plan", content="kept")
+    call.json("PUT", "/links/ada/link", json={"target": "dir/plan"})
+    call.json("PUT", "/links/ada/folder", json={"target": "dir"})
+    for path in ("/ada/link", "/ada/folder/plan"):
+        assert app("PUT", FILES + path, b"new").status_code == 403
+        app.send_parts(name := str(len(path)), {"1": b"new"})
+        assert app.finish(name, path).status_code == 403
+    assert call.read("/ada/dir/plan") == b"kept"
+
+
+def test_a_private_folder_is_neither_listed_as_a_file_nor_deleted_with_its_parent(call, app):
+    call.json("PUT", "/files/ada/a/diary", content="x", headers={"content-type": MARKER_TYPE})
+    assert list(app.list("/ada/a")) == ["/ada/a/"]
+    assert app("DELETE", f"{FILES}/ada/a").status_code == 403
+
+
+def test_a_file_of_1970_has_a_date_that_the_desktop_client_accepts(app):
+    app("PUT", f"{FILES}/ada/old", b"x", x_oc_mtime="0").raise_for_status()
+    assert app.property("/ada/old", "getlastmodified") == "Thu, 01 Jan 1970 00:00:01 GMT"
+
+
+def test_a_new_share_keeps_the_fingerprint_so_that_deleted_files_stay_deleted(call, app):
+    share = {"path": "/trip", "person": "ada"}
+    call.json("PUT", "/files/trip/plan", content="plan")
+    before = app.property("/", "data-fingerprint")
+    call.json("POST", "/auth/shares", json=share)
+    assert app.property("/", "data-fingerprint") == before
+    call.json("DELETE", "/auth/shares", params=share)
+    assert app.property("/", "data-fingerprint") != before

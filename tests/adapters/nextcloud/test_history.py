@@ -188,7 +188,8 @@ def test_the_files_of_a_private_folder_are_not_listed_and_return_only_together(c
     assert trash(app) == {}
     refusal = restore(app, f"{TRASH}/trash{private_folders.SEALED}")
     assert (refusal.status_code, "is private" in refusal.text) == (409, True)
-    delete(call, "/home")
+    call.here.wait(120_000)
+    call.json("DELETE", "/files/home?recursive=true")  # an app may not
     [url] = trash(app).values()
     assert list(trash(app, url)) == ["home/plain.txt"]
     assert restore(app, url).status_code == 201
