@@ -148,4 +148,4 @@ def test_a_failing_script_is_shrunk_to_the_steps_and_features_that_matter() -> N
 
 
 def test_the_coverage_table_counts_pairs_of_route_and_feature() -> None:
-    assert coverage_table({("webdav", "links")}).endswith("1 of 231 pairs covered")
+    assert coverage_table({("webdav", "links")}).endswith("1 of 252 pairs covered")

@@ -32,7 +32,7 @@ from aeorsync.api.accounts.new_devices import (
 )
 from aeorsync.api.accounts.people import SignInTerms, owner_for_person, prepare_sign_in
 from aeorsync.api.address_list import find_outside_url
-from aeorsync.api.request import permissions
+from aeorsync.api.request import credentials, permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFETIME_S, Admission, Invitation, InvitationTerms
 from aeorsync.api.state.node import Caller, Node
@@ -288,7 +288,7 @@ async def begin_code_exchange(call: Call) -> Json[HelloReply]:
     """Start the exchange that proves knowledge of a code without revealing it."""
     request = await call.body(HelloRequest, limits.MAX_LOGIN_JSON)
     found, now = _find_invitation(call), call.node.wall.monotonic()
-    host, _ = call.request.scope.get("client") or ("unknown", 0)
+    host = credentials.client_address(call.request.scope)
     call.node.limits.invitation_exchanges.count_attempt(host, now)
     return json_response(
         HelloReply(*await found.begin_exchange(request.message, now)), headers=NO_STORE

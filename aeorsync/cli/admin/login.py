@@ -78,7 +78,7 @@ commands = Commands()
 
 
 @commands.command("login", epilog=EPILOG)
-def login(  # its options
+def login(
     url: Annotated[
         str | None,
         typer.Argument(

@@ -41,7 +41,7 @@ def check_app_listing(world: World) -> None:
         return  # a watching client or a merge has changed the files in the meantime
     markers = {path for path in seen.tree if f"{path}.private" in seen.tree}
     # Only the model in `items` knows where a denial is after a rename.
-    renamed = _later_names(world, DENIED) if route.is_limited else set()
+    renamed = renamed_denials(world) if route.is_limited else set()
 
     def is_checked(path: str) -> bool:
         return path not in markers and not any(is_within(path, name) for name in renamed)
@@ -65,11 +65,12 @@ def check_app_listing(world: World) -> None:
     world.cover(route.name, (), *["private"] * bool(world.diary))
 
 
-def _later_names(world: World, path: str) -> set[str]:
-    names = {path}
+def renamed_denials(world: World) -> set[str]:
+    """Return the paths to which the denied folder may have been moved."""
+    names = {DENIED}
     for source, target in world.model.renames:
         names |= {moved(name, source, target) for name in names}
-    return names - {path}
+    return names - {DENIED}
 
 
 def require_refusal(

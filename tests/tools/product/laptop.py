@@ -27,6 +27,7 @@ from tests.tools.product.scripts import (
     TOP,
     is_denied,
     is_within,
+    is_within_any,
     parent_of,
 )
 from tests.tools.product.site import Account, Deployment
@@ -49,8 +50,10 @@ class Laptop:
         system: The system whose restrictions its folder has; None for Linux.
         removed: Versions of the server that the owner has replaced or deleted since the last sync.
         unsent: Versions on this disk that the server has not had yet.
-        chosen: The contents of conflict copies that the owner has renamed over their files since
-            the last complete sync. Like edits, they outlast a concurrent deletion.
+        renamed_denials: The paths to which the denied folder may have been moved.
+        chosen: The contents of conflict copies that the owner has renamed over their files, and
+            of withheld files that the owner has released, since the last complete sync. Like
+            edits, they outlast a concurrent deletion.
         pending: Renames and deletions since the last sync, which public links will follow.
         synced_at: The number of the step in which the folder was last in sync.
         chmods: The modes that the owner has set since the last sync, by path.
@@ -80,6 +83,7 @@ class Laptop:
     removed: set[Placed] = field(default_factory=set)
     unsent: set[Placed] = field(default_factory=set)
     chosen: set[str] = field(default_factory=set)
+    renamed_denials: set[str] = field(default_factory=set)
     pending: list[tuple[str, str | None]] = field(default_factory=list)
     synced_at: int = 0
     chmods: dict[str, str] = field(default_factory=dict)
@@ -219,7 +223,7 @@ class Laptop:
             or self.is_deselected(path)
             or TEMP_PREFIX in path
             or not self.can_hold(path)
-            or (self.is_limited and is_denied(path))
+            or self._may_be_denied(path)
         )
 
     def syncable(self, versions: set[Placed]) -> set[Placed]:
@@ -227,7 +231,10 @@ class Laptop:
 
     def readable(self, versions: set[Placed]) -> set[Placed]:
         """Return the versions that this laptop's key may read on the server."""
-        return {one for one in versions if not (self.is_limited and is_denied(one[1]))}
+        return {one for one in versions if not self._may_be_denied(one[1])}
+
+    def _may_be_denied(self, path: str) -> bool:
+        return self.is_limited and (is_denied(path) or is_within_any(path, self.renamed_denials))
 
     def differences(self, server: Seen) -> dict[str, str]:
         """Describe each path that this folder is meant to sync, and that differs on the server."""

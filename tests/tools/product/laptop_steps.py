@@ -119,6 +119,7 @@ def release_left_behind(laptop: Laptop) -> None:
     for problem in laptop.status()["problems"] if laptop.unsent else ():
         if advice := problem["message"].partition("To upload it to the new folder: ")[2]:
             laptop.account.require(*shlex.split(advice)[1:])
+            laptop.chosen |= hashes_of(versions_in(laptop.tree(), problem["path"]))
 
 
 def sleep(_: World, laptop: Laptop) -> None:

@@ -41,7 +41,7 @@ from tests.tools.product import (
     subfolder_steps,
     syncing,
 )
-from tests.tools.product.checks import check_app_listing
+from tests.tools.product.checks import check_app_listing, renamed_denials
 from tests.tools.product.drawing import StepGenerator, draw_features
 from tests.tools.product.frozen import check_frozen_paths
 from tests.tools.product.laptop_steps import release_left_behind
@@ -155,6 +155,7 @@ def _perform(world: World, step: Step) -> None:
         _ROUTE_STEPS[verb](world, route, *arguments[1:])
     _observe(world)
     for laptop in world.laptops.values():
+        laptop.renamed_denials = renamed_denials(world)
         if laptop.watcher and not laptop.is_asleep:
             syncing.catch_up(world, laptop)
             _observe(world)

@@ -45,6 +45,7 @@ ROUTES: Final = (
     "link",
     "peer",
     "mount",
+    "apps",
 )
 FEATURES: Final = (
     "ignore-rules",
@@ -148,3 +149,9 @@ def parent_of(path: str) -> str:
 def moved(path: str, source: str, target: str) -> str:
     """Return a path as it is after ``source`` was renamed to ``target``."""
     return target + path.removeprefix(source) if is_within(path, source) else path
+
+
+def is_within_any(path: str, folders: set[str]) -> bool:
+    """Whether a path is within one of some folders, in either Unicode form."""
+    path = unicodedata.normalize("NFD", path)
+    return any(is_within(path, unicodedata.normalize("NFD", folder)) for folder in folders)
