@@ -315,7 +315,7 @@ class UnconfirmedError(AeorError):
 
 
 class StartupError(AeorError):
-    """The node cannot start; each ``exit_code`` is listed in ``docs/troubles.md``."""
+    """The node cannot start; each ``exit_code`` is listed in ``docs/reference/exit-codes.md``."""
 
     code = "STARTUP_FAILED"
 

@@ -95,7 +95,7 @@ class CommandError(AeorError):
     """A command could not be carried out.
 
     Attributes:
-        exit_code: Process exit code, listed in ``docs/troubles.md``.
+        exit_code: Process exit code, listed in ``docs/reference/exit-codes.md``.
         is_reported: Whether the command has already reported it on standard output.
     """
 

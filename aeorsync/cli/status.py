@@ -175,7 +175,7 @@ def _render_exposed_keys(
         *(Text(line, "red") for line in lines),
         Text("  1. Upgrade aeorsync on all machines that sync that folder.", "yellow"),
         Text("  2. Give all nodes a new signing key, and revoke the root key:", "yellow"),
-        Text("     docs/install.md, Keys among the files", "yellow"),
+        Text("     docs/reference/node-errors.md, Keys among the files", "yellow"),
         Text("  3. Remove the files with all their versions:", "yellow"),
         *(Text(f"     {purge}", "cyan") for purge in purges),
     ]

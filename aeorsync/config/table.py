@@ -1,6 +1,6 @@
 """Lists all settings of a node in one table.
 
-The loader, the help of the command line and the test of ``docs/settings.md`` use this table.
+The loader, the help of the command line and ``docs/reference/settings.md`` use this table.
 """
 
 from typing import Final

@@ -57,7 +57,7 @@ SECRET_VARIABLES: Final = (
 
 
 class Exit(IntEnum):
-    """Exit codes of the process; ``docs/troubles.md`` lists what to do about each."""
+    """Exit codes of the process; ``docs/reference/exit-codes.md`` lists what to do about each."""
 
     OK = 0
     FAILED = 1

@@ -1,7 +1,7 @@
 """Computes the content ids of chunks, files and tree nodes with BLAKE3-256.
 
 Each kind has its own prefix, so a chunk and a tree node never have the same id. All formulas
-except that of the tree node are part of the wire protocol (`docs/protocol/`).
+except that of the tree node are part of the wire protocol (`docs/reference/protocol/`).
 
     chunk              H("chunk:" + bytes)
     content            H(bytes of the whole file)

@@ -61,7 +61,7 @@ def require_installed() -> None:
     if not is_installed():
         raise DesktopError(
             "the desktop app is not installed. To add the extra aeorsync[desktop], follow the "
-            "steps in docs/desktop.md. Syncing works without it"
+            "steps in docs/guide/desktop.md. Syncing works without it"
         )
 
 

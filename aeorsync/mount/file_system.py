@@ -1,4 +1,4 @@
-"""The operations of a mount, as the kernel calls them. `docs/mount.md` has their semantics.
+"""The operations of a mount, as the kernel calls them; see `docs/reference/mounts.md`.
 
 An online-only file is fetched at the first write, not when it is opened, because ``touch`` and
 many other programs open files for writing without writing to them.

@@ -1,4 +1,4 @@
-"""Draws the chart in docs/performance.md: aeorsync's time relative to another tool's."""
+"""Draws the chart in docs/internals/performance.md: aeorsync's time relative to another tool's."""
 
 from collections.abc import Iterator, Mapping
 from html import escape

@@ -1,7 +1,7 @@
-"""Benchmark aeorsync on this machine. See docs/performance.md.
+"""Benchmark aeorsync on this machine. See docs/internals/performance.md.
 
 Prints each result next to its target, with the change since the last recorded run
-(docs/benchmarks/record.json).
+(docs/internals/benchmarks/record.json).
 """
 
 import argparse
@@ -79,7 +79,9 @@ def parse() -> argparse.Namespace:
     )
     parser.add_argument("--json", type=Path, help="also write the results to this file")
     parser.add_argument(
-        "--record", action="store_true", help="record the results and update docs/performance.md"
+        "--record",
+        action="store_true",
+        help="record the results and update docs/internals/performance.md",
     )
     parser.add_argument("--markdown", action="store_true", help="print the tables as Markdown")
     parser.add_argument(

@@ -1,6 +1,6 @@
-"""Records benchmark results, compares runs, and writes the tables in docs/performance.md.
+"""Records benchmark results, compares runs, and writes the tables of the performance page.
 
-For each benchmark, `docs/benchmarks/record.json` stores the results and when and where they were
+For each benchmark, `RECORD` stores the results and when and where they were
 measured. A run replaces the records of the benchmarks that it ran and keeps the others.
 """
 
@@ -17,8 +17,8 @@ from rich.table import Table
 from tests.benchmarks.arithmetic import changes
 
 ROOT = Path(__file__).parents[2]
-RECORD = ROOT / "docs/benchmarks/record.json"
-PAGE = ROOT / "docs/performance.md"
+RECORD = ROOT / "docs/internals/benchmarks/record.json"
+PAGE = ROOT / "docs/internals/performance.md"
 
 END = "<!-- end -->"
 _MARKED = re.compile(

@@ -68,7 +68,7 @@ def swap_halves(data: bytes) -> bytes:
 
 
 def split(data: bytes) -> list[bytes]:
-    """Return the chunks of a file, as docs/formats.md defines them."""
+    """Return the chunks of a file, as docs/internals/formats.md defines them."""
     chunker = FastCDC(avg_size=128 * KIB, min_size=64 * KIB, max_size=256 * KIB)
     return [bytes(chunk.data) for chunk in chunker.cut_buf(data)]
 

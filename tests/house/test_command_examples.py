@@ -10,8 +10,10 @@ from tests.support.commands.catalog import (
     unknown,
 )
 
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
-PAGES.remove(ROOT / "docs/formats.md")  # the file formats there begin with the program's name
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES.remove(
+    ROOT / "docs/internals/formats.md"
+)  # the file formats there begin with the program's name
 SHOWN = re.compile(r"(?:`|^    (?:\S*\$ )?)aeorsync ([a-z][^`#|\n]*)", re.MULTILINE)
 
 
@@ -23,7 +25,7 @@ def test_a_wrong_command_or_flag_is_noticed() -> None:
     assert SHOWN.findall("Run `aeorsync ls`:\n\n    $ aeorsync du / # x") == ["ls", "du / "]
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 def test_a_page_shows_only_commands_and_flags_that_exist(page: Path) -> None:
     found = {line: unknown(line) for line in SHOWN.findall(page.read_text())}
     assert {line: words for line, words in found.items() if words} == {}

@@ -46,7 +46,7 @@ def test_the_windows_test_of_every_command_names_each_one() -> None:
 
 
 def test_the_events_command_accepts_the_event_kinds_in_the_manual() -> None:
-    manual = (ROOT / "docs/protocol/events.md").read_text()
+    manual = (ROOT / "docs/reference/protocol/events.md").read_text()
     table = manual[manual.index("| `server_ready`") :].partition("\n\n")[0]
     firsts = (line.split("|")[1] for line in table.splitlines())
     names = {name for first in firsts for name in re.findall(r"`(\w+)`", first)}

@@ -1,4 +1,4 @@
-"""docs/folders.md mentions every state, event, setting and flag of folder sync."""
+"""The manual mentions every state, event, setting and flag of folder sync."""
 
 import re
 from pathlib import Path
@@ -12,7 +12,10 @@ from aeorsync.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.folder.model import events
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs/folders.md").read_text()
+PAGE = "".join(
+    (ROOT / "docs" / page).read_text()
+    for page in ("guide/folders.md", "reference/synced-folders.md")
+)
 SYNC = (ROOT / "aeorsync/cli/sync/command.py").read_text()
 
 

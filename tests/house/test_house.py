@@ -60,7 +60,7 @@ def test_the_changelog_has_an_entry_for_the_current_version() -> None:
 
 
 def test_the_map_for_newcomers_names_files_that_exist() -> None:
-    text = (ROOT / "docs/where-things-go.md").read_text()
+    text = (ROOT / "docs/internals/where-things-go.md").read_text()
     named = set(re.findall(r"`((?:aeorsync|docs|tests)/[^`]+)`", text))
     assert len(named) > 20
     assert [path for path in named if not (ROOT / path).exists()] == []
@@ -69,7 +69,9 @@ def test_the_map_for_newcomers_names_files_that_exist() -> None:
 @pytest.mark.parametrize("page", ["design.md", "formats.md"])
 def test_the_docs_name_modules_that_exist(page: str) -> None:
     packages = "|".join(path.name for path in (ROOT / "aeorsync").iterdir() if path.is_dir())
-    named = re.findall(rf"`((?:{packages})\.[\w.]+)`", (ROOT / "docs" / page).read_text())
+    named = re.findall(
+        rf"`((?:{packages})\.[\w.]+)`", (ROOT / "docs/internals" / page).read_text()
+    )
     assert len(named) > 5
     for name in named:
         if not name.endswith(".sqlite3"):

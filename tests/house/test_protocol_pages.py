@@ -1,4 +1,4 @@
-"""``docs/protocol/`` says what the server does: no more and no less."""
+"""``docs/reference/protocol/`` says what the server does: no more and no less."""
 
 import re
 from pathlib import Path
@@ -13,7 +13,9 @@ from aeorsync.errors import AeorError, StartupError
 from aeorsync.server.endpoints import ENDPOINTS
 
 ROOT = Path(__file__).parents[2]
-PAGES = {page.name: page.read_text() for page in sorted((ROOT / "docs/protocol").glob("*.md"))}
+PAGES = {
+    page.name: page.read_text() for page in sorted((ROOT / "docs/reference/protocol").glob("*.md"))
+}
 AEORDB, _, NOT_HERE = PAGES["aeordb.md"].partition("\n## What is left out\n")
 HERE = "\n".join([AEORDB, *(text for name, text in PAGES.items() if name != "aeordb.md")])
 ROUTE = re.compile(r"`(GET|HEAD|POST|PUT|PATCH|DELETE) (/[^`\s]*)`")

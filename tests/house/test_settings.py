@@ -9,7 +9,7 @@ from aeorsync.config.settings import SETTINGS, Exit, Setting, Settings
 from aeorsync.config.switches import DEBUG_VARIABLE
 from tests.support.checkout import ROOT
 
-SETTINGS_PAGE = ROOT / "docs/settings.md"
+SETTINGS_PAGE = ROOT / "docs/reference/settings.md"
 
 
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.name)
@@ -27,7 +27,7 @@ def test_every_setting_has_a_variable_a_flag_and_a_line_in_the_docs(setting: Set
 
 def test_the_docs_list_every_exit_code_and_the_debug_variable() -> None:
     assert DEBUG_VARIABLE in SETTINGS_PAGE.read_text()
-    text = (ROOT / "docs/troubles.md").read_text()
+    text = (ROOT / "docs/reference/exit-codes.md").read_text()
     rows = set(re.findall(r"^\|\s*`?(\d+)\b", text, re.MULTILINE))
     missing = [code.name for code in Exit if str(code.value) not in rows]
     assert missing == []

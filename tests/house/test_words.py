@@ -1,4 +1,4 @@
-"""Each concept has one term. See the glossary in `docs/design.md`."""
+"""Each concept has one term. See the glossary in `docs/internals/design.md`."""
 
 import re
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ OTHERWISE = {"on_demand"}
 
 def retired() -> set[str]:
     """Return the words in the last column of the glossary."""
-    text = (ROOT / "docs/design.md").read_text()
+    text = (ROOT / "docs/internals/design.md").read_text()
     glossary = text[text.index("## Words") : text.index("## Invariants")]
     rows = re.findall(r"^\|.*\|([^|]*)\|$", glossary, re.MULTILINE)
     return {word for row in rows[2:] for word in re.findall(r"\w+", row)}

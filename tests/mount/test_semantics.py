@@ -1,4 +1,4 @@
-"""What programs see in a mount: the table in `docs/mount.md`, checked with real system calls."""
+"""What programs see in a mount: the table in `docs/reference/mounts.md`, with real calls."""
 
 import errno
 import os

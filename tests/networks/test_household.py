@@ -1,4 +1,4 @@
-"""The tutorial in `docs/household.md` works as printed, and needs no technical concept."""
+"""The tutorial in `docs/guide/household.md` works as printed, and needs no technical concept."""
 
 import json
 import re
@@ -68,5 +68,5 @@ def test_a_household_follows_the_tutorial(internet: Internet) -> None:
     desktop.wait_until(lambda: browse(f"{URL}/files/Bo/School/notes.txt") == 200)
     assert desktop.read("Trip/route.txt") == "north"
 
-    text = "\n".join([(ROOT / "docs/household.md").read_text(), *transcript])
+    text = "\n".join([(ROOT / "docs/guide/household.md").read_text(), *transcript])
     assert re.findall(r"(?im)^.*\b(?:key|rule|grant|profile)s?\b.*$", text) == []

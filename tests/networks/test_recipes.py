@@ -1,4 +1,4 @@
-"""The recipes of `docs/away-from-home.md` work as printed."""
+"""The recipes of `docs/guide/away-from-home.md` work as printed."""
 
 import pytest
 

@@ -1,4 +1,4 @@
-"""Each example in ``docs/protocol/`` prints what its page shows.
+"""Each example in ``docs/reference/protocol/`` prints what its page shows.
 
 The examples of a page run in order, on nodes started for that page. In the output on a page, ``…``
 matches any text. An id, hash or time on the page matches the actual value from this run, and later
@@ -13,7 +13,7 @@ import pytest
 from tests.support.commands.protocol_examples import Shell, examples
 from tests.support.nodes import NodeProcess, pair
 
-PAGES = sorted((Path(__file__).parents[2] / "docs/protocol").glob("*.md"))
+PAGES = sorted((Path(__file__).parents[2] / "docs/reference/protocol").glob("*.md"))
 
 
 def test_empty_output_does_not_match_an_example_that_shows_some(tmp_path: Path) -> None:

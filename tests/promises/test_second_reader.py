@@ -21,7 +21,9 @@ from tests.support.second_reader import (
     read_with_key,
 )
 
-VECTORS = json.loads((Path(__file__).parents[2] / "docs/vectors/private.json").read_text())
+VECTORS = json.loads(
+    (Path(__file__).parents[2] / "docs/internals/vectors/private.json").read_text()
+)
 KEY = Key(bytes.fromhex(VECTORS["folder_key"]))
 MAY = VECTORS["names"]["2026/may.txt"]
 SEAL, DATA = second_reader.split_pieces(bytes.fromhex(VECTORS["file"]["stored"]))

@@ -1,4 +1,4 @@
-"""Runs reverse proxies in front of a node, with the examples from `docs/settings.md`.
+"""Runs reverse proxies in front of a node, with the examples from `docs/reference/settings.md`.
 
 `scripts/install --test` unpacks the proxies into the virtual environment. Only the addresses, host
 names and file paths of an example are changed.
@@ -36,7 +36,9 @@ http {{
 
 def documented_config(kind: str) -> str:
     """Return a proxy's example configuration, selected by the language of its code block."""
-    found = re.search(rf"```{kind}\n(.*?)```", (_ROOT / "docs/settings.md").read_text(), re.DOTALL)
+    found = re.search(
+        rf"```{kind}\n(.*?)```", (_ROOT / "docs/reference/settings.md").read_text(), re.DOTALL
+    )
     assert found is not None
     return found[1]
 

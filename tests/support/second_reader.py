@@ -1,4 +1,4 @@
-"""An independent reader for the format described under "Private folders" in docs/formats.md.
+"""An independent reader for the format of private folders in docs/internals/formats.md.
 
 The reader was written from that page alone and imports nothing from aeorsync. If it cannot read
 what aeorsync writes, then the format has changed or the page is wrong. Fix those, not the reader.

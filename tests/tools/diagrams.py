@@ -6,7 +6,7 @@ from pathlib import Path
 
 from aeorsync.core.replication import peer_state
 
-PAGE = Path(__file__).parents[2] / "docs/design.md"
+PAGE = Path(__file__).parents[2] / "docs/internals/design.md"
 BLOCK = re.compile(r"(<!-- drawn by scripts/fix: links -->\n).*?(<!-- end -->\n)", re.DOTALL)
 
 

@@ -1,4 +1,4 @@
-"""A user follows docs/install.md on Windows, and then works with a Linux node.
+"""A user follows docs/guide/install.md on Windows, and then works with a Linux node.
 
 The other tests run the wheel that Linux built. These run what uv builds and installs on Windows,
 in a virtual environment that has only the declared dependencies.
@@ -77,7 +77,7 @@ class Installation:
 
 def install(user: WindowsUser, node: NodeProcess) -> Installation:
     """Install from a clone and log in."""
-    assert f"    {INSTALL_LINE}\n" in (ROOT / "docs/install.md").read_text()
+    assert f"    {INSTALL_LINE}\n" in (ROOT / "docs/guide/install.md").read_text()
     for file in repository_files():
         copy = user.home / "clone" / file.relative_to(ROOT)
         copy.parent.mkdir(parents=True, exist_ok=True)
@@ -209,7 +209,7 @@ def test_the_manual_adds_the_desktop_app_upgrades_and_uninstalls_while_everythin
         code = node.post("/invitations", path="/running", may_write=True)["code"]
         installation.run("accept", node.url, code, notes)
         try:
-            installation.follow("desktop.md", "Install")
+            installation.follow("guide/desktop.md", "Install")
             await_download("with the extra")
 
             python = installation.environment / "Scripts/python.exe"
@@ -218,12 +218,12 @@ def test_the_manual_adds_the_desktop_app_upgrades_and_uninstalls_while_everythin
             version_file = user.home / "clone/aeorsync/__init__.py"
             version_file.write_text(version_file.read_text().replace(__version__, "99.0"))
             (user.home / "clone/pyproject.toml").touch()
-            installation.follow("windows.md", "Upgrade and uninstall")
+            installation.follow("reference/windows.md", "Upgrade and uninstall")
             assert app.wait() == 0
             assert installation.run("--version").stdout == "aeorsync 99.0\n"
             await_download("upgraded")
         except BaseException:
             user.run("service", "remove")  # all users share one registry
             raise
-        installation.follow("install.md", "Uninstall")
+        installation.follow("guide/install.md", "Uninstall")
         assert not installation.environment.exists()

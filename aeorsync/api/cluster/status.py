@@ -41,7 +41,7 @@ class StatusReply(msgspec.Struct, frozen=True):
         srv: The state of peer discovery by SRV records (`--peers-srv`). Null if not configured.
         search: The state of the index for `GET /search`. Null if search is off.
         exposed_keys: Files that contain a cluster key because a node's data folder was uploaded.
-            See `docs/install.md` for what to do.
+            See `docs/reference/node-errors.md` for what to do.
         held_back: Why nothing is removed from the bucket of a shared store, and how to fix it, if
             another copy of the database uses the bucket. Null if none did in the last hour.
         lost_packs: The data that is missing because the node started without some of its packs,

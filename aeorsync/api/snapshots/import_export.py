@@ -1,6 +1,6 @@
 """`/versions/export`, `diff`, `import`, `promote`: exports and imports a tree as a file.
 
-The file has the format of `aeorsync export` (``docs/formats.md``) and is generated as it is sent.
+The file has the format of `aeorsync export`, and is generated as it is sent.
 It is complete only with its last frame, and an import rejects a file without that frame.
 
 An import first stores the file in the data folder and verifies it. Its entries are then merged

@@ -46,4 +46,4 @@ def disk_warning(used: float) -> str | None:
     if disk_status(used) == "healthy":
         return None
     state = "full, read-only or gone" if used == 1 else f"{int(used * 100)} % full"
-    return f"the data folder's disk is {state}; see docs/troubles.md"
+    return f"the data folder's disk is {state}; see docs/guide/troubleshooting.md"

@@ -40,7 +40,7 @@ aeorsync mount pin ~/photos/2026
 aeorsync mount status
 
 A mount is not a backup, because most files exist only on the server. The key comes from
-AEORSYNC_KEY or from aeorsync login. See docs/mount.md.
+AEORSYNC_KEY or from aeorsync login. See docs/guide/files-on-demand.md.
 """
 
 commands = Commands()

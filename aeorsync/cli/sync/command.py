@@ -57,7 +57,8 @@ aeorsync sync pause --for 2h
 aeorsync sync forget ~/docs
 
 To sync a folder that is named like a subcommand, prefix it with ./ as in ./status. The key
-comes from AEORSYNC_KEY or from aeorsync login. Exit codes are listed in docs/troubles.md.
+comes from AEORSYNC_KEY or from aeorsync login. The exit codes are listed in
+docs/reference/exit-codes.md.
 """
 
 commands = Commands()

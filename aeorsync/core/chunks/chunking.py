@@ -2,7 +2,7 @@
 
 The content decides where a chunk ends (FastCDC, normalised), so a byte inserted at the head of a
 large file changes one or two chunks and leaves all others as they were. The parameters are part of
-the format: after a change of one, every client would send its files again (`docs/formats.md`).
+the format: after a change of one, every client would send its files again.
 
 A chunk is cut from its own first byte onward, so the cuts depend on the content alone and not on
 how the bytes arrived.

@@ -1,1 +1,1 @@
-"""The format of private folders, which nodes keep and cannot read (`docs/formats.md`)."""
+"""The format of private folders, which nodes cannot read (`docs/internals/formats.md`)."""

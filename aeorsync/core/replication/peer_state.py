@@ -17,7 +17,7 @@ then stays paused until it is resumed.
     RESUMED         disconnected    honeymoon       active          disconnected
 
 A dash means that the event arrived late and changes nothing. `render_state_diagram` renders the
-table for `docs/design.md`.
+table for `docs/internals/design.md`.
 
 The clocks have *settled* when they were compared often enough, are at most 30 s apart, and the
 network jitter is low enough for timeouts to be meaningful (`clock_unsettled_reason`).

@@ -11,7 +11,7 @@ each level, items are cut into nodes from left to right: a node ends after an it
 Levels are stacked until one has a single node: the root. Rules 1 and 2 look at keys only, so a
 changed value never moves a boundary, and at nothing left of the previous cut, so an edit touches
 the nodes around it and the path above them. The same contents give the same root whatever the
-order of edits. These numbers are part of the format (`docs/vectors/tree.json`).
+order of edits. These numbers are part of the format (`docs/internals/vectors/tree.json`).
 
 This module does no I/O: a `Reader` fetches node bytes by id, and editing returns the new nodes.
 """

@@ -261,7 +261,7 @@ def describe_evictions(repository: Repository, now_ms: int) -> str | None:
             "files were damaged, restore them first: aeorsync history FOLDER. If they are "
             "rewritten on purpose, as backups are, discard their old versions: aeorsync "
             'policies set FOLDER --keep-versions 0. For other options, see "The disk is '
-            'full" in docs/troubles.md.'
+            'full" in docs/guide/troubleshooting.md.'
         )
     if report.evicted and now_ms - report.evicted_at < _REPORT_MS:
         day = datetime.fromtimestamp(report.evicted_at / 1000, UTC).date()

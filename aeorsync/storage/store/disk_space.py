@@ -38,7 +38,7 @@ _MAX_QUOTA_BACKOFF_S: Final = 600.0
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 _ADVICE: Final = (
     "the node keeps its files and their last good versions, and accepts uploads again once an"
-    " administrator frees space (see aeorsync status and docs/troubles.md)"
+    " administrator frees space (see aeorsync status and docs/guide/troubleshooting.md)"
 )
 _log = get_logger(__name__)
 RESERVE_BYTES: Final = 16 << 20

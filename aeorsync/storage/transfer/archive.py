@@ -1,4 +1,4 @@
-"""Reads and writes the archives of `aeorsync export` and `import`; see ``docs/formats.md``.
+"""Reads and writes the archives of `aeorsync export`; see ``docs/internals/formats.md``.
 
     archive  = magic frame* ; a HEADER first, an END last, nothing after it
     frame    = kind (u8) length (u32) payload check (16)

@@ -110,7 +110,7 @@ ACTIONS = ("put here", "put there", "delete here", "delete there", "look", "tick
 
 # An AeorDB node whose garbage collection made our cursor unknown, and that has nothing left of
 # what we saw there, cannot be told from one that only added files: then a deletion is missed
-# (docs/protocol/aeordb.md). So collections are in the examples by hand only.
+# (docs/reference/protocol/aeordb.md). So collections are in the examples by hand only.
 @settings(max_examples=30)
 @example(
     [

@@ -34,4 +34,4 @@ def test_the_status_says_when_the_disk_is_nearly_full(
 ) -> None:
     monkeypatch.setattr(status, "disk_used_fraction", lambda _: used)
     told = call.json("GET", "/sync/status")["full_disk"]
-    assert told == (words and f"the data folder's disk {words}; see docs/troubles.md")
+    assert told == (words and f"the data folder's disk {words}; see docs/guide/troubleshooting.md")

@@ -35,7 +35,7 @@ StartLimitBurst=5
 ExecStart=/old/aeorsync sync --all --watch
 Nice=5
 # Usage, settings, folders in use, certificates, keys that are refused, mass deletions and folders
-# that are gone need a person; see docs/troubles.md.
+# that are gone need a person; see docs/reference/exit-codes.md.
 RestartPreventExitStatus=2 3 4 5 9 11 32 33
 """
 

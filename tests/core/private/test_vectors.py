@@ -1,4 +1,4 @@
-"""The format of private folders is what `docs/vectors/private.json` says, byte for byte."""
+"""The format of private folders is that of the published test vectors, byte for byte."""
 
 import json
 from pathlib import Path
@@ -12,7 +12,7 @@ from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey, padded_size
 from aeorsync.core.private.slots import Kdf, KeySlot, passphrase_from_bytes
 
-FILE = Path(__file__).parents[3] / "docs/vectors/private.json"
+FILE = Path(__file__).parents[3] / "docs/internals/vectors/private.json"
 
 
 def vectors():

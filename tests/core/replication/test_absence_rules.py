@@ -1,4 +1,4 @@
-"""A node that may have missed deletions syncs only when `docs/clusters.md` says that it does."""
+"""A node that may have missed deletions syncs only when the manual says that it does."""
 
 from itertools import product
 

@@ -18,7 +18,7 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT, KeyFinder, child_id, decode_nod
 from aeorsync.errors import CorruptError
 from tests.core.tree.node_store import MemoryNodeStore, differences
 
-VECTORS = Path(__file__).parents[3] / "docs" / "vectors" / "tree.json"
+VECTORS = Path(__file__).parents[3] / "docs/internals/vectors/tree.json"
 KEYS = [b"k%03d" % number for number in range(400)]
 PLAIN = [key for number in range(2200) if not merkle.is_boundary(0, key := b"%08d" % number)]
 """Keys of which none ends a leaf."""

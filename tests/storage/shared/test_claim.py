@@ -270,7 +270,7 @@ def test_packs_of_another_database_are_kept_and_the_documented_query_works(
     left, ours = copy_database(place), place.objects()
     renew_marks(original_store)
     put_durable_chunks(other := place.start(left), FRESH)
-    manual = (Path(__file__).parents[3] / "docs/shared-store.md").read_text()
+    manual = (Path(__file__).parents[3] / "docs/reference/shared-store.md").read_text()
     query = next(line for line in manual.splitlines() if line.startswith("psql")).split('"')[3]
     known = {f"packs/{name}" for (name,) in place.db.execute(query.encode())}
     assert known == ours < place.objects()

@@ -53,7 +53,7 @@ from tests.support.repositories import (
 )
 
 NOW = 1_700_000_000_000
-VECTOR = Path(__file__).parents[3] / "docs/vectors/export.json"
+VECTOR = Path(__file__).parents[3] / "docs/internals/vectors/export.json"
 BIG = random_bytes(1_500_000)
 EDITED = BIG[:700_000] + b"?" + BIG[700_001:]
 

@@ -12,7 +12,7 @@ The home and the café both use 192.168.1.0/24. Start with `internet.isolated_in
     router      NAT, port forwarding, miniupnpd and a captive portal
     decoy       another party's server, which records what it receives
     household   a node and a laptop that sync a folder
-    recipes     follows the recipes of docs/away-from-home.md
+    recipes     follows the recipes of docs/guide/away-from-home.md
     programs    finds the programs that ``install`` unpacks
     systemctl   runs a machine's units without systemd
 """

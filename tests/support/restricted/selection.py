@@ -81,7 +81,7 @@ def running_on(system: System, request: pytest.FixtureRequest) -> Iterator[None]
 
 
 def _hide_markers_from_git(patch: pytest.MonkeyPatch) -> None:
-    """Do what docs/windows.md advises for a synced folder that is a git repository."""
+    """Do what docs/reference/windows.md advises for a synced folder that is a git repository."""
     patch.setenv("GIT_CONFIG_COUNT", "1")
     patch.setenv("GIT_CONFIG_KEY_0", "core.excludesFile")
     patch.setenv("GIT_CONFIG_VALUE_0", str(Path(__file__).with_name("git_excludes")))

@@ -16,7 +16,7 @@ from tests.support.ports import free_port
 from tests.support.postgres import running_postgres
 
 SIZE: Final = 3
-_DOCS: Final = Path(__file__).parents[3] / "docs/shared-store.md"
+_DOCS: Final = Path(__file__).parents[3] / "docs/reference/shared-store.md"
 KEYS: Final = {"AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "secret"}
 
 

@@ -26,8 +26,8 @@ ROOT_NODE: Final = 1
 CACHE_SECONDS: Final = 0.5
 """How long the kernel may use a name or attributes without asking again. It caches no errors."""
 ALTERNATIVES: Final = (
-    "Without a mount, you can open the files through WebDAV (see docs/console-and-commands.md), or"
-    " keep a local copy with `aeorsync sync` (see docs/folders.md)"
+    "Without a mount, you can open the files through WebDAV (see docs/guide/webdav.md), or"
+    " keep a local copy with `aeorsync sync` (see docs/guide/folders.md)"
 )
 """The last sentence of a `MountError` for a system that cannot mount."""
 

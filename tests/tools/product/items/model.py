@@ -73,7 +73,7 @@ class ItemModel:
         ended: The contents that someone has replaced or deleted.
         deleted: The items that were ever deleted, or merged with another one of their name.
         copied: The files that arrived as copies, which their own denials do not cover. These are
-            the limits in ``docs/promises.md``.
+            the limits in ``docs/reference/promises.md``.
         is_disrupted: Whether nodes were separated or restored since all last synced.
     """
 
@@ -210,7 +210,7 @@ class ItemModel:
             raise InvariantError("truth", "an item has come back", f"{item} in /{directory}")
         containers = self._containers(item)
         if self.is_disrupted or (self.deleted | self._blocked) & containers:
-            return  # see the limits in docs/promises.md; no audience may see it there either
+            return  # a limit of the promises; no audience may see it there either
         if len(self._actors) == 1:
             possible = [place for place in possible if not place.is_left]
         if not any(p.parent in parents and name.startswith(p.name) for p in possible):

@@ -397,7 +397,7 @@ class _Run:
         self._log(f"all have synced: {files}, withheld {withheld}")
         self._check_audiences()
         deselection = self.model.audiences[0]
-        # See the limits in docs/promises.md.
+        # See the limits in docs/reference/promises.md.
         if "restore" in self.features:  # unsent work may have stayed under the old path
             places = directory_items(files).items()
             inside = tuple(f"{path}/" for path, items in places if deselection.item in items)

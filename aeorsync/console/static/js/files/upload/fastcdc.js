@@ -1,6 +1,6 @@
 /**
  * Content-defined chunking with the same boundaries as every other client: FastCDC (2020, normalised) with the sizes in
- * docs/formats.md. A file that the node already has is therefore not uploaded again.
+ * docs/internals/formats.md. A file that the node already has is therefore not uploaded again.
  */
 
 export const MAX_CHUNK_BYTES = 262_144;
