@@ -31,7 +31,7 @@ def open_file(world: World, route: Route, path: str) -> None:
             world.require_no_secret(route.name, body, is_limited=route.is_limited)
             read = route.opened.get(path, ("", set()))[1] | {digest(body)}
             if is_in_conflict:
-                # The ETag covers all sides (a limit of the promises), so this person reads all of them.
+                # The ETag covers all sides (a stated limit), so this person reads all of them.
                 read |= hashes_of(versions_in(world.trees[route.node], path))
             route.opened[path] = etag, read
             world.cover(route.name, [path])
