@@ -2,7 +2,9 @@
 
     routes = Routes()
 
-    @routes.add("POST", "/system/users", request=UserRequest, status=201, parameters=(ID,))
+    @routes.add(
+        "POST", "/system/users", request=UserRequest, status=201, parameters=(IDEMPOTENCY_KEY,)
+    )
     async def make_user(call: Call) -> Json[UserReply]:
         # The first line of the docstring becomes the OpenAPI summary.
         request = await call.body(UserRequest)
