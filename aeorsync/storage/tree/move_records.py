@@ -100,6 +100,9 @@ def moved_to(entries: EntryReader, path: TreePath) -> Move | None:
         there = winning_version(entries, to_key(other))
         if there is None or there.created != created or there.is_purge:
             continue
+        arrival = None if is_own else moved_from(entries, other, created)
+        if arrival is not None and arrival.source != path:
+            continue  # another entry of the same commit, and so of the same identity
         if there.deleted:
             is_current = gone.stamp < record.stamp < there.stamp
         else:

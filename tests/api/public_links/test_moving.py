@@ -160,3 +160,12 @@ def test_file_created_in_the_same_commit_is_not_mistaken_for_the_shared_one(
     assert call.status("DELETE", f"/files{to}?recursive=true") == 200
     move(call, path, to)
     assert request_as_visitor(call, url).status_code == 404
+
+
+def test_the_link_of_a_deleted_file_does_not_reach_its_namesake_in_a_renamed_folder(call, share):
+    put_many(call.repository, ["/d/offer", "/d/salaries"])  # one commit, so one identity
+    url = share("/d/offer")["url"]
+    call.json("DELETE", "/files/d/offer")
+    move(call, "/d", "/e")
+    move(call, "/e/salaries", "/e/offer")
+    assert request_as_visitor(call, url).status_code == 404
