@@ -248,7 +248,7 @@ def bench_mount(folder: Path, figures: Figures) -> None:
                 for tool in sorted(mounters, reverse=turn % 2 == 1):
                     samples[tool][turn] = row.measure(workloads, mounters[tool])
             lines.append(_report(row, samples[_OURS], samples.get(_RCLONE), figures))
-    figures.tables.append(markdown(["", _OURS, _RCLONE, "ratio", "target", ""], lines))
+    figures.tables.append(markdown(["", _OURS, _RCLONE, "ratio"], lines))
 
 
 def _report(row: _Row, ours: Samples, theirs: Samples | None, figures: Figures) -> list[str]:
@@ -259,7 +259,6 @@ def _report(row: _Row, ours: Samples, theirs: Samples | None, figures: Figures) 
         "-",
         "-",
     ]
-    is_met = None if row.is_relative else statistics.median(ours.values()) < row.limit
     if theirs is not None:
         cells[1] = _add(figures, f"{row.title}: {_RCLONE}", list(theirs.values()), row.unit)
         if row.unit == "s" and min(theirs.values()) == _CHANGE_TIMEOUT_S:
@@ -268,14 +267,7 @@ def _report(row: _Row, ours: Samples, theirs: Samples | None, figures: Figures) 
             found = ratio(ours, theirs)
             values = found.low, found.median, found.high
             cells[2] = _add(figures, f"{row.title}: ratio", values, "", row.limit)
-            is_met = found.median <= row.limit
-    target = f"ratio at most {row.limit:g}" if row.is_relative else f"under {row.limit:g}"
-    verdict = "" if is_met is None else _verdict(is_met=is_met)
-    return [f"{row.title}, {row.unit}", *cells, target, verdict]
-
-
-def _verdict(*, is_met: bool) -> str:
-    return "met" if is_met else "**missed**"
+    return [f"{row.title}, {row.unit}", *cells]
 
 
 def _add(
@@ -295,9 +287,7 @@ def bench_mount_million(folder: Path, figures: Figures) -> None:
     work, count, lines = folder / "mount-million", scaled(MANY_FILES), []
 
     def add(title: str, values: Sequence[float], unit: str, limit: int | None = None) -> None:
-        cell = _add(figures, title, values, unit, limit)
-        verdict = _verdict(is_met=statistics.median(values) < limit) if limit else ""
-        lines.append([f"{title}, {unit}", cell, f"under {limit}" if limit else "", verdict])
+        lines.append([f"{title}, {unit}", _add(figures, title, values, unit, limit)])
 
     work.mkdir()
     growth.seed(work / "node", "deep", count)
@@ -316,7 +306,7 @@ def bench_mount_million(folder: Path, figures: Figures) -> None:
             peaks.append(_peak_mib(mount))
         add("remount", times, "s", 2)
         add("peak memory of a remount", peaks, "MiB", 300)
-    figures.tables.append(markdown(["a million files", _OURS, "target", ""], lines))
+    figures.tables.append(markdown(["a million files", _OURS], lines))
 
 
 def bench_first_mount(folder: Path, figures: Figures) -> None:

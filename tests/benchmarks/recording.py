@@ -129,9 +129,7 @@ def fill(page: str, works: Works) -> str:
             tables = recorded[0]["tables"]
         else:
             tables = [figures_table([row for work in recorded for row in work["rows"]])]
-        # One line for each time and place, since works may be recorded one by one.
-        lines = dict.fromkeys(map(told, recorded))
-        return "\n\n".join([f"{mark['head']}\n" + "\n".join(lines), *tables]) + "\n" + END
+        return f"{mark['head']}\n" + "\n\n".join(tables) + "\n" + END
 
     return _MARKED.sub(filled, page)
 
