@@ -85,7 +85,7 @@ def test_a_laptop_that_left_before_an_address_was_added_needs_only_addresses_try
     assert home.laptop.run(f"aeorsync addresses try {NAS}", code=None).returncode != 0
     assert home.decoy.connection_count > 0
     with home.sync_resumes_after("addresses try"):
-        Recipe(internet, "How a device finds its cluster").follow()
+        Recipe(internet, "Sync away from home").follow()
 
 
 def test_an_ssh_tunnel_reaches_a_home_behind_carrier_grade_nat(
