@@ -28,7 +28,7 @@ _CODE: Final = re.compile(r" (\d+-[a-z]+-[a-z]+)\s")
 def section(heading: str, page: str = "away-from-home.md") -> str:
     """Return the text between a heading and the next one."""
     manual = (ROOT / "docs/guide" / page).read_text()
-    _, text = re.split(rf"^##+ {re.escape(heading)}\n", manual, flags=re.MULTILINE)
+    _, text = re.split(rf"^#+ {re.escape(heading)}\n", manual, flags=re.MULTILINE)
     return text.partition("\n##")[0]
 
 
