@@ -3,7 +3,7 @@
 FROM python:3.11-slim
 
 COPY pyproject.toml requirements.lock README.md LICENSE /src/
-COPY tests/tools/release/man_pages.py /src/tests/tools/release/
+COPY build_hooks /src/build_hooks
 COPY aeorsync /src/aeorsync
 # Installs the locked versions, which the tests use.
 RUN grep -o '^[^ ]*==[^ ]*' /src/requirements.lock > /src/versions \

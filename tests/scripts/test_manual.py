@@ -5,7 +5,9 @@ import re
 import shutil
 import subprocess
 import sys
+import tarfile
 import tomllib
+import zipfile
 from importlib.metadata import packages_distributions
 from pathlib import Path
 
@@ -14,7 +16,7 @@ import pytest
 from tests.support.commands.catalog import COMMANDS
 
 ROOT = Path(__file__).parents[2]
-PROGRAM = ROOT / "tests/tools/release/man_pages.py"
+PROGRAM = ROOT / "build_hooks/man_pages.py"
 
 
 @pytest.fixture(scope="module")
@@ -81,3 +83,16 @@ def test_build_hook_declares_every_dependency_that_the_commands_import(tmp_path:
     needed = {re.split("[<>=]", one)[0] for one in project["project"]["dependencies"]} & loaded
     hook = project["tool"]["hatch"]["build"]["targets"]["wheel"]["hooks"]["custom"]
     assert needed - {"rich"} == set(hook["dependencies"]), "rich comes with typer"
+
+
+def test_the_sdist_has_no_tests_and_builds_a_wheel_with_man_pages(tmp_path: Path) -> None:
+    build = [sys.executable, "-m", "hatchling", "build", "--directory", tmp_path, "--target"]
+    subprocess.run([*build, "sdist"], cwd=ROOT, check=True, capture_output=True)
+    [archive] = tmp_path.glob("*.tar.gz")
+    with tarfile.open(archive) as sdist:
+        assert [name for name in sdist.getnames() if "/tests/" in name] == []
+    subprocess.run(["tar", "-xf", archive, "-C", tmp_path], check=True)
+    source = tmp_path / archive.name.removesuffix(".tar.gz")
+    subprocess.run([*build, "wheel"], cwd=source, check=True, capture_output=True)
+    with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
+        assert any(name.endswith("/share/man/man1/aeorsync.1") for name in wheel.namelist())

@@ -5,7 +5,7 @@ The wheel build runs this module, so the installed pages match the installed com
     share/man/man1/aeorsync.1, aeorsync-ls.1, ...
     share/{bash-completion/completions,fish/vendor_completions.d,zsh/site-functions}/...
 
-To run it manually, use ``.venv/bin/python -m tests.tools.release.man_pages FOLDER``, then
+To run it manually, use ``.venv/bin/python build_hooks/man_pages.py FOLDER``, then
 ``man -M FOLDER/man aeorsync``.
 """
 
@@ -18,12 +18,13 @@ import time
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeAlias
 
 import typer
+import typer.completion
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-ROOT = Path(__file__).parents[3]
+ROOT = Path(__file__).parents[1]
 if str(ROOT) not in sys.path:  # a build installs nothing first
     sys.path.insert(0, str(ROOT))
 
@@ -39,6 +40,10 @@ SHELLS = {
 }
 SPECIAL = {"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", "^": r"\(ha", "~": r"\(ti"}
 WIDTH = 72
+
+# Typer does not export the classes of its commands and of their contexts.
+Command: TypeAlias = Any
+Context: TypeAlias = Any
 
 
 class ManualHook(BuildHookInterface[Any]):
@@ -58,11 +63,9 @@ class ManualHook(BuildHookInterface[Any]):
 
 def write(share: Path, version: str = aeorsync.__version__) -> list[str]:
     """Write all files into a folder, and return their paths in it."""
-    from typer.completion import get_completion_script  # noqa: PLC0415
-
     files = {f"man/man1/{name}.1": page for name, page in pages(version)}
     for shell, path in SHELLS.items():
-        files[path] = get_completion_script(
+        files[path] = typer.completion.get_completion_script(  # type: ignore[attr-defined]
             prog_name="aeorsync", complete_var="_AEORSYNC_COMPLETE", shell=shell
         )
     # Zsh loads this file at the first Tab, which is to be answered, too.
@@ -88,14 +91,12 @@ def pages(version: str) -> Iterator[tuple[str, str]]:
         yield f"aeorsync-{one.name}", "\n".join(lines)
 
 
-def context_of(
-    command: typer.core.TyperCommand, name: str, parent: typer.Context | None
-) -> typer.Context:
+def context_of(command: Command, name: str, parent: Context | None) -> Context:
     """Return the context in which a command runs; a listed command is loaded for it."""
     return command.make_context(name, [], parent=parent, resilient_parsing=True)
 
 
-def head(context: typer.Context, version: str) -> Iterator[str]:
+def head(context: Context, version: str) -> Iterator[str]:
     """Yield the title, the name and the synopsis of a page."""
     command, name = context.command, plain(context.command_path.replace(" ", "-"))
     day = time.gmtime(int(os.environ.get("SOURCE_DATE_EPOCH") or time.time()))
@@ -129,7 +130,7 @@ def exits() -> Iterator[str]:
     yield ".PD"
 
 
-def below(context: typer.Context) -> Iterator[str]:
+def below(context: Context) -> Iterator[str]:
     """Yield the commands of a group; options that all of them have are told once."""
     group, found = context.command, list(leaves(context))
     shared = set.intersection(*(set(options(one)) for one in found)) if found else set()
@@ -147,7 +148,7 @@ def below(context: typer.Context) -> Iterator[str]:
     yield from listed(".SH OPTIONS OF ALL THESE COMMANDS", rows)
 
 
-def leaves(group: typer.Context) -> Iterator[typer.Context]:
+def leaves(group: Context) -> Iterator[Context]:
     """Yield the commands of a group, and those of the groups in it."""
     if hasattr(group.command, "list_commands"):
         for name in group.command.list_commands(group):
@@ -156,7 +157,7 @@ def leaves(group: typer.Context) -> Iterator[typer.Context]:
                 yield from leaves(one) if hasattr(one.command, "list_commands") else [one]
 
 
-def arguments(context: typer.Context) -> list[tuple[str, str]]:
+def arguments(context: Context) -> list[tuple[str, str]]:
     """Return the arguments of a command that have a help, each with it."""
     shown = [one for one in context.command.get_params(context) if not one.hidden]
     return [
@@ -166,7 +167,7 @@ def arguments(context: typer.Context) -> list[tuple[str, str]]:
     ]
 
 
-def options(context: typer.Context) -> list[tuple[str, str]]:
+def options(context: Context) -> list[tuple[str, str]]:
     """Return the options of a command, each with its help."""
     shown = [one for one in context.command.get_params(context) if not one.hidden]
     return [
