@@ -1,6 +1,7 @@
 """Lists all settings of a node in one table.
 
-The loader, the help of the command line and ``docs/reference/settings.md`` use this table.
+The loader and the help of the command line use this table. ``scripts/fix`` copies it into
+``docs/reference/settings.md``.
 """
 
 from typing import Final
@@ -102,15 +103,16 @@ SETTINGS: Final = (
     Setting(
         name="own_url",
         toml="server.own_url",
-        help="With --store shared: URL at which the other processes reach this one.",
+        help="With --store shared: URL at which the node's other processes reach this one. "
+        "Detected by default.",
         metavar="URL",
     ),
     Setting(
         name="auth",
         toml="auth.mode",
         default="self",
-        help="Authentication: self (keys stored by this node), disabled, or "
-        "file:///path/to/identity.",
+        help="Authentication: self (keys stored by this node), disabled (loopback only), or "
+        "file:///path/to/identity for an identity file.",
         metavar="MODE",
     ),
     Setting(
@@ -131,14 +133,14 @@ SETTINGS: Final = (
         name="oidc_client_secret_file",
         other_flags=(),
         toml="auth.oidc.client_secret_file",
-        help="File that contains the client secret.",
+        help="File that contains the client secret. Omit it for a public client.",
         metavar="FILE",
     ),
     Setting(
         name="oidc_url",
         other_flags=(),
         toml="auth.oidc.url",
-        help="URL at which browsers reach this node. The provider redirects to URL/console/.",
+        help="HTTPS URL at which browsers reach this node. The redirect URI is URL/console/.",
         metavar="URL",
     ),
     Setting(
@@ -176,7 +178,8 @@ SETTINGS: Final = (
     Setting(
         name="cluster_token",
         toml="cluster.token",
-        help="Secret for access to the cluster port. Flags are visible in ps.",
+        help="Secret for access to the cluster port. If unset, all access is denied. Flags are "
+        "visible in ps.",
         metavar="TOKEN",
     ),
     Setting(
@@ -188,7 +191,7 @@ SETTINGS: Final = (
     Setting(
         name="advertise_url",
         toml="server.advertise_url",
-        help="URL at which other nodes and devices reach this node.",
+        help="URL at which other nodes and devices reach this node. Detected by default.",
         metavar="URL",
     ),
     Setting(
@@ -196,14 +199,15 @@ SETTINGS: Final = (
         toml="server.announce",
         default="on",
         help="Whether a node with --tls auto announces itself on the local network, so that "
-        "devices find it at a new address.",
+        "devices find it at a new address. Use off on a rented machine.",
         metavar="on|off",
         kind=bool,
     ),
     Setting(
         name="name",
         toml="server.name",
-        help="Display name of this node. Defaults to the host name.",
+        help="Name of this node, which must be unique among running nodes. Defaults to the host "
+        "name.",
         metavar="NAME",
     ),
     Setting(
@@ -222,7 +226,8 @@ SETTINGS: Final = (
     Setting(
         name="peers_srv",
         toml="cluster.peers_srv",
-        help="SRV records that name nodes: _aeorsync._tcp.example.org, or NAME@SERVER:PORT.",
+        help="DNS name whose SRV records list peers: _aeorsync._tcp.example.org, or "
+        "NAME@SERVER:PORT to ask a specific DNS server.",
         metavar="NAME",
     ),
     Setting(
@@ -236,7 +241,7 @@ SETTINGS: Final = (
     Setting(
         name="peers",
         toml="cluster.peers",
-        help="Comma-separated URLs of nodes to sync with.",
+        help="Comma-separated URLs of other nodes in this cluster to sync with.",
         metavar="URL,...",
         kind=list,
     ),
@@ -276,7 +281,7 @@ SETTINGS: Final = (
         name="fingerprint",
         toml="cluster.fingerprint",
         help="With --join https://...: the CA fingerprint that the other node printed at its "
-        "first start.",
+        "first start. Defaults to the stored login's.",
         metavar="SHA256",
     ),
     Setting(
@@ -312,14 +317,16 @@ SETTINGS: Final = (
         name="search",
         toml="storage.search",
         default="auto",
-        help="With auto, the first search builds an index, which is then kept up to date.",
+        help="With auto, the first search builds an index, which is then kept up to date. With "
+        "off, search is disabled and the index is deleted.",
         metavar="auto|off",
     ),
     Setting(
         name="thumbnails",
         toml="storage.thumbnails",
         default="auto",
-        help="With auto, the node makes thumbnails on request, and keeps up to 1 GB of them.",
+        help="With auto, the node makes thumbnails on request, and keeps up to 1 GB of them. "
+        "With off, the browser makes them.",
         metavar="auto|off",
     ),
     Setting(
@@ -334,14 +341,14 @@ SETTINGS: Final = (
         name="acme_directory",
         toml="server.acme_directory",
         default=DEFAULT_ACME_DIRECTORY,
-        help="The certificate authority for that name.",
+        help="URL of the certificate authority for that name. The default is Let's Encrypt.",
         metavar="URL",
     ),
     Setting(
         name="trusted_proxies",
         toml="server.trusted_proxies",
-        help="Comma-separated addresses or networks of proxies trusted to report the client's "
-        "address.",
+        help="Comma-separated addresses or networks of reverse proxies trusted to report the "
+        "client's address.",
         metavar="ADDRESS,...",
         kind=list,
     ),
@@ -369,7 +376,7 @@ SETTINGS: Final = (
         name="jwt_expiry",
         toml="auth.jwt_expiry_seconds",
         default=str(WEEK),
-        help=f"Token lifetime in seconds, 60 to {4 * WEEK}.",
+        help=f"Seconds until an access token expires, 60 to {4 * WEEK}.",
         metavar="SECONDS",
         kind=int,
     ),
@@ -400,7 +407,8 @@ SETTINGS: Final = (
         name="replace_after",
         toml="cluster.replace_after_seconds",
         default="600",
-        help="Seconds a node may be offline before others take over its copies, 10 to 2592000.",
+        help="Seconds a node may be offline before others take over its copies, 10 to 2592000. "
+        "Use the same value on all nodes.",
         metavar="SECONDS",
         kind=int,
     ),
@@ -432,14 +440,15 @@ SETTINGS: Final = (
         name="compression",
         toml="cluster.compression",
         default="zstd",
-        help="Default compression for peer connections: zstd, gzip or none.",
+        help="Compression for peer connections: zstd, gzip or none. Each connection can override "
+        "it.",
         metavar="zstd|gzip|none",
     ),
     Setting(
         name="bandwidth_limit",
         toml="cluster.bandwidth_limit",
         default="0",
-        help="Default bandwidth limit per peer connection, in kB/s. 0 means no limit.",
+        help="Default bandwidth (speed) limit per peer connection, in kB/s. 0 means no limit.",
         metavar="KB/S",
         kind=int,
     ),
@@ -456,14 +465,16 @@ SETTINGS: Final = (
         documented_name="tombstone_retention",
         toml="storage.tombstone_retention",
         default="30d",
-        help="Minimum time to keep tombstones of deleted files, like 30d, 12h, 90m or 10s.",
+        help="Minimum time to keep deleted files (the trash) and their tombstones, like 30d, 12h "
+        "or 90m, from 1s to 3650d. Use the same value on all nodes.",
         metavar="TIME",
     ),
     Setting(
         name="keep_versions",
         toml="storage.keep_versions",
         default="30d",
-        help="How long to keep replaced versions of files. With 0, they are not kept.",
+        help="How long to keep replaced versions of files, up to 3650d. With 0, they are not "
+        "kept. Use the same value on all nodes.",
         metavar="TIME",
     ),
     Setting(

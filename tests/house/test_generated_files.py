@@ -8,7 +8,7 @@ import pytest
 from tests.support.checkout import ROOT
 
 
-@pytest.mark.parametrize("tool", ["diagrams", "console_texts"])
+@pytest.mark.parametrize("tool", ["generated_docs", "console_texts"])
 def test_the_output_of_a_generator_is_up_to_date(tool: str) -> None:
     command = [sys.executable, "-m", f"tests.tools.{tool}", "--check"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)

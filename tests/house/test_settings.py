@@ -1,4 +1,4 @@
-"""Each setting has unique names and documentation, and is known to the tests of all settings."""
+"""Each setting has unique names, and is known to the tests of all settings."""
 
 import re
 
@@ -13,16 +13,9 @@ SETTINGS_PAGE = ROOT / "docs/reference/settings.md"
 
 
 @pytest.mark.parametrize("setting", SETTINGS, ids=lambda setting: setting.name)
-def test_every_setting_has_a_variable_a_flag_and_a_line_in_the_docs(setting: Setting) -> None:
-    text = SETTINGS_PAGE.read_text()
-    wanted = [*setting.flags, setting.env, *setting.toml.split(".")[-1:]]
+def test_every_setting_has_a_flag_or_a_toml_key(setting: Setting) -> None:
     assert setting.flags or setting.toml
     assert all(flag.startswith("-") for flag in setting.flags)
-    assert setting.env.startswith("AEORSYNC_")
-    missing = [
-        name for name in wanted if name and not re.search(rf"(?<![\w-]){re.escape(name)}\b", text)
-    ]
-    assert missing == []
 
 
 def test_the_docs_list_every_exit_code_and_the_debug_variable() -> None:
