@@ -1,0 +1,87 @@
+# This workflow has not run yet: it has only been checked with actionlint. Its first run is also the
+# first test of aeorsync on real Windows and macOS, so failures there may be bugs in aeorsync.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  linux:
+    name: Linux, all checks and tests
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      # .ci/run needs root and Debian 12, whose Python 3.11 is the one in requirements.lock.
+      image: debian:12
+      # --privileged allows network namespaces, FUSE and strace. --init reaps the services that tests
+      # detach. Chromium needs more shared memory than the default. The volume puts the tests' files
+      # on an ordinary file system instead of overlayfs.
+      options: --privileged --init --shm-size 2g --volume /tmp
+    env:
+      LANG: C.UTF-8
+      DEBIAN_FRONTEND: noninteractive
+    steps:
+      # .ci/run installs everything else, including Node.js. Without Git, the checkout would be no repository.
+      - name: Install the base system
+        run: |
+          apt-get update -qq
+          apt-get install -qq -y --no-install-recommends \
+            ca-certificates git libglib2.0-bin netbase openssl procps python3-venv systemd tzdata xz-utils
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # Git refuses to work in a directory that another user owns.
+      - name: Make root the owner of the checkout
+        run: chown -R root:root .
+      # Without an environment, this only puts micromamba on PATH.
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: .ci/run
+
+  portable:
+    name: ${{ matrix.system }}, portable tests and check-system
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - system: windows-latest
+          - system: macos-latest
+            # tests/system/conftest.py runs coroutines only on Windows.
+            pytest_options: -o anyio_mode=auto
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      # requirements.lock is for Linux, so this installs the newest versions, as a user does.
+      - name: Install aeorsync and the test tools
+        id: install
+        run: python -m pip install . hypothesis pytest pytest-timeout
+      - name: Check the system
+        run: aeorsync check-system "$RUNNER_TEMP"
+      # tests/conftest.py needs Linux, so both steps leave it out. In the first one, -P and the empty
+      # pythonpath make the tests import the installed package.
+      - name: Test the platform layer
+        if: ${{ !cancelled() && steps.install.outcome == 'success' }}
+        run: python -P -m pytest --confcutdir tests/system -o pythonpath= ${{ matrix.pytest_options }} tests/system
+      - name: Test the pure logic and the message formats
+        if: ${{ !cancelled() && steps.install.outcome == 'success' }}
+        run: python -X utf8 -m pytest --noconftest --ignore tests/core/test_text_merge_against_git.py tests/core tests/wire
