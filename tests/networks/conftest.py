@@ -10,9 +10,13 @@ from tests.support.networks.internet import Internet, isolated_internet
 
 
 @pytest.fixture
-def internet(tmp_path: Path) -> Iterator[Internet]:
+def internet(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Internet]:
+    failures = request.session.testsfailed
     with isolated_internet(tmp_path) as made:
         yield made
+    if request.session.testsfailed == failures:
+        # tests/house/test_guide_commands.py relies on this.
+        assert [step.text for recipe in made.recipes for step in recipe.remaining] == []
 
 
 @pytest.fixture

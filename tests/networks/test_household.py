@@ -6,7 +6,7 @@ import re
 from tests.support.checkout import ROOT
 from tests.support.networks.household import NAS
 from tests.support.networks.internet import Internet
-from tests.support.networks.recipes import Recipe
+from tests.support.networks.recipes import Recipe, parse_steps, section
 
 URL = "https://nas.local:6830"
 PASSWORDS = {"PASSWORD": "correct horse battery", "NEW_PASSWORD": "another long password"}
@@ -19,12 +19,12 @@ def test_a_household_follows_the_tutorial(internet: Internet) -> None:
         internet.add_machine(name, "home", f"192.168.1.{number}")
         for number, name in enumerate(("laptop", "desktop", "spare", "phone"), 20)
     )
-    transcript = []
+    recipe = Recipe(internet, None, "household.md", words=PASSWORDS)
 
     def follow(heading: str) -> Recipe:
-        recipe = Recipe(internet, heading, "household.md", **PASSWORDS)
-        recipe.follow()
-        transcript.append(recipe.transcript)
+        for step in parse_steps(section(heading, "household.md")):
+            assert recipe.remaining[0] == step
+            recipe.run(step.text)
         return recipe
 
     def browse(url: str, **body: str) -> int:
@@ -68,5 +68,5 @@ def test_a_household_follows_the_tutorial(internet: Internet) -> None:
     desktop.wait_until(lambda: browse(f"{URL}/files/Bo/School/notes.txt") == 200)
     assert desktop.read("Trip/route.txt") == "north"
 
-    text = "\n".join([(ROOT / "docs/guide/household.md").read_text(), *transcript])
+    text = "\n".join([(ROOT / "docs/guide/household.md").read_text(), recipe.transcript])
     assert re.findall(r"(?im)^.*\b(?:key|rule|grant|profile)s?\b.*$", text) == []

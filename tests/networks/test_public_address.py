@@ -79,7 +79,7 @@ def test_a_dns_record_proves_the_name_without_an_open_port(
     wrong = UPDATE_URL.replace("dns-secret", "typo")
     refused = nas.run(f"echo '{wrong}' | aeorsync addresses public {NAME} --dns --yes", code=1)
     assert "refused the update" in refused.stdout
-    Recipe(internet, "Without port 443", UPDATE_URL=UPDATE_URL).follow()
+    Recipe(internet, "Without port 443", words={"UPDATE_URL": UPDATE_URL}).follow()
     internet.home_router.forward_port(6843, NAS)
     link = nas.aeorsync("share /notes/plan.txt")["url"]
     assert link.startswith(f"https://{NAME}:6843/s/")

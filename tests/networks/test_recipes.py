@@ -115,7 +115,7 @@ def test_a_laptop_moves_to_a_rented_second_node_when_the_home_node_is_off(
 ) -> None:
     nas, url = home.nas, f"https://{RENTED_NAME}:6830"
     allow_ssh_login(nas, rented)
-    recipe = Recipe(internet, "Second node on a rented machine", USER="root")
+    recipe = Recipe(internet, "Second node on a rented machine", words={"USER": "root"})
     recipe.follow(until="--join")
     nas.wait_until(lambda: rented.reaches("https://localhost:6831"))
     recipe.follow()

@@ -9,10 +9,11 @@ The home and the café both use 192.168.1.0/24. Start with `internet.isolated_in
     internet    the networks, and the machines in them
     machine     a host: its shell, files, processes and network interfaces
     enter       runs aeorsync on a machine without starting a new interpreter
+    window      a terminal on a machine, for commands that ask questions
     router      NAT, port forwarding, miniupnpd and a captive portal
     decoy       another party's server, which records what it receives
     household   a node and a laptop that sync a folder
-    recipes     follows the recipes of docs/guide/away-from-home.md
+    recipes     follows the commands of the pages in docs/guide
     programs    finds the programs that ``install`` unpacks
     systemctl   runs a machine's units without systemd
 """

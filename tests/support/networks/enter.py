@@ -9,6 +9,8 @@ import os
 import runpy
 import signal
 import sys
+import termios
+from fcntl import ioctl
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +30,10 @@ def main() -> None:
         os._exit(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) & 0xFF)
     os.environ.clear()
     os.environ.update(json.loads(variables))
-    os.chdir(Path.home())
+    os.chdir(os.environ["PWD"])
+    if os.isatty(0):  # a `Window`, which must become the controlling terminal
+        os.setsid()
+        ioctl(0, termios.TIOCSCTTY, 0)
     signal.alarm(_TIMEOUT_S)
     sys.argv = [str(Path(sys.executable).with_name("aeorsync")), *arguments]
     runpy.run_path(sys.argv[0], run_name="__main__")

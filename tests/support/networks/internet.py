@@ -4,11 +4,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from tests.support.networks import programs
 from tests.support.networks.machine import Machine
 from tests.support.networks.router import Router
+
+if TYPE_CHECKING:
+    from tests.support.networks.recipes import Recipe
 
 GATEWAY: Final = "192.168.1.1"
 """The inside address of the home router, and also of the café's."""
@@ -33,6 +36,7 @@ class Internet:
     def __init__(self, folder: Path, cleanup: ExitStack) -> None:
         programs.require("ip")
         self.machines: dict[str, Machine] = {}
+        self.recipes: list[Recipe] = []
         self._folder = folder
         self._cleanup = cleanup
         self._names: dict[str, str] = {}

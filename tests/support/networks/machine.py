@@ -5,13 +5,14 @@ import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
 from tests.support.namespaces import THREAD_NAMESPACE, enter_namespace
 from tests.support.networks import programs
+from tests.support.networks.window import Window
 from tests.support.nodes import wait_until
 
 _BOOT: Final = r"""
@@ -33,7 +34,7 @@ exec env --ignore-signal=CHLD cat
 """Process 1 of a machine. It exits when its input closes, and the kernel then kills all others."""
 
 _SYSTEMCTL: Final = [sys.executable, "-IS", str(Path(__file__).with_name("systemctl.py"))]
-_ACTIONS: Final = "*start*|*stop*|*kill*|*--now*"
+_ACTIONS: Final = "*start*|*stop*|*kill*|*is-active*|*--now*"
 """The calls that need Python. The others do nothing, and ``accept`` polls with one of them."""
 _SUBSTITUTES: Final = {
     "systemctl": f'case "$*" in {_ACTIONS}) exec {shlex.join(_SYSTEMCTL)} "$@";; esac',
@@ -44,8 +45,8 @@ _SUBSTITUTES: Final = {
 }
 """Scripts that replace the programs which would otherwise change the real machine."""
 
-_PLAIN_AEORSYNC: Final = re.compile(r"aeorsync( (~/)?[\w./:@,-]+)+")
-"""A command that needs no shell, apart from the expansion of the home folder."""
+PLAIN_AEORSYNC: Final = re.compile(r"aeorsync(\s+((~/)?[\w./:@,-]+|'[\w .:+-]+'))+")
+"""A command that needs no shell, apart from quotes and the expansion of the home folder."""
 
 
 class Machine:
@@ -61,6 +62,7 @@ class Machine:
         self.home = home
         self._switch = switch
         self._interfaces: set[str] = set()
+        self._windows: list[Window] = []
         (home / ".logs").mkdir(parents=True)
         for program, script in _SUBSTITUTES.items():
             self.write(f".bin/{program}", f"#!/bin/sh\n{script}\n").chmod(0o755)
@@ -97,12 +99,14 @@ class Machine:
         """Kill all processes of the machine, and remove its namespaces."""
         if self.is_on:
             self._init.communicate(timeout=60)
+            for window in self._windows:
+                window.close()
 
     # Commands
 
     def run(self, command: str, *, code: int | None = 0) -> subprocess.CompletedProcess[str]:
         """Run a shell command, and check its exit code unless ``code`` is None."""
-        is_forked = _PLAIN_AEORSYNC.fullmatch(command)
+        is_forked = PLAIN_AEORSYNC.fullmatch(command)
         done = subprocess.run(
             self._forked(command) if is_forked else self._shell(command),
             stdin=subprocess.DEVNULL,
@@ -128,14 +132,25 @@ class Machine:
         job = f"bash --norc -ec {shlex.quote(command)} >> .logs/{log} 2>&1"
         return int(self.run(f"set -m; {job} & echo $!").stdout)
 
+    def open_window(self, command: str, replies: Mapping[str, str], folder: str = "") -> Window:
+        """Start a `PLAIN_AEORSYNC` command in a terminal, by default in the home folder.
+
+        ``replies`` has what the user types at each prompt, by a part of that prompt. If several
+        match, the last one applies.
+        """
+        assert PLAIN_AEORSYNC.fullmatch(command), f"{command} needs a shell"
+        log = self.path(f".logs/window-{len(self._windows):02}")
+        self._windows.append(Window(self._forked(command, folder), log, replies))
+        return self._windows[-1]
+
     def kill(self, job: int) -> None:
         """Kill a command from `start` and its children, and wait until they have exited."""
         self.run(f"while kill -KILL -- -{job}; do sleep 0.01; done")
 
-    def _forked(self, command: str) -> list[str]:
+    def _forked(self, command: str, folder: str = "") -> list[str]:
         """Return the equivalent of `_shell` that `tests.support.processes` can fork."""
-        words = [re.sub("^~(?=/)", str(self.home), word) for word in command.split()[1:]]
-        machine = str(self._proc), json.dumps(self.environment)
+        words = [re.sub("^~(?=/)", str(self.home), word) for word in shlex.split(command)[1:]]
+        machine = str(self._proc), json.dumps({**self.environment, "PWD": str(self.path(folder))})
         return [sys.executable, "-m", "tests.support.networks.enter", *machine, *words]
 
     def _shell(self, command: str) -> list[str]:

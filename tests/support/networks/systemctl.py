@@ -1,7 +1,7 @@
 """Replaces systemctl on a machine of the test bed.
 
-Supports ``start``, ``stop``, ``restart``, ``kill`` and ``enable --now`` for the units in
-``~/.config/systemd/user``. It applies ``ExecStart``, ``Environment``, the restart rules, and the
+Supports ``start``, ``stop``, ``restart``, ``kill``, ``is-active`` and ``enable --now`` for the
+units in ``~/.config/systemd/user``. It applies ``ExecStart``, ``Environment``, the restart rules, and the
 restrictions that `tests.support.systemd_sandbox` knows, such as the permitted socket families.
 The output of a unit goes to ``~/.logs/NAME``.
 
@@ -94,12 +94,24 @@ def stop(name: str, signal_number: int) -> None:
             fcntl.flock(pid_file, fcntl.LOCK_EX)
 
 
+def is_active(name: str) -> bool:
+    """Return whether the supervisor of a unit is running."""
+    with Path(f"/run/{name}.unit").open("a") as pid_file:
+        try:
+            fcntl.flock(pid_file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
+
+
 def main(arguments: list[str]) -> None:
     action, *units = (word for word in arguments if not word.startswith("-"))
     for name in (Path(unit).name.removesuffix(".service") for unit in units):
         if name.startswith("wg-quick@"):
             subprocess.run(["wg-quick", "up", name.partition("@")[2]], check=True)
             continue
+        if action == "is-active":
+            os.write(1, b"active\n" if is_active(name) else b"inactive\n")
         if action in {"stop", "restart", "kill"}:
             stop(name, signal.SIGKILL if action == "kill" else signal.SIGTERM)
         if action in {"start", "restart"} or "--now" in arguments:
