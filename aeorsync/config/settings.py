@@ -50,7 +50,7 @@ from aeorsync.core.addresses import (
     SrvService,
     is_loopback,
 )
-from aeorsync.core.auth.sso import SsoSettings
+from aeorsync.core.auth.sso_settings import SsoSettings
 from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology

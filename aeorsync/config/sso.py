@@ -9,7 +9,7 @@ from aeorsync.config import values
 from aeorsync.config.values import RawValue, config_error
 from aeorsync.core import paths
 from aeorsync.core.addresses import is_loopback
-from aeorsync.core.auth.sso import GroupFolder, SsoSettings
+from aeorsync.core.auth.sso_settings import GroupFolder, SsoSettings
 from aeorsync.errors import BadRequestError
 
 _REQUIRED: Final = ("issuer", "client_id", "url")

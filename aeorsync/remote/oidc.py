@@ -21,7 +21,8 @@ from joserfc.jwk import KeySet
 from joserfc.jws import JWSRegistry
 
 from aeorsync.core.addresses import is_loopback
-from aeorsync.core.auth.sso import MAX_SUBJECT, Account, SsoSettings
+from aeorsync.core.auth.sso import MAX_SUBJECT, Account
+from aeorsync.core.auth.sso_settings import SsoSettings
 from aeorsync.errors import DECODE_ERRORS, AeorError, UnavailableError
 from aeorsync.remote.pool import ConnectionPool
 from aeorsync.remote.proxies import proxy_for

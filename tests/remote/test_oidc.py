@@ -9,7 +9,8 @@ import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey, OctKey
 
-from aeorsync.core.auth.sso import Account, SsoSettings
+from aeorsync.core.auth.sso import Account
+from aeorsync.core.auth.sso_settings import SsoSettings
 from aeorsync.remote import oidc
 
 ISSUER = "https://id.example"

@@ -35,7 +35,8 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.core import dots
 from aeorsync.core.auth import delegation
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.sso import LOGIN_DAYS, MAX_SUBJECT, Account, SsoSettings
+from aeorsync.core.auth.sso import LOGIN_DAYS, MAX_SUBJECT, Account
+from aeorsync.core.auth.sso_settings import SsoSettings
 from aeorsync.errors import (
     AeorError,
     BadRequestError,

@@ -29,7 +29,7 @@ from aeorsync.core import dots
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.auth.api_keys import KeyRecord, LoginKind
 from aeorsync.core.auth.refresh_tokens import RefreshToken
-from aeorsync.core.auth.sso import SsoSettings
+from aeorsync.core.auth.sso_settings import SsoSettings
 from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.remote.forwarding import Forwarder
 from aeorsync.runtime import blocking

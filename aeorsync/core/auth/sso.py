@@ -1,4 +1,4 @@
-"""Defines single sign-on: its settings, and how a provider's account maps to a user.
+"""Defines single sign-on: how a provider's account maps to a user.
 
 An account is identified by the provider's issuer and subject, and never by a name or an email
 address, which its owner may choose. It belongs to the user that a `LinkRecord` names. Without such
@@ -11,58 +11,20 @@ A sign-in creates a browser's login (`core.auth.people`) that has `is_sso`:
     it can           approve devices and apps and create links, all of which outlast it
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import Final, Literal, Self
+from typing import Final, Self
 from uuid import UUID
 
 import msgspec
-from blake3 import blake3
 
 from aeorsync.core.auth.api_keys import read_record
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import check_username
-from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError
 
 LOGIN_DAYS: Final = 1
 MAX_SUBJECT: Final = 255  # characters, as in OpenID Connect
-_ID_CONTEXT: Final = "aeorsync 2026 single sign-on account id v1"
-
-GroupRole = Literal["view", "edit"]
-
-
-class GroupFolder(msgspec.Struct, frozen=True):
-    """A folder that is shared with the members of one of the provider's groups."""
-
-    group: str
-    role: GroupRole
-    path: TreePath
-
-
-class SsoSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings for an OpenID Connect provider. URLs have no trailing slash."""
-
-    issuer: str
-    client_id: str
-    secret_file: str | None  # None for a public client
-    url: str  # the origin at which browsers reach this node
-    groups: tuple[GroupFolder, ...] = ()
-
-    @property
-    def redirect_uri(self) -> str:
-        """The page to which the provider sends the browser back."""
-        return f"{self.url}/console/"
-
-    def account_id(self, subject: str) -> UUID:
-        """Return the id of an account of this provider."""
-        pair = f"{self.issuer}\0{subject}".encode()
-        return UUID(bytes=blake3(pair, derive_key_context=_ID_CONTEXT).digest(16), version=4)
-
-    def folders_of(self, groups: Collection[str]) -> dict[TreePath, GroupRole]:
-        """Return the folders of a member of these groups, each with the highest role."""
-        by_role = sorted(self.groups, key=lambda folder: folder.role == "edit")
-        return {folder.path: folder.role for folder in by_role if folder.group in groups}
 
 
 class Account(msgspec.Struct, frozen=True):

@@ -8,7 +8,8 @@ from msgspec.structs import replace
 
 from aeorsync.core.auth import devices, people
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.sso import Account, GroupRole, LinkRecord, choose_username
+from aeorsync.core.auth.sso import Account, LinkRecord, choose_username
+from aeorsync.core.auth.sso_settings import GroupRole
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.equivalent_paths import to_nfc

@@ -6,7 +6,8 @@ import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from aeorsync.core.auth.sso import GroupFolder, LinkRecord, SsoSettings, merge_links
+from aeorsync.core.auth.sso import LinkRecord, merge_links
+from aeorsync.core.auth.sso_settings import GroupFolder, SsoSettings
 from tests.support.api.nodes import NodeClient
 from tests.support.api.people import PASSWORD, Login, sign_in
 from tests.support.clock import FakeClock
