@@ -617,6 +617,8 @@ def test_nodes_start_join_leave_and_are_removed(
     spare.wait_until(
         lambda: spare.http_status("https://localhost:6830/files/from-nas.txt", key) == 200
     )
+    # The NAS learns the new node's name when it connects back, about a second later.
+    nas.wait_until(lambda: "spare" in nas.run("aeorsync cluster status", code=None).stdout)
     assert_mentions(page.run("cluster status"), "nas", "spare")
 
     page.replies |= {"Root key": key, "API key": key}
