@@ -301,11 +301,11 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True):
             restore.
         private: Private folders that were different at that time and are left unchanged.
         content_checked: After a dry run, whether the node has checked that the content of
-            ``changes`` still exists. Nodes up to 0.1.1907 cannot check this.
+            ``changes`` still exists. Nodes before 0.2.0 cannot check this.
         earliest: After a dry run, the earliest useful time. It is set if the path had never
             contained a file by the requested time, so that all its files would be deleted.
         unversioned: After a dry run, the folders at or below the path that retain replaced
-            versions for less than an hour. Nodes up to 0.1.1907 do not report them.
+            versions for less than an hour. Nodes before 0.2.0 do not report them.
         blocked: The paths in ``unknown`` that are left unchanged because they are now directories
             with contents that must remain.
         disconnected_peers: After a dry run, the names of the nodes whose latest changes the server

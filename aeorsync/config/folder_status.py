@@ -26,7 +26,7 @@ class ClientState(Enum):
     """The state of a folder's client. Values appear in JSON output."""
 
     NONE = "none"
-    RUNNING = "running"  # a single run, or a watching client up to version 0.1.1907
+    RUNNING = "running"  # a single run, or a watching client before 0.2.0
     STARTING = "starting"
     WATCHING = "watching"  # it has completed a pass since it opened the folder
     WAITING = "waiting"

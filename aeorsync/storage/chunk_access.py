@@ -1,4 +1,4 @@
-"""Determines which chunks a client with a path-restricted API key may use.
+"""Determines which chunks a client with a limited key may use.
 
 Knowing the id of a chunk does not grant access to its data:
 

@@ -164,7 +164,7 @@ class RetainedVersion(msgspec.Struct, frozen=True, kw_only=True):
         content_hash: The hex BLAKE3 hash of the whole content.
         mtime: The modification time that the writer supplied, in milliseconds.
         written_at: When the version was written, in milliseconds since the Unix epoch. It is an
-            estimate if the version was ``given up``, or deleted on a node up to version 0.1.1907.
+            estimate if the version was ``given up``, or deleted on a node before 0.2.0.
         given_up_at: When the version stopped being visible, in the same form.
         end: How the version ended: ``replaced``, ``deleted`` or ``given up`` (discarded in a
             conflict). A version history also lists the other sides of an open conflict, as ``in

@@ -617,7 +617,7 @@ def test_nodes_start_join_leave_and_are_removed(
     spare.wait_until(
         lambda: spare.http_status("https://localhost:6830/files/from-nas.txt", key) == 200
     )
-    # The NAS learns the new node's name when it connects back, about a second later.
+    # The NAS learns the new node's name when it connects back, a moment later.
     nas.wait_until(lambda: "spare" in nas.run("aeorsync cluster status", code=None).stdout)
     assert_mentions(page.run("cluster status"), "nas", "spare")
 

@@ -98,7 +98,7 @@ class PointInTimeCalls(ReadCalls):
             return await self._request_json(call, RestoreResult)
         except BadRequestError as error:
             if preview and given.keys() - {"after"} and isinstance(error, InvalidFieldError):
-                # Nodes up to 0.1.1907 know only ``after``.
+                # Nodes before 0.2.0 know only ``after``.
                 return await self._restore_to_time(path, at, DryRunOptions(preview.after))
             if isinstance(error, InvalidFieldError) or error.message.endswith(_OLD_SERVER_ERROR):
                 text = f"{self.address} is too old to support point-in-time history"

@@ -86,7 +86,7 @@ async def unlock_for_renewal(node: BaseClient, root: str, passphrase: str) -> Un
     """Unlock a folder with its old passphrase, even after an interrupted renewal.
 
     Raises:
-        DeniedError: The API key is restricted by access rules.
+        DeniedError: The API key is limited by access rules.
     """
     is_aside = await PrivateRootFinder(node).has_key_files(root + _OLD_STORE_SUFFIX)
     opened = root + _OLD_STORE_SUFFIX if is_aside else root

@@ -260,7 +260,7 @@ async def repair_marker(calls: SyncCalls, root: str) -> str:
         )
     entries: list[FileAdded | LinkAdded] = [*existing.files_added, *existing.symlinks_added]
     if not any(one.path == ignore_file for one in entries):
-        # Another device may write it first, and a restricted API key may have no access to it.
+        # Another device may write it first, and a limited key may have no access to it.
         with suppress(PreconditionError, DeniedError, NotFoundError):
             await _commit_files(calls, {ignore_file: _IGNORE_ALL})
     at_root = next((one for one in entries if one.path == root), None)

@@ -1,4 +1,4 @@
-"""Public links: restricted keys that give people without an API key access to a web page.
+"""Public links: limited keys that give people without an API key access to a web page.
 
     https://files.example/s/q7Rk2mVx9TzWc4HnYb8LpA
                             |

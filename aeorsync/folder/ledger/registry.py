@@ -102,8 +102,8 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
         url: The address by which the server was reached last.
         cluster: Name of its cluster; empty while that is not known.
         addresses: All other addresses by which the cluster was reached.
-        options: Those of the last sync, which ``aeorsync restore`` uses too. None if a version up
-            to 0.1.1907 made it; such a client does not pause for a restore either.
+        options: Those of the last sync, which ``aeorsync restore`` uses too. None if a version
+            before 0.2.0 made it; such a client does not pause for a restore either.
         reason: Why it is ``offline`` or ``stopped``, for the user.
         exit_code: Exit code of the process that stopped; 0 while it runs, or if it ended well.
         cause: The `events.Cause` that a watching client waits for; empty for none. The state is

@@ -8,7 +8,7 @@ writes only its own status record. A node without a status record is offline, or
 that predates purges. Both records are kept, because a node may return after months. A peer
 connection's filter passes the purge record if it passes the path or anything below it.
 
-The record of a purge of old versions is a map. Nodes up to version 0.1.1907 skip a record that
+The record of a purge of old versions is a map. Nodes before 0.2.0 skip a record that
 they cannot read as a vector. They remove nothing and never report completion.
 
 A purge of a folder can reach a node that has files in that folder which the purging node never

@@ -20,7 +20,7 @@ _OLD_RESTART_RULES: Final = re.compile(
     r"|^# Usage, settings, .*\n(?:#.*\n)?RestartPreventExitStatus=2 3 (?:4 5 9 11 32 33|5 9 13)\n",
     re.MULTILINE,
 )
-"""The restart rules that versions up to 0.1.1907 wrote into units, with their comments."""
+"""The restart rules that versions before 0.2.0 wrote into units, with their comments."""
 _SYSTEMCTL: Final = ("systemctl", "--user")
 
 
