@@ -9,7 +9,7 @@ from xml.sax.saxutils import escape
 from msgspec.structs import replace
 from starlette.requests import Request
 from starlette.responses import Response
-from starlette.types import Message, Receive
+from starlette.types import Message
 
 from aeorsync.api.dav.xml_documents import XML_DECLARATION
 from aeorsync.api.request.credentials import DAV_PREFIX
@@ -115,14 +115,8 @@ async def _receive_nothing() -> Message:
     return {"type": "http.request"}
 
 
-def derive_call(
-    call: Call,
-    method: str,
-    path: TreePath,
-    headers: Mapping[bytes, bytes],
-    receive: Receive = _receive_nothing,
-) -> Call:
-    """Return another WebDAV request of the same caller."""
+def derive_call(call: Call, method: str, path: TreePath, headers: Mapping[bytes, bytes]) -> Call:
+    """Return another WebDAV request of the same caller, without a body."""
     scope = {
         **call.request.scope,
         "method": method,
@@ -130,4 +124,4 @@ def derive_call(
         "path_prefix": DAV_PREFIX,
         "headers": list(headers.items()),
     }
-    return replace(call, request=Request(scope, receive))
+    return replace(call, request=Request(scope, _receive_nothing))

@@ -26,6 +26,7 @@ from aeorsync.api.dav.resources import (
     to_tree_path,
     walk_resources,
 )
+from aeorsync.api.files.uploads import ContentBuilder
 from aeorsync.api.request.credentials import DAV_PREFIX
 from aeorsync.api.web.endpoint import (
     READ_CONSISTENCY_PARAMETERS,
@@ -52,7 +53,7 @@ async def _list(call: Call) -> Response:
     return await propfind.respond(call, RowSerializer)
 
 
-async def put(call: Call) -> Response:
+async def put(call: Call, build: ContentBuilder | None = None) -> Response:
     """Store a file. Android may delete its original once this has returned."""
     headers = call.headers()
     total = headers.get(b"oc-total-length")
@@ -68,7 +69,7 @@ async def put(call: Call) -> Response:
                 await changes.make_folder(
                     replace(derive_call(call, "MKCOL", folder, {}), idempotency=None)
                 )
-    return await _with_identity(call, await changes.put(call))
+    return await _with_identity(call, await changes.put(call, build))
 
 
 def _reject_symlink(call: Call) -> None:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.problems import MethodError
+from aeorsync.core.hashing import hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import DiskFullError, NotFoundError
 from aeorsync.storage.store.local_records import LocalRecordMap, msgpack_encoding
@@ -37,9 +38,9 @@ class _Upload(msgspec.Struct, frozen=True):
 
 
 class RunningChecksum:
-    """The SHA-1 of the parts in the order of their arrival, which is usually that of the file.
+    """The hashes of the parts in the order of their arrival, which is usually that of the file.
 
-    It saves most of the time of joining them. It is kept in memory only.
+    They save reading the parts again, and are kept in memory only.
     """
 
     def __init__(self, earlier: "RunningChecksum | None" = None) -> None:
@@ -47,6 +48,7 @@ class RunningChecksum:
             hashlib.sha1(usedforsecurity=False) if earlier is None else earlier.sha1.copy()
         )
         self.part_hashes: blake3 = blake3() if earlier is None else earlier.part_hashes.copy()
+        self.content: blake3 = hasher() if earlier is None else earlier.content.copy()
 
     def covers(self, parts: Iterable[Content]) -> bool:
         """Whether this is the checksum of exactly these parts, in this order."""

@@ -2,17 +2,16 @@
 
 MKCOL ID         begins            PROPFIND ID      lists the parts
 PUT ID/NUMBER    adds a part       DELETE ID        cancels
-MOVE ID/.file    sends the joined parts to `Destination` as an ordinary PUT
+MOVE ID/.file    stores the joined parts at `Destination`, with the checks of a PUT
 """
 
 import hashlib
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 from urllib.parse import quote
 
 from starlette.responses import Response
-from starlette.types import Message
 
 from aeorsync.adapters.nextcloud import files
 from aeorsync.adapters.nextcloud.calls import (
@@ -23,21 +22,22 @@ from aeorsync.adapters.nextcloud.calls import (
 )
 from aeorsync.adapters.nextcloud.listings import MULTISTATUS_END, MULTISTATUS_START, format_row
 from aeorsync.adapters.nextcloud.upload_records import PartedUpload, RunningChecksum
-from aeorsync.api.bodies.streaming import next_batch
 from aeorsync.api.dav import propfind, xml_documents
 from aeorsync.api.dav.changes import CONDITION_HEADERS
 from aeorsync.api.dav.clients import IF_HEADER, USER_AGENT_HEADER, header_parameter
 from aeorsync.api.dav.properties import PropfindRequest
 from aeorsync.api.dav.resources import parse_address, require_any_op
 from aeorsync.api.dav.xml_documents import DAV
-from aeorsync.api.files.uploads import UploadBody, receive_file
+from aeorsync.api.files.uploads import MAX_SMALL_BODY, Checksums, UploadBody, receive_file
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Routes
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
+from aeorsync.core.hashing import hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
 from aeorsync.runtime import blocking
+from aeorsync.storage.repository import Repository
 
 _ROUTE: Final = "/remote.php/dav/uploads/{path:path}"
 _LAST_STEP: Final = ".file"
@@ -65,6 +65,7 @@ class _PartBody(UploadBody):
     async def read_piece(self) -> bytes:
         piece = await super().read_piece()
         self.checksum.sha1.update(piece)
+        self.checksum.content.update(piece)
         return piece
 
 
@@ -174,30 +175,39 @@ async def finish_upload(request: Call) -> Response:
     if given.get(b"overwrite", b"").upper() == b"F":
         headers[b"if-none-match"] = b"*"
     is_verifiable = not headers.keys().isdisjoint((b"oc-total-length", b"oc-checksum"))
-    checksum = upload.checksum()
-    is_equal = headers.get(b"oc-checksum") == b"SHA1:" + checksum.sha1.hexdigest().encode()
-    if is_equal and checksum.covers(part for _, part in ordered):
-        del headers[b"oc-checksum"]  # any other checksum is verified while the parts are joined
+    contents, repository = [part for _, part in ordered], call.node.repository
 
-    def read_file() -> Iterator[bytes | memoryview]:  # runs after the conditions were checked
+    def join() -> tuple[bytes, Content]:  # runs after the conditions were checked
         if not is_verifiable:
             _require_all_parts(dict(ordered))
             _reject_missing_last_byte(call.raw_path.partition("/")[0], paths.name(path), headers)
-        if call.node.repository.touch_file_chunks(list(parts.values()))[0]:
+        joined = repository.begin_upload()
+        if repository.touch_file_chunks(contents)[0]:
             upload.cancel()
             raise BadRequestError("the server no longer has some parts; send the file again")
-        for _, part in ordered:
-            yield from call.node.repository.read(part)
+        whole_hash = _verify_and_hash(repository, contents, upload.checksum(), headers)
+        content = joined.join(contents, whole_hash)
+        return b"".join(repository.read(content, 0, min(content.size, MAX_SMALL_BODY))), content
 
-    pieces = read_file()
-
-    async def receive() -> Message:
-        piece = await blocking.run(next_batch, pieces)
-        return {"type": "http.request", "body": piece, "more_body": bool(piece)}
-
-    response = await files.put(derive_call(call, "PUT", path, headers, receive))
+    response = await files.put(derive_call(call, "PUT", path, headers), join)
     await blocking.run(upload.finish)
     return response
+
+
+def _verify_and_hash(
+    repository: Repository, parts: Sequence[Content], running: RunningChecksum, headers: Headers
+) -> bytes:
+    """Return the content hash of the joined parts, or reject them if a checksum does not match."""
+    sha1 = b"SHA1:" + running.sha1.hexdigest().encode()
+    if running.covers(parts) and headers.get(b"oc-checksum", sha1) == sha1:
+        return running.content.digest()
+    whole, checksums = hasher(), Checksums(headers)
+    for part in parts:
+        for piece in map(bytes, repository.read(part)):
+            whole.update(piece)
+            checksums.update(piece)
+    checksums.verify()
+    return whole.digest()
 
 
 def _number_of(part_name: str) -> int:

@@ -173,7 +173,7 @@ def check_conditional_headers(call: Call, path: TreePath, visible: VisibleVersio
     takes_bytes=True,
     response_headers=(ETAG,),
 )
-async def put(call: Call) -> Response:
+async def put(call: Call, build: uploads.ContentBuilder | None = None) -> Response:
     """Store a file in an existing folder."""
     headers = request_headers(call)
     if b"content-length" not in headers and b"x-expected-entity-length" in headers:
@@ -197,7 +197,9 @@ async def put(call: Call) -> Response:
             response_headers.append(("X-OC-Mtime", "accepted"))
         return dav_response(201 if put_operation.is_new else 204, response_headers)
 
-    reply = await uploads.store_upload(call, headers, upload, make_reply, put_operation.write)
+    reply = await uploads.store_upload(
+        call, headers, upload, make_reply, put_operation.write, build=build
+    )
     if put_operation.first_read_record is not None:
         call.node.files.dav_reads.add(call.caller.owner, put_operation.first_read_record)
     return reply

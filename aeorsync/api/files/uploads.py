@@ -98,6 +98,8 @@ WriteResult: TypeAlias = tuple[Version, Entry]
 """A new version and the entry that contains it."""
 WriteWrapper: TypeAlias = Callable[[Draft, Callable[[Draft], WriteResult]], WriteResult]
 """A wrapper that receives the function that writes a version, and calls it."""
+ContentBuilder: TypeAlias = Callable[[], tuple[bytes, Content]]
+"""A blocking function that stores a file in place of a body, and also returns its first bytes."""
 
 
 _TEXT: Final = {"type": "string"}
@@ -268,6 +270,8 @@ async def store_upload(
     request: UploadRequest,
     make_reply: Callable[[WriteResult, list[RetainedVersion]], Reply],
     write_wrapper: WriteWrapper | None = None,
+    *,
+    build: ContentBuilder | None = None,
 ) -> Reply:
     """Receive a file and commit it as a new version, unless nothing would change.
 
@@ -279,7 +283,9 @@ async def store_upload(
     if body.size > MAX_SMALL_BODY or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.
         await _precheck_upload(call, request, write_wrapper, body.size)
-    head, get_content = await receive_file(call, body, is_batched=True)
+    head, get_content = await (
+        receive_file(call, body, is_batched=True) if build is None else _build_file(call, build)
+    )
     operation = _write_operation(
         call, request, write_wrapper, get_content, request.media_type(head)
     )
@@ -307,6 +313,12 @@ async def receive_file(
             return head, repository.store_bytes_later(head)
         return head, lambda: repository.store_bytes(head, is_ours=False)
     content = await _store_streamed_body(repository.begin_upload(), head, body, call.memory)
+    call.add_to_digest(content.hash)
+    return head, lambda: content
+
+
+async def _build_file(call: Call, build: ContentBuilder) -> tuple[bytes, Callable[[], Content]]:
+    head, content = await blocking.run(build)
     call.add_to_digest(content.hash)
     return head, lambda: content
 

@@ -60,6 +60,11 @@ class Chunker:
         # Bytes fed so far minus bytes of chunks yielded so far; checked against `_rest`.
         self._pending_bytes = 0
 
+    @property
+    def pending_bytes(self) -> int:
+        """The number of bytes that were fed after the last cut."""
+        return self._pending_bytes
+
     def feed(self, data: bytes) -> Iterator[memoryview]:
         """Yield the chunks whose end is certain by now, as views of ``data`` or of copies.
 

@@ -94,6 +94,31 @@ class Upload:
 
     def finish(self) -> Content:
         """Store the last chunk and return the content. The next commit makes it durable."""
+        return self._finish(self._whole.digest())
+
+    def join(self, parts: Sequence[Content], whole_hash: bytes) -> Content:
+        """Store the concatenation of stored files, in place of `feed` and `finish`.
+
+        The chunks are those of an upload of the same bytes. Only the bytes around each seam are
+        read and cut again, until a cut coincides with one of the part. The caller vouches for
+        ``whole_hash``, and must have touched all chunks of the parts since this upload began.
+        """
+        reader = FileReader(self._store)
+        for part in parts:
+            for offset, name, size in reader.references(part):
+                self.size += size
+                is_last = offset + size == part.size
+                if is_last or self._chunker.pending_bytes:
+                    for chunk in self._chunker.feed(bytes(reader.chunk(name))):
+                        self._add_chunk(chunk)
+                    self._store_buffered_chunks()
+                    if is_last or self._chunker.pending_bytes != size:
+                        continue
+                    self._chunker.finish()  # it holds exactly this chunk
+                self._references.add(name, size)
+        return self._finish(whole_hash)
+
+    def _finish(self, whole_hash: bytes) -> Content:
         rest = self._chunker.finish()
         if rest:
             self._add_chunk(rest)
@@ -103,7 +128,7 @@ class Upload:
             # Flush now so that only this client waits for the bucket, not all writers at the
             # commit.
             self._store.flush()
-        content = Content(self._whole.digest(), self.size, depth, refs)
+        content = Content(whole_hash, self.size, depth, refs)
         self._on_finished(content)
         return content
 

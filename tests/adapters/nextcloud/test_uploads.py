@@ -1,10 +1,14 @@
 """An upload in parts stores the whole file or nothing, and cannot hold much space."""
 
 import hashlib
+import itertools
+import random
 
 import pytest
+from blake3 import blake3
 
 from aeorsync.adapters.nextcloud import upload_records
+from aeorsync.storage.content.files import FileReader
 from tests.support.api.apps import FILES, UPLOADS, App
 
 DAY_MS = 86_400_000
@@ -54,6 +58,58 @@ def test_a_checksum_applies_to_the_file_however_its_parts_arrived(call, app, sen
     reply = app.finish("up", "/ada/file", oc_checksum=f"SHA1:{sha1}")
     stored = (reply.status_code, call.read("/ada/file"))
     assert stored == ((201, b"12") if expected == b"12" else (400, None))
+
+
+def stored_content(call, path):
+    with call.repository.view() as view:
+        return view.visible_at(path).winner.content
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_file_has_the_same_chunks_and_hash_wherever_it_was_divided(call, app, seed):
+    generator = random.Random(seed)
+    sizes = [0, 1, 2, 65_536, 262_143, 262_144, 262_145, 524_288, 1_500_001]
+    data = b"".join(
+        generator.choice([generator.randbytes, bytes])(generator.choice(sizes)) for _ in range(12)
+    )
+    offsets = [0]
+    while offsets[-1] <= len(data):
+        offsets.append(offsets[-1] + generator.choice(sizes))
+    parts = [(str(at), data[a:b]) for at, (a, b) in enumerate(itertools.pairwise(offsets))]
+    if seed % 2:
+        generator.shuffle(parts)
+    app.send_parts("up", dict(parts))
+    assert app.finish("up", "/ada/joined").status_code == 201
+    assert call.read("/ada/joined") == data
+    assert stored_content(call, "/ada/joined").hash == blake3(data).digest()
+    app("PUT", f"{FILES}/ada/whole", data)
+    assert stored_content(call, "/ada/joined") == stored_content(call, "/ada/whole")
+
+
+def test_parts_that_arrived_in_order_are_joined_without_reading_most_of_them(
+    call, app, monkeypatch
+):
+    generator = random.Random(0)
+    parts = {str(number): generator.randbytes(8 << 20) for number in range(3)}
+    app.send_parts("up", parts)
+    unpack, read_bytes = FileReader._unpack, []
+    monkeypatch.setattr(
+        FileReader,
+        "_unpack",
+        lambda reader, chunk: read_bytes.append(chunk.size) or unpack(reader, chunk),
+    )
+    assert app.finish("up", "/ada/film").status_code == 201
+    assert 0 < sum(read_bytes) < 6 << 20
+    assert call.read("/ada/film") == b"".join(parts.values())
+
+
+@pytest.mark.parametrize(
+    ("second", "media_type"), [(b"b", "text/plain"), (b"\0", "application/octet-stream")]
+)
+def test_a_joined_file_is_text_only_if_all_its_first_parts_are(call, app, second, media_type):
+    app.send_parts("up", {"1": b"a", "2": second})
+    assert app.finish("up", "/ada/file").status_code == 201
+    assert call("GET", "/files/ada/file").headers["content-type"] == media_type
 
 
 @pytest.mark.parametrize(("true_size", "status"), [(4, 201), (5, 400)])
