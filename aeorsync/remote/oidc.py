@@ -23,7 +23,8 @@ from joserfc.jws import JWSRegistry
 from aeorsync.core.addresses import is_loopback
 from aeorsync.core.auth.sso import MAX_SUBJECT, Account
 from aeorsync.core.auth.sso_settings import SsoSettings
-from aeorsync.errors import DECODE_ERRORS, AeorError, UnavailableError
+from aeorsync.core.text import decode_text
+from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, UnavailableError
 from aeorsync.remote.pool import ConnectionPool
 from aeorsync.remote.proxies import proxy_for
 from aeorsync.remote.trust import system_trust
@@ -177,8 +178,8 @@ async def _read_secret(settings: SsoSettings) -> str:
     if settings.secret_file is None:
         return ""
     try:
-        return (await blocking.run(Path(settings.secret_file).read_text, "utf-8")).strip()
-    except (OSError, UnicodeError) as error:
+        return decode_text(await blocking.run(Path(settings.secret_file).read_bytes)).strip()
+    except (OSError, BadRequestError) as error:
         reason = error.strerror if isinstance(error, OSError) else "it is not text"
         raise ProviderError(f"auth.oidc.client_secret_file cannot be read: {reason}") from error
 

@@ -5,6 +5,7 @@ import base64
 import json
 
 import httpx
+import msgspec
 import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey, OctKey
@@ -63,6 +64,13 @@ def responses(monkeypatch):
 async def test_a_valid_response_names_the_account():
     account = await oidc.redeem_code(SETTINGS, SECRETS, "code", NOW)
     assert account == Account("1", ("Ada L",), ("family",))
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+async def test_the_client_secret_may_be_saved_by_any_editor(tmp_path, encoding):
+    (tmp_path / "secret").write_bytes("s3cret\r\n".encode(encoding))
+    settings = msgspec.structs.replace(SETTINGS, secret_file=str(tmp_path / "secret"))
+    assert await oidc._read_secret(settings) == "s3cret"
 
 
 BAD_CLAIMS = [
