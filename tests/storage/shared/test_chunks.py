@@ -1,8 +1,10 @@
 """Tests that chunks stay readable while moving between the database and packs."""
 
+import random
 from unittest.mock import patch
 
 import pytest
+from blake3 import blake3
 
 from aeorsync.core.storage_ownership import StorageOwnership as Whose
 from aeorsync.errors import DiskFullError
@@ -197,3 +199,17 @@ def test_damaged_database_chunk_is_removed_but_its_replacement_is_kept(
     with patch.object(late._packs, "clear_cache", mend):
         late.quarantine([one.id])
     assert has_all_chunks(late, one)
+
+
+@pytest.mark.usefixtures("small_packs")
+@pytest.mark.parametrize("part_size", [3, 1_500_000])
+def test_another_process_can_join_the_parts_of_an_upload(place, part_size):
+    first, second = place.process(), place.process()
+    data = random.Random(0).randbytes(3 * part_size)
+    parts = [first.store_bytes(data[at : at + part_size]) for at in range(0, len(data), part_size)]
+    first.flush()
+    upload = second.begin_upload()
+    assert not second.touch_file_chunks(parts)[0]
+    content = upload.join(parts, blake3(data).digest())
+    second.flush()
+    assert b"".join(first.read(content)) == data
