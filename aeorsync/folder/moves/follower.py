@@ -110,25 +110,10 @@ class Follower:
 
     # What moves without a rename on the disk
 
-    def follow_root(self) -> bool:
-        """Switch to the new path of the folder, if it has one, and return whether. Blocking."""
-        location, old = self._locations.get(""), self._context.scope
-        if location is None or location.path in {None, old.absolute("")} or self._pair.mount:
-            return False
-        journal, new = self._ledger.journal, RemoteScope.from_path(location.path or "")
-        with self._ledger.transaction():
-            journal.moved_from, journal.moved_to = journal.moved_from or old.prefix, new.prefix
-            self._ledger.mark_moved()
-            journal.remote_root_gone = None
-            journal.unreported_changes.clear()
-            journal.tombstones.clear()  # their ETags are those of the old path
-            journal.request_listing()
-            self._ledger.clear_pending(path for path, _ in self._ledger.pending())
-            self._ledger.items.store({"": Identities(location.created, location.created)})
-        self._pair.scope = new
-        text = f"{old.prefix} was moved to {new.prefix} on the server; syncing continues there"
-        self._context.report(Noted("", local.printable(text)))
-        return True
+    @property
+    def root_location(self) -> ItemLocation | None:
+        """Where the synced path itself is now, if it is displaced."""
+        return self._locations.get("")
 
     def follow_deselections(self) -> bool:
         """Deselect the new paths of deselected directories, and return whether. Blocking."""

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local
-from aeorsync.folder.moves import on_disk, requests
+from aeorsync.folder.moves import on_disk, requests, synced_path
 from aeorsync.folder.moves.follower import Follower
 from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.stages.collect import Changes
@@ -49,9 +49,7 @@ async def follow_moves(
     follower = Follower(pair, context, changes.rules, local_changes)
     if not await follower.locate():
         return again if len(attempted) > count else None
-    if await blocking.run(follower.follow_root):
-        pair.has_new_scope.set()
-        context.scope = pair.scope
+    if await synced_path.follow(pair, context, follower.root_location):
         return replace(again, paths=None)
     if await blocking.run(follower.follow_deselections):
         return replace(again, paths=None)
