@@ -26,7 +26,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Moved, Noted, Side
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteScope, is_folder
-from aeorsync.folder.moves import on_disk, selection, unsent
+from aeorsync.folder.moves import detection, on_disk, selection, unsent
 from aeorsync.folder.moves.on_disk import Rename
 from aeorsync.folder.moves.records import PathMap, move_records
 from aeorsync.folder.pair import SyncPair
@@ -216,7 +216,9 @@ class Follower:
         fixed = {*journal.exclusions.all(), *journal.placeholders.all(), *journal.held.all()}
         fixed |= local.ancestor_folders(fixed)
         conflicted = self._ledger.conflicted_paths()
-        renamed_files = dict(on_disk.find_moved_files(self._context, self._changes, self._targets))
+        renamed_files = dict(
+            detection.find_moved_files(self._context, self._changes, self._targets)
+        )
         renames, targets = list[Rename](), PathMap(self._targets)
         carried = {path for path, to in self._targets.items() if targets.carries(path, to)}
         by_user = PathMap({path: to for path, to in moved.items() if to is not None})
@@ -332,7 +334,7 @@ class Follower:
         """Return the displaced items that the plan will upload under their user's new names."""
         absolute, present = self._context.scope.absolute, set(moved.values())
         present.update(path for path, change in self._changes.items() if change.fingerprint)
-        files = dict(on_disk.find_moved_files(self._context, self._changes, self._displaced))
+        files = dict(detection.find_moved_files(self._context, self._changes, self._displaced))
         by_user = PathMap({old: new for old, new in {**moved, **files}.items() if new})
         originals = {path: path for path in self._displaced}
         originals |= {path: copy.path for path, copy in self._ledger.conflict_copies().items()}

@@ -16,7 +16,7 @@ from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Wait
-from aeorsync.folder.moves import on_disk
+from aeorsync.folder.moves import detection
 
 _MAX_EARLIER_PATHS: Final = 32
 _UNSEEN_MESSAGE: Final = (
@@ -33,8 +33,8 @@ def wait_for_unseen_sources(
     unseen = late & context.ledger.items.displaced().keys()
     if not unseen:
         return []
-    moved = on_disk.find_moved_directories(context, changes)
-    moved |= dict(on_disk.find_moved_files(context, changes, unseen))
+    moved = detection.find_moved_directories(context, changes)
+    moved |= dict(detection.find_moved_files(context, changes, unseen))
     # Each end of a rename, with the rename's old and new path.
     ends = {
         end: (source, target)
@@ -59,8 +59,8 @@ def find_moves_of_deleted(
     deleted = {path for path, state in plan.state_updates.items() if state is None}
     if not (deleted and plan.uploads):
         return {}
-    moved = on_disk.find_moved_directories(context, changes)
-    moved |= dict(on_disk.find_moved_files(context, changes, deleted))
+    moved = detection.find_moved_directories(context, changes)
+    moved |= dict(detection.find_moved_files(context, changes, deleted))
     uploads = {upload.path for upload in plan.uploads}
     return {new: old for old, new in moved.items() if old in deleted and new and new in uploads}
 

@@ -23,7 +23,7 @@ from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import LocalChange
-from aeorsync.folder.moves import on_disk
+from aeorsync.folder.moves import detection
 from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.runtime import blocking
@@ -48,7 +48,7 @@ def find_outdated_renames(
     edited = ledger.pending_among(changes) - ledger.conflicted_paths()
     return {
         source: target
-        for source, target in on_disk.find_moved_files(context, changes, edited)
+        for source, target in detection.find_moved_files(context, changes, edited)
         if target and not (is_temporary(target) or is_in_trash(target))  # a save, or a deletion
     }
 

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local
-from aeorsync.folder.moves import on_disk, requests, synced_path
+from aeorsync.folder.moves import detection, requests, synced_path
 from aeorsync.folder.moves.follower import Follower
 from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.stages.collect import Changes
@@ -36,7 +36,7 @@ async def follow_moves(
     `requests.send_renames`.
     """
     options, local_changes = pair.options, changes.local.changes
-    moved = await blocking.run(on_disk.find_moved_directories, context, local_changes)
+    moved = await blocking.run(detection.find_moved_directories, context, local_changes)
     may_send = pair.may_upload and options.delete_remote and not options.dry_run
     sent, count = set[str](), len(attempted)
     if may_send and options.restore is None:
@@ -54,7 +54,7 @@ async def follow_moves(
     if await blocking.run(follower.follow_deselections):
         return replace(again, paths=None)
     wanted, scanned = follower.paths_to_scan, scan_scope.paths
-    moved = await blocking.run(on_disk.find_moved_directories, context, {}, wanted) | moved
+    moved = await blocking.run(detection.find_moved_directories, context, {}, wanted) | moved
     if scanned is not None:
         needs_all = "" in wanted or follower.has_unscanned_renames(moved)
         if needs_all or any(
