@@ -1,0 +1,42 @@
+"""Locates the files of a directory that the user has renamed, without a request for each.
+
+Entries get a new identity when they move to paths that were used before, as when a rename is
+undone. All entries of one move get the same one (`storage.changes.file_identity`).
+"""
+
+from collections.abc import Mapping
+
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.items import Identities
+from aeorsync.folder.model import local, remote
+from aeorsync.folder.model.local import LocalChange
+from aeorsync.wire.items import ItemLocation
+
+
+def locate_carried_files(
+    context: PassContext,
+    changes: Mapping[str, LocalChange],
+    targets: Mapping[str, str],
+    directories: Mapping[str, ItemLocation],
+) -> dict[str, ItemLocation]:
+    """Return the files that have moved unchanged with their directories on both sides. Blocking.
+
+    ``targets`` has the paths that the files would then have. All keys are old paths, except those
+    of ``changes``.
+    """
+    ledger = context.ledger
+    identities = ledger.items.at(targets.values())
+    located = {}
+    for path, synced in ledger.synced_states(targets).items():
+        target = targets[path]
+        change = changes.get(target)
+        if target == path or change is None or change.fingerprint != synced.fingerprint:
+            continue
+        directory = directories.get(local.parent(path))
+        created = identities.get(target, Identities()).reported
+        if directory is None or created is None or created != directory.created:
+            continue
+        on_server = remote.decode(ledger.pending_at(target) or b"")
+        if on_server is not None and on_server.state == synced.state:
+            located[path] = ItemLocation("live", context.scope.absolute(target), created)
+    return located
