@@ -181,7 +181,7 @@ class MountedFolder:
     # Files
 
     async def create(
-        self, parent: int, name: str, mode: int, flags: OpenFlags
+        self, parent: int, name: str, mode: int, flags: OpenFlags, pid: int
     ) -> tuple[NodeEntry, OpenFile]:
         created: list[int] = []
 
@@ -200,35 +200,37 @@ class MountedFolder:
         node = self._nodes[entry.node]
         self._saves.begin(node)
         self._report(FileChange.WRITING, node)
-        handle = OpenHandle(node, is_writable=True, descriptor=created[0])
+        handle = OpenHandle(node, is_writable=True, descriptor=created[0], pid=pid)
+        self._record_writer(handle, created[0])
         return entry, OpenFile(self._nodes.add_handle(handle))
 
     def open(self, node: int, flags: OpenFlags, pid: int) -> Result[OpenFile]:
         found = self._nodes[node]
         if flags.is_writable or flags.is_truncated:
-            return self._open_for_writing(found, is_truncated=flags.is_truncated)
+            return self._open_for_writing(found, pid, is_truncated=flags.is_truncated)
         if found.is_online and is_indexer(fuse.program_name(pid)):
             synced = self._copier.online_state(found)
             if not self._copier.is_cached(found.path, synced):
                 raise os_error(errno.EACCES)
-        opened = self._add_handle(found, is_writable=False)
+        opened = self._add_handle(found, pid, is_writable=False)
         # Recorded now, because the kernel may serve the reads from its cache.
         is_watched = self._on_demand.reads.is_watched(found.path)
         if not (is_watched and is_indexer(fuse.program_name(pid))):
             self._record_read(self._nodes.handles[opened.handle])
         return opened
 
-    async def _open_for_writing(self, node: Node, *, is_truncated: bool) -> OpenFile:
+    async def _open_for_writing(self, node: Node, pid: int, *, is_truncated: bool) -> OpenFile:
         if is_truncated:
             await self._copier.make_local(node, is_emptied=True)
         async with self._overlay.changing():  # from now on, no pass replaces an online-only file
-            opened = self._add_handle(node, is_writable=True)
+            opened = self._add_handle(node, pid, is_writable=True)
         handle = self._nodes.handles[opened.handle]
         if is_truncated:
             try:
                 if handle.descriptor is None:
                     raise os_error(errno.ESTALE)
                 os.ftruncate(handle.descriptor, 0)
+                self._record_writer(handle, handle.descriptor)
             except OSError:
                 self.release(opened.handle)
                 raise
@@ -236,9 +238,9 @@ class MountedFolder:
             self._report(FileChange.WRITING, node)
         return opened
 
-    def _add_handle(self, node: Node, *, is_writable: bool) -> OpenFile:
+    def _add_handle(self, node: Node, pid: int, *, is_writable: bool) -> OpenFile:
         entry, path = self._current_entry(node), node.path
-        handle = OpenHandle(node, is_writable)
+        handle = OpenHandle(node, is_writable, pid=pid)
         if isinstance(entry, os.stat_result):
             with self._overlay.directory(local.parent(path)) as folder:
                 open_file = files.open_to_update if is_writable else files.open_to_read
@@ -286,6 +288,8 @@ class MountedFolder:
     def _write_local(self, handle: OpenHandle, offset: int, data: bytes | memoryview) -> int:
         if handle.descriptor is None:
             raise os_error(errno.EBADF)
+        if not handle.written_bytes:
+            self._record_writer(handle, handle.descriptor, offset)
         # The kernel takes a short write of mapped pages for a complete one.
         written = write_all_at(handle.descriptor, [data], offset)
         handle.written_bytes += written
@@ -367,7 +371,21 @@ class MountedFolder:
         else:
             return
         if (path := handle.node.find_path()) is not None:
-            self._on_demand.reads.record_read(path, *version, self._clock.now_ns())
+            self._on_demand.reads.record_read(path, version, handle.pid, self._clock.now_ns())
+
+    def _record_writer(
+        self, handle: OpenHandle, descriptor: int, offset: int | None = None
+    ) -> None:
+        """Record who has emptied a file, or is about to write to it at ``offset``."""
+        reads = self._on_demand.reads
+        if not reads.is_watching:
+            return
+        metadata = files.fstat(descriptor)
+        reads.record_writer(
+            local.inode(metadata), handle.pid, self._clock.now_ns(), is_first=offset is None
+        )
+        if offset == metadata.st_size and (path := handle.node.find_path()):
+            reads.record_append(path, (metadata.st_mtime_ns, metadata.st_size))
 
     def _report(self, change: FileChange, node: Node) -> None:
         if path := node.find_path():

@@ -76,6 +76,7 @@ class OpenHandle(msgspec.Struct, eq=False):
     reader: FileReader | None = None
     written_bytes: int = 0
     has_read: bool = False
+    pid: int = 0
 
 
 def identity_of(entry: Entry) -> int:

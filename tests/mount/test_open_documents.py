@@ -1,5 +1,8 @@
 """A save in a mount is based on the version that the program had open."""
 
+import subprocess
+import time
+
 import pytest
 
 from aeorsync.errors import NotFoundError
@@ -31,6 +34,10 @@ def versions_after_save(place, name):
     path = place.mount.path / name
     path.with_suffix(".tmp").write_bytes(OURS)
     path.with_suffix(".tmp").replace(path)
+    return stored_versions(place, name)
+
+
+def stored_versions(place, name):
     await_idle(place.mount)
     assert place.read(name) == OURS
     try:
@@ -70,3 +77,37 @@ def test_a_save_conflicts_with_a_remote_edit_unless_it_was_read(
     if reopens:
         assert (place.mount.path / name).read_bytes() == THEIRS
     assert versions_after_save(place, name) == expected
+
+
+def run_job(place, script):
+    """Run a script as a shell runs a command: in a process group of its own."""
+    command = ["sh", "-ec", script, "sh", OURS.decode()]
+    subprocess.run(command, cwd=place.mount.path, process_group=0, check=True)
+
+
+@pytest.mark.parametrize("is_renamed", [False, True])
+@pytest.mark.parametrize(("is_held", "expected"), [(False, {OURS}), (True, {THEIRS, OURS})])
+def test_a_new_program_overwrites_a_download_unless_a_reader_is_still_running(
+    place, is_renamed, is_held, expected
+):
+    name = f"export-{is_renamed}-{is_held}"
+    receive(place, name, DRAFT)
+    run_job(place, f"cat {name}")
+    if is_held:  # an editor that reads and writes through other programs
+        subprocess.run(["cat", place.mount.path / name], check=True)
+    receive(place, name, THEIRS)
+    time.sleep(0.02)  # the resolution of a process's start time
+    if is_renamed:
+        run_job(place, f'printf %s "$1" > {name}.tmp; mv {name}.tmp {name}')
+    else:
+        run_job(place, f'printf %s "$1" > {name}')
+    assert stored_versions(place, name) == expected
+
+
+def test_appending_after_someone_removed_lines_causes_no_conflict(place):
+    receive(place, "list", OURS + b"more\n")
+    (place.mount.path / "list").read_bytes()
+    receive(place, "list", OURS.removesuffix(DRAFT))
+    with (place.mount.path / "list").open("ab") as file:
+        file.write(DRAFT)
+    assert stored_versions(place, "list") == {OURS}

@@ -88,7 +88,9 @@ class MemoryFileSystem:
         self.add(name, os.fsencode(target), stat.S_IFLNK | 0o777, parent)
         return self.look_up(parent, name)
 
-    def create(self, parent: int, name: str, mode: int, _flags) -> tuple[NodeEntry, OpenFile]:
+    def create(
+        self, parent: int, name: str, mode: int, _flags, _pid
+    ) -> tuple[NodeEntry, OpenFile]:
         node = self.add(name, b"", stat.S_IFREG | mode, parent)
         return self.look_up(parent, name), OpenFile(self.open_directory(node))
 

@@ -308,6 +308,9 @@ class OpenVersion(msgspec.Struct, frozen=True):
         downloaded: The content hash of the download.
         unread_until_ns: If reads are not observed, the time before which nobody has reopened it.
         is_overwritten: Whether a save has replaced the download, which nobody had read.
+        loaded_before_ns: The latest time at which a program can have loaded it.
+        last_lines: The length and CRC-32 of each of its last lines.
+        replaced_ns: When the download was installed.
     """
 
     base: str
@@ -317,6 +320,33 @@ class OpenVersion(msgspec.Struct, frozen=True):
     downloaded: bytes = b""
     unread_until_ns: int = 0
     is_overwritten: bool = False
+    loaded_before_ns: int | None = None
+    last_lines: tuple[tuple[int, int], ...] = ()
+    mtime_ns: int = 0
+    ctime_ns: int = 0
+    replaced_ns: int = 0
+
+
+class VacatedPath(msgspec.Struct, frozen=True):
+    """A server path that the synced directory has recently left (`moves.synced_path`).
+
+    Attributes:
+        created: The directory's identity at that path.
+        moved_ms: When it left, by the server's clock.
+        noticed_ms: When the client learned of that, by its own clock.
+    """
+
+    created: int
+    moved_ms: int
+    noticed_ms: int
+
+
+class PathChoice(msgspec.Struct, frozen=True):
+    """The two server paths between which the user must choose, and the choice once it is made."""
+
+    old: str
+    new: str
+    chosen: str | None = None
 
 
 _RELEASE_CODEC: Final[TextCodec[Release]] = TextCodec(
@@ -346,6 +376,10 @@ class Journal:
     """The server's path of the folder, if it was moved away from the configured one."""
     moved_from = NamedRecord("moved-from", TEXT_CODEC)
     """The path before that move, until the synced versions are those of the new path."""
+    vacated_paths = NamedRecord("vacated", json_codec(dict[str, VacatedPath]))
+    """The folder's former paths that may yet be refilled."""
+    path_choice = NamedRecord("path-choice", json_codec(PathChoice))
+    """The question that one of them has raised. ``aeorsync sync release`` answers it."""
 
     # The folder
 
@@ -432,8 +466,10 @@ class Journal:
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
         self.left_behind = PathRecords(texts, "left-behind", FLAG_CODEC)
         """The `withheld` paths whose directory was replaced by a shared one (`moves.unsent`)."""
+        self.exposing_moves = PathRecords(texts, "exposing", json_codec(tuple[str, Release]))
+        """Items whose unsent work would get more readers, with their targets (`moves.waiting`)."""
         self.deselected = PathRecords(texts, "deselected", TEXT_CODEC)
-        """The later paths of deselected directories, each with the pattern that excludes it."""
+        """The current paths of moved deselected directories, each with its pattern."""
         self.stale_copies = PathRecords(texts, "stale", json_codec(tuple[str, str]))
         """Stale copies that are not deleted yet, with the server's path and version of each."""
         self.open_versions = PathRecords(texts, "open", json_codec(OpenVersion))

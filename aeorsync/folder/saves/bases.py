@@ -10,9 +10,17 @@ When a download replaces a version that a program may have open, the journal kee
     perhaps read, and replaced at once       the open version: nobody reopens and edits that fast
     perhaps read otherwise                   the download
 
-A save that loses nothing is always based on the download: one that only appends to it or changes
-its metadata, and one that puts the content of a conflict copy in its place. While the path is
-in conflict, a save that would be based on the open version gets no base, and replaces nothing.
+A write that cannot come from the open version is always based on the download:
+
+    it only appends to the download, or changes its metadata
+    it puts the content of a conflict copy in its place
+    git has written it (`saves.git_writes`)
+    it is dated before the open version arrived, as a file from an archive is
+    the computer has restarted since a program can have loaded the open version
+    in a mount, its program started after the download, and no earlier reader was running
+
+While the path is in conflict, a save that would be based on the open version gets no base, and
+replaces nothing.
 
 A watching client assumes that a program may have a file open for a week after its last use. A
 single run requires a read since the last write, so that scripts can overwrite their own files
@@ -26,6 +34,7 @@ and that record, a save is based on the download.
 """
 
 import heapq
+import zlib
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final
@@ -39,17 +48,23 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.journal import OpenVersion
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
-from aeorsync.folder.model.local import SyncedState
+from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.steps import Upload
+from aeorsync.folder.saves.git_writes import is_written_by_git
 from aeorsync.folder.saves.reads import MAX_WATCHED_FILES, DiskReads, ReadEvidence
 from aeorsync.folder.scan.program_files import is_git_bookkeeping
 from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.system import files, processes
 
 _SECOND_NS: Final = 1_000_000_000
-_MAX_OPEN_NS: Final = 7 * 86_400 * _SECOND_NS
+_DAY_NS: Final = 86_400 * _SECOND_NS
+_MAX_OPEN_NS: Final = 7 * _DAY_NS
 _MIN_REOPEN_NS: Final = 5 * _SECOND_NS
 """A person needs longer than this to reopen, edit and save a file."""
 MAX_READER_WAIT_S: Final = 5.0
+_MTIME_PRECISION_NS: Final = 2 * _SECOND_NS
+_COMPARED_BYTES: Final = 64 * 1024
+_COMPARED_LINES: Final = 32
 
 
 class SaveBases:
@@ -70,6 +85,8 @@ class SaveBases:
         self._reads = reads or DiskReads(root)
         self._unrecorded: dict[str, OpenVersion] = {}
         self._waiting_since: dict[str, float] = {}
+        uptime_s = processes.uptime_s()
+        self._booted_ns = 0 if uptime_s is None else clock.now_ns() - int(uptime_s * _SECOND_NS)
 
     def prepare_replacement(
         self, path: str, synced: SyncedState | None, content: bytes, location: str
@@ -89,19 +106,16 @@ class SaveBases:
             and record.downloaded == synced.content
             and self._reads.was_read(path, synced) is False
         ):
-            used_ns = (
-                self._reads.last_use_ns(path, synced, now_ns)
-                if self.is_watching
-                else self._reads.last_read_ns(path, synced)
-            )
-            record = OpenVersion(synced.base, synced.content, synced.fingerprint.size, used_ns)
-        if not record.base or record.content == content or now_ns - record.used_ns > _MAX_OPEN_NS:
+            record = self._open_version(path, synced, now_ns)
+        if record is None or record.content == content or now_ns - record.used_ns > _MAX_OPEN_NS:
             return True
         if self.is_watching and self._waits_for_reader(path):
             return False
         is_unobserved = self.is_watching and not self._reads.watch(path, location)
         self._unrecorded[path] = replace(
-            record, downloaded=content, unread_until_ns=is_unobserved * (now_ns + _MIN_REOPEN_NS)
+            record,
+            downloaded=content,
+            unread_until_ns=is_unobserved * (now_ns + _MIN_REOPEN_NS),
         )
         return True
 
@@ -109,7 +123,10 @@ class SaveBases:
         """Store the open versions of installed downloads, in the transaction of their states."""
         if not self._unrecorded:
             return
-        changed = {path: self._unrecorded.pop(path) for path in self._unrecorded.keys() & states}
+        changed = {
+            path: replace(self._unrecorded.pop(path), replaced_ns=self._clock.now_ns())
+            for path in self._unrecorded.keys() & states
+        }
         if not changed:
             return
         records = self._records.all() | changed
@@ -121,16 +138,7 @@ class SaveBases:
         """Return the uploads, each based on the version that its program had open."""
         if not self._records:
             return uploads
-        return [
-            replace(upload, base=self._safe_base(upload.path, record), is_conflict=True)
-            if upload.base
-            and upload.fingerprint.kind is Kind.FILE
-            and (record := self._checked_record(upload.path, upload.synced))
-            and record.is_overwritten
-            and not self._loses_nothing(upload, record)
-            else upload
-            for upload in uploads
-        ]
+        return [self._corrected(upload) for upload in uploads]
 
     def update(self, paths: Iterable[str] | None) -> None:
         """Store the evidence about these paths, or about all, and release what is not needed.
@@ -163,14 +171,44 @@ class SaveBases:
         finally:
             self._reads.retain({})
 
-    def _safe_base(self, path: str, record: OpenVersion) -> str:
-        """Return the base of a save, or none if it could replace one side of a conflict.
+    def _open_version(self, path: str, synced: SyncedState, now_ns: int) -> OpenVersion | None:
+        """Describe the synced version, unless no program has used it recently."""
+        read_ns = self._reads.last_read_ns(path, synced)
+        used_ns = self._reads.last_use_ns(path, synced, now_ns) if self.is_watching else read_ns
+        if now_ns - used_ns > _MAX_OPEN_NS:
+            return None
+        file = synced.fingerprint
+        lines = self._last_lines(path, 0, file.size)[-_COMPARED_LINES:]
+        return OpenVersion(
+            synced.base,
+            synced.content,
+            file.size,
+            used_ns,
+            # For a day after a read, further reads do not change the access time.
+            loaded_before_ns=min(now_ns, max(used_ns, read_ns + _DAY_NS)),
+            last_lines=tuple((len(line), zlib.crc32(line)) for line in lines),
+            mtime_ns=file.mtime_ns,
+            ctime_ns=file.ctime_ns,
+        )
 
-        That the program had the version open is only a guess, and must not cost that version.
-        """
-        pending = remote.decode(self._ledger.pending_at(path) or b"")
-        is_in_conflict = path in self._ledger.journal.conflicts or (pending and pending.losers)
-        return "" if is_in_conflict else record.base
+    def _corrected(self, upload: Upload) -> Upload:
+        synced = upload.synced
+        is_edit = upload.base or upload.edited_from
+        if synced is None or not is_edit or upload.fingerprint.kind is not Kind.FILE:
+            return upload
+        record = self._checked_record(upload.path, synced)
+        if record is None or not record.is_overwritten:
+            return upload
+        with suppress(AeorError):
+            if self._is_independent(upload, synced.fingerprint, record):
+                return upload
+        stale = replace(upload, base="", edited_from=b"", is_conflict=True)
+        pending = remote.decode(self._ledger.pending_at(upload.path) or b"")
+        if upload.path in self._ledger.journal.conflicts or (pending and pending.losers):
+            return stale  # the open version is only a guess, and must not cost a side
+        if not record.base:  # a move has made its ETag invalid
+            return replace(stale, edited_from=record.content)
+        return replace(stale, base=record.base)
 
     def _waits_for_reader(self, path: str) -> bool:
         now = self._clock.monotonic()
@@ -207,18 +245,59 @@ class SaveBases:
         is_expired = self._clock.now_ns() - record.used_ns > _MAX_OPEN_NS
         return None if was_read or is_expired else replace(record, is_overwritten=False)
 
-    def _loses_nothing(self, upload: Upload, record: OpenVersion) -> bool:
-        """Whether a save contains the whole download, or chooses a conflict copy instead."""
-        size = 0 if upload.synced is None else upload.synced.fingerprint.size
-        # If the download removed lines at the end, a save of the open version starts with it too.
-        may_be_appended = upload.fingerprint.size == size or size >= record.size
-        copies = {copy.content for copy in self._ledger.copies_of(upload.path).values()}
+    def _is_independent(self, upload: Upload, download: Fingerprint, record: OpenVersion) -> bool:
+        """Whether a write cannot come from the open version. See the module docstring."""
+        path = upload.path
+        saved = upload.fingerprint
+        if record.loaded_before_ns and record.loaded_before_ns < self._booted_ns < saved.ctime_ns:
+            return True
+        if record.replaced_ns and self._reads.is_written_afresh(
+            path, saved.inode, record.replaced_ns
+        ):
+            return True
+        if self._is_appended(upload, download, record):
+            return True
+        content = self._hash(path)
+        if any(copy.content == content for copy in self._ledger.copies_of(path).values()):
+            return True
+        is_undo = content == record.content
+        # Some editors give a changed document the date that it had.
+        has_kept_date = not is_undo and abs(saved.mtime_ns - record.mtime_ns) < _MTIME_PRECISION_NS
+        if saved.mtime_ns < min(record.ctime_ns, saved.ctime_ns) and not has_kept_date:
+            return True
+        return saved.inode != download.inode and is_written_by_git(
+            self._root, path, saved, is_undo=is_undo
+        )
+
+    def _is_appended(self, upload: Upload, download: Fingerprint, record: OpenVersion) -> bool:
+        """Whether a save starts with the download, and brings back no line that it removed."""
+        saved = upload.fingerprint
+        if self._hash(upload.path, download.size) != record.downloaded:
+            return False
+        if saved.size == download.size or download.size >= record.size:
+            return True
+        if saved.inode != download.inode or saved.size - download.size > _COMPARED_BYTES:
+            return False
+        added = self._last_lines(upload.path, download.size, saved.size)
+        return bool(added and record.last_lines) and not any(
+            zlib.crc32(line[:length]) == checksum
+            for line in added
+            for length, checksum in record.last_lines
+        )
+
+    def _hash(self, path: str, max_bytes: int | None = None) -> bytes:
+        with self._root.open_parent(path) as (folder, name), folder.open(name) as handle:
+            return hash_file(handle, max_bytes)
+
+    def _last_lines(self, path: str, start: int, end: int) -> list[bytes]:
+        """Return the non-empty lines at the end of a range, or none unless it is readable text."""
+        start = max(start, end - _COMPARED_BYTES)
         with (
             suppress(AeorError),
-            self._root.open_parent(upload.path) as (folder, name),
+            self._root.open_parent(path) as (folder, name),
             folder.open(name) as handle,
         ):
-            return (may_be_appended and hash_file(handle, size) == record.downloaded) or (
-                bool(copies) and hash_file(handle) in copies
-            )
-        return False
+            data = files.read_at(handle, end - start, start)
+            if b"\0" not in data:
+                return [line for line in data.splitlines() if line]
+        return []

@@ -108,9 +108,9 @@ class FileSystem(Protocol):
         """Create a symlink."""
 
     def create(
-        self, parent: int, name: str, mode: int, flags: OpenFlags
+        self, parent: int, name: str, mode: int, flags: OpenFlags, pid: int
     ) -> Result[tuple[NodeEntry, OpenFile]]:
-        """Create and open a file."""
+        """Create and open a file for the thread ``pid``."""
 
     def unlink(self, parent: int, name: str) -> Result[None]:
         """Remove a file or a symlink."""
@@ -185,3 +185,12 @@ class Fuse(Protocol):
 
     def program_name(self, pid: int) -> str:
         """Return the name of the executable that a thread runs; empty if it is unknown."""
+
+    def program_age_s(self, pid: int) -> float | None:
+        """Return how long a thread's process has run at most, or None if that is unknown."""
+
+    def job_of(self, pid: int) -> int:
+        """Return the process group of a thread, or 0 if it is unknown."""
+
+    def has_job_ended(self, job: int) -> bool:
+        """Whether a process group is known to have no process left."""

@@ -132,5 +132,8 @@ class Processes(Protocol):
     def boot_id(self) -> str:
         """Return a text that changes whenever the machine boots, or "" if there is none."""
 
+    def uptime_s(self) -> float | None:
+        """Return the time since the machine booted, including sleep, or None if it is unknown."""
+
     def has_fixed_features(self) -> bool:
         """Whether every supported version and setup of this system has the same features."""

@@ -5,6 +5,7 @@ import os
 import shlex
 import subprocess
 import sys
+import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -15,8 +16,17 @@ from aeorsync.runtime.system.linux import fusermount, mounts
 from aeorsync.runtime.system.linux.fuse_session import Session
 from aeorsync.runtime.system.linux.fusermount import require_support
 
-__all__ = ["clear_stale_mount", "mount", "program_name", "require_support"]
+__all__ = [
+    "clear_stale_mount",
+    "has_job_ended",
+    "job_of",
+    "mount",
+    "program_age_s",
+    "program_name",
+    "require_support",
+]
 
+_START_TIME_FIELD: Final = 19  # in /proc/PID/stat, after the name
 _PROBE_TIMEOUT_S: Final = 5
 _PROBE: Final = """
 import os, sys
@@ -111,6 +121,31 @@ def program_name(pid: int) -> str:
         return Path(f"/proc/{pid}/exe").readlink().name.removesuffix(" (deleted)")
     except OSError:
         return ""
+
+
+def program_age_s(pid: int) -> float | None:
+    try:
+        process = int(Path(f"/proc/{pid}/status").read_bytes().split(b"\nTgid:")[1].split()[0])
+        fields = Path(f"/proc/{process}/stat").read_bytes().rpartition(b")")[2].split()
+    except OSError:
+        return None
+    started_s = int(fields[_START_TIME_FIELD]) / os.sysconf("SC_CLK_TCK")
+    return time.clock_gettime(time.CLOCK_BOOTTIME) - started_s
+
+
+def job_of(pid: int) -> int:
+    with suppress(OSError):
+        if pid:  # 0 stands for a process in another namespace
+            return os.getpgid(pid)
+    return 0
+
+
+def has_job_ended(job: int) -> bool:
+    try:
+        os.getpriority(os.PRIO_PGRP, job)  # 0 selects this process's group, which exists
+    except OSError as error:
+        return error.errno == errno.ESRCH
+    return False
 
 
 def _locate(directory: Path) -> tuple[str, str]:

@@ -113,7 +113,7 @@ def _make_node(system: FileSystem, request: Request) -> Result[NodeEntry]:
     )
 
     async def create_and_release(parent: int) -> NodeEntry:
-        created = system.create(parent, name, stat.S_IMODE(mode), flags)
+        created = system.create(parent, name, stat.S_IMODE(mode), flags, request.pid)
         entry, file = created if isinstance(created, tuple) else await created
         system.release(file.handle)
         return entry
@@ -130,7 +130,7 @@ def _make_directory(system: FileSystem, request: Request) -> Result[NodeEntry]:
 def _create(system: FileSystem, request: Request) -> Result[tuple[NodeEntry, OpenFile]]:
     flags, mode = messages.CREATE.unpack_from(request.body)
     name = _name(request, messages.CREATE.size)
-    return system.create(request.node, name, stat.S_IMODE(mode), _open_flags(flags))
+    return system.create(request.node, name, stat.S_IMODE(mode), _open_flags(flags), request.pid)
 
 
 def _rename(system: FileSystem, request: Request) -> Result[None]:

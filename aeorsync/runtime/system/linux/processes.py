@@ -1,6 +1,7 @@
 """The ``processes`` part for Linux."""
 
 import resource
+import time
 from contextlib import suppress
 from typing import Final
 
@@ -53,6 +54,7 @@ __all__ = [
     "start_worker",
     "stop_child",
     "trim_heaps",
+    "uptime_s",
 ]
 
 _BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
@@ -96,3 +98,7 @@ def boot_id() -> str:
     with suppress(OSError), open(_BOOT_ID, encoding="ascii") as file:  # noqa: PTH123
         return file.read().strip()
     return ""
+
+
+def uptime_s() -> float | None:
+    return time.clock_gettime(time.CLOCK_BOOTTIME)

@@ -54,6 +54,7 @@ __all__ = [
     "start_worker",
     "stop_child",
     "trim_heaps",
+    "uptime_s",
 ]
 
 _OPEN_FILE_LIMITS: Final = (65_536, 24_576, 10_240, 4096, 1024)
@@ -89,3 +90,7 @@ def boot_id() -> str:
     from aeorsync.runtime.system.macos.native import identifiers  # noqa: PLC0415 - loads ctypes
 
     return identifiers.BOOT_ID.load() or ""
+
+
+def uptime_s() -> float | None:
+    return None

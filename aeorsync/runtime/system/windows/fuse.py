@@ -25,3 +25,15 @@ def clear_stale_mount(directory: Path) -> bool:  # noqa: ARG001
 
 def program_name(pid: int) -> str:  # noqa: ARG001
     return ""
+
+
+def program_age_s(pid: int) -> float | None:  # noqa: ARG001
+    return None
+
+
+def job_of(pid: int) -> int:  # noqa: ARG001
+    return 0
+
+
+def has_job_ended(job: int) -> bool:  # noqa: ARG001
+    return False

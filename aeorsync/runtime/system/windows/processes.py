@@ -62,6 +62,7 @@ __all__ = [
     "start_worker",
     "stop_child",
     "trim_heaps",
+    "uptime_s",
 ]
 
 T = TypeVar("T")
@@ -357,3 +358,7 @@ def boot_id() -> str:
 
 def has_fixed_features() -> bool:
     return not native.is_wine()
+
+
+def uptime_s() -> float | None:
+    return None
