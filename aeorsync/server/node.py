@@ -233,6 +233,7 @@ async def _start(
         await blocking.run(apply_setting_overrides, settings, data.repository),
     )
     bus, counters = _register_commit_listeners(data)
+    data.accounts.tombstone_retention_ms = int(1000 * settings.grave_retention)
     seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
     aeordb_book = await blocking.run(_open_aeordb_peer_book, folder)
     stack.push_async_callback(blocking.run, aeordb_book.close)

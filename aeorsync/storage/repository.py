@@ -72,7 +72,7 @@ class Repository(PlainRepository):
             self.rate_limited_clock = RateLimitedClock(store, wall)
             # Lists the chunks that were damaged or lost on this node.
             self.lost_chunks = LostChunks(store, self.rate_limited_clock)
-            self.policies = Policies(self)
+            self.policies = Policies(self, keep_versions_s)
             self.placement = Placement(self, self.policies)
             self._retention = TreeRetention(store, self._cache, self._reader, self.recheck_trees)
             self._writer.watch_records(self._retention.on_changes, SNAPSHOTS, FORKS)

@@ -33,4 +33,5 @@ def bind_rules(
 
 def followed_paths(rules: Iterable[KeyRule]) -> tuple[str, ...]:
     """Return the paths whose rules follow items."""
-    return tuple(dict.fromkeys(rule.item.path for rule in rules if rule.item))
+    followed = (rule.item.path for rule in rules if rule.item and not rule.is_released)
+    return tuple(dict.fromkeys(followed))

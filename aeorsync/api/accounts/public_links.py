@@ -27,7 +27,7 @@ from aeorsync.errors import BadRequestError, DeniedError, ReadOnlyError
 from aeorsync.runtime import blocking
 from aeorsync.storage.commit import path_state
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.records.bound_rules import is_shared_item, merged_identities
+from aeorsync.storage.records.bound_rules import is_link_served, merged_identities
 from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.tree.items import IMPLICIT
 from aeorsync.storage.tree.private_folders import is_private_part
@@ -270,4 +270,4 @@ def link_state(
         or not node.accounts.has_active_user(record)
     ):
         return "ended"
-    return "open" if is_shared_item(link, view) else "resting"
+    return "open" if is_link_served(link, view) else "resting"

@@ -143,7 +143,7 @@ class _DeletedPathFinder:
         last = None if entry is None else visible_versions(entry).winner
         if last is None or not last.deleted:
             return None
-        return last if self._access.history_includes(path, last.updated) else None
+        return last if self._access.history_includes(path, last.updated, last.created) else None
 
     def _earlier_paths(self, directory: TreePath) -> dict[TreePath, int]:
         unknown, above = [], directory

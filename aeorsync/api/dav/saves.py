@@ -15,6 +15,9 @@ someone else has changed the file since:
 
 A client that has not read the file simply replaces or deletes it.
 
+If the file or its folder was archived since the read, and another one has taken its name, the
+write is kept, and suspends the shares of that newcomer (`Bindings.guard_late_write`).
+
 A client is identified by its API key, regardless of its address. Programs that share a key have
 separate records. A program without a record of a path uses the latest record of the others.
 """
@@ -35,8 +38,10 @@ from aeorsync.core.replication.knowledge import merge_vectors
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.blocking import await_result
+from aeorsync.storage.changes import backups
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.path_state import live_versions, state_of
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.resolved_conflicts import (
     discarded_version_key,
     discarded_version_record,
@@ -217,6 +222,7 @@ class ClientReads:
         if version.kind != Kind.FILE:
             return version
         version = self.preserve_mode(draft, path, version, before)
+        version = self._guard_late_write(draft, path, version)
         displaced = self._displaced_versions(path)
         # Many programs create an empty file first, and send the content later.
         if displaced is not None and version.content.size:
@@ -250,18 +256,39 @@ class ClientReads:
     def preserve_mode(
         self, draft: Draft, path: TreePath, version: Version, before: Entry | None
     ) -> Version:
-        """Give a version the permission bits of the file that it saves: WebDAV sends none."""
+        """Give a version the identity and permission bits of the file that it saves."""
         old = None if before is None else visible_versions(before).winner
         if old is None or old.kind != Kind.FILE or (before and version in before.versions):
             return version
         if old.deleted and not (old.author == draft.author and self._is_recent(old.updated)):
             return version
+        version = backups.complete_save(draft, path, old, version, self._now_ms)
         content_type = modes.restrict_read_bits(version.content_type, old.restricted_read_bits)
         executable = version.executable or old.executable
         if (content_type, executable) == (version.content_type, version.executable):
             return version
         state = state_of(version, content_type=content_type, executable=executable)
         return draft.write(path, state, version.context)
+
+    def _guard_late_write(self, draft: Draft, path: TreePath, version: Version) -> Version:
+        """Protect a save of a file that has been archived. Return the final version."""
+        read = self._last_read(path)
+        if read is None:
+            return version
+        read_ms = read.at_ms
+        if read.reread or read.removed_ms or read.deletable:  # the record is newer than the read
+            known = self._version_known_to_client(read).content
+            ends = (
+                past.until - 1
+                for past in past_versions(draft.view, path)
+                if self._content_digest(past.version) == known
+            )
+            read_ms = max(ends, default=read_ms)
+        self._call.node.accounts.bindings.guard_late_write(draft, path, read_ms)
+        visible = draft.live(path)
+        if visible is not None and covers(visible.winner.vector, version.dot):
+            return visible.winner
+        return version
 
     def _restore_displaced(
         self, draft: Draft, path: TreePath, winner: Version, displaced: DisplacedVersions

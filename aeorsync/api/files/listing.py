@@ -289,9 +289,13 @@ def list_folder(
             [] if options.name else list(islice(_walk_rows(view, folder, options), max_rows + 1))
         )
         if options.name or len(found) > max_rows:
+            # A move in the current tree can hide an entry of a past tree.
+            state = (
+                b"" if node.is_current_tree or not access.has_denials else b"%d" % view.head.seq
+            )
             return LargeFolderListing(
                 node,
-                lambda view: options.digest + access.digest + view.folder_digest(folder),
+                lambda view: options.digest + access.digest + view.folder_digest(folder) + state,
                 lambda view: select_rows(view, _walk_rows(view, folder, options)),
                 order,
                 item,

@@ -11,7 +11,6 @@ the fork.
 """
 
 import re
-import sys
 from dataclasses import replace
 
 import msgspec
@@ -25,6 +24,7 @@ from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import blocking
+from aeorsync.storage.records.denied_past import in_past_tree
 from aeorsync.storage.snapshots.revisions import ForkRevision, PastRevision
 from aeorsync.storage.snapshots.snapshots import (
     Fork,
@@ -66,18 +66,17 @@ async def with_revision(call: Call, endpoint: Endpoint) -> Call:
 
 
 async def _limited_to_history(call: Call, root: bytes) -> Call:
-    """Return the call without the shares whose history begins after a tree was current."""
+    """Return the call without access to the parts of a past tree that its history omits."""
     access, repository = call.caller.access, call.node.repository
-    if not any(part.shares for part in access.alternatives):
+    if access.is_unrestricted or root == repository.head.root:
         return call
 
     def find_time() -> int:
-        if root == repository.head.root:
-            return sys.maxsize
         saved = (one.created_at for one in snapshots(repository) if one.trees[0] == root)
         return max(saved, default=0)
 
-    caller = replace(call.caller, access=access.as_of(await blocking.run(find_time)))
+    when_ms = await blocking.run(find_time)
+    caller = replace(call.caller, access=in_past_tree(repository, access, root, when_ms))
     return msgspec.structs.replace(call, caller=caller)
 
 

@@ -21,7 +21,7 @@ unless a rule names the store itself (`core.equivalent_paths`).
 """
 
 import re
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -43,6 +43,8 @@ from aeorsync.errors import BadRequestError, NotFoundError
 
 LETTERS = "crudlify"
 MAX_RULES = 100
+MAX_FOLLOWED_RULES = 1000
+"""Maximum length of a rule list, including the denials that moves have added."""
 _SLOW_WEIGHT = 256
 """Rule weight above which checking a path takes several times as long as listing it."""
 _BASE_MATCH_COST = 16
@@ -121,6 +123,11 @@ class _Rule:
         is_plain = self.glob.text in {_ALL, self.target, f"{self.target}/{_ALL}"}
         return 0 if is_plain else _BASE_MATCH_COST + self.glob.weight
 
+    @property
+    def is_denial(self) -> bool:
+        """Whether the rule hides particular paths, and not just everything that is left."""
+        return not self.flags and self.glob.text not in {_ALL, f"/{_ALL}"}
+
     def allows_descendant_of(self, nfc_path: str) -> bool:
         """Whether an NFC path is an ancestor of a path that the rule allows."""
         if not self.flags or self.glob.is_negated:
@@ -158,8 +165,8 @@ class Rules:
     def parse(cls, pairs: Iterable[tuple[str, str]]) -> "Rules":
         """Parse rules from pairs of a glob and its flags."""
         rules = tuple(_Rule.parse(glob, permitted) for glob, permitted in pairs)
-        if len(rules) > MAX_RULES:
-            raise BadRequestError(f"there are more than {MAX_RULES} rules")
+        if len(rules) > MAX_FOLLOWED_RULES:
+            raise BadRequestError(f"there are more than {MAX_FOLLOWED_RULES} rules")
         return cls(rules)
 
     def allowed_ops(self, path: str) -> frozenset[Op]:
@@ -274,8 +281,14 @@ class Access:
     # The shared items that the rules follow, each with the time at which its history starts for
     # the caller, in milliseconds since the Unix epoch.
     shares: tuple[tuple[TreePath, int], ...] = ()
-    # Whether a denied file may have had a temporary name that the rules no longer list.
-    hides_temporary_history: bool = False
+    # The path of each share, with its `BoundItem.former`.
+    former_shares: tuple[tuple[str, tuple[tuple[str, int, int], ...]], ...] = ()
+    # See `storage.records.denied_past`. The first takes the arguments of `history_includes`, and
+    # the second a path in the past tree of a request. Both are blocking.
+    is_past_denied: Callable[[TreePath, int, int], bool] | None = field(
+        default=None, compare=False
+    )
+    is_hidden: Callable[[str], bool] | None = field(default=None, compare=False)
 
     @classmethod
     def from_rule_lists(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> "Access":
@@ -308,17 +321,41 @@ class Access:
         """Whether the rules are expensive enough to make even a short listing slow."""
         return sum(rule.weight for rules in self.layers for rule in rules.rules) > _SLOW_WEIGHT
 
+    @property
+    def has_denials(self) -> bool:
+        """Whether any rule hides particular paths."""
+        return any(self._denials())
+
+    def denies(self, path: str) -> bool:
+        """Whether a path is unreadable because of a denial, and not for lack of a grant."""
+        if self.may(path, Op.READ):
+            return False
+        nfc_path = to_nfc(path)
+        return any(rule.matches(path, nfc_path) for rule in self._denials())
+
+    def _denials(self) -> Iterator[_Rule]:
+        for part in self.alternatives:
+            for rules in part.layers:
+                yield from (rule for rule in rules.rules if rule.is_denial)
+
+    def map_grants(self, change: Callable[["Access"], "Access"]) -> "Access":
+        """Return this access with a change applied to each of its `alternatives`."""
+        return change(self)
+
     def with_cache(self) -> "Access":
         """Return a copy for one request that evaluates the rules only once for each path."""
         return replace(self, layers=tuple(replace(one, known={}) for one in self.layers))
 
-    def history_includes(self, path: TreePath, until_ms: int) -> bool:
+    def history_includes(self, path: TreePath, until_ms: int, created: int | None = None) -> bool:
         """Whether the caller's history of a path includes a state that ended at ``until_ms``.
 
-        The rules must allow the path too.
+        ``created`` is the state's identity at that path. The rules must allow the path too.
         """
-        if self.hides_temporary_history and is_temporary(path):
-            return False
+        if self.is_past_denied is not None:
+            if is_temporary(path) and self.has_denials:
+                return False  # it may be the backup of a denied file
+            if created is not None and self.is_past_denied(path, until_ms, created):
+                return False
         return all(until_ms > start for share, start in self.shares if is_inside(path, share))
 
     def as_of(self, when_ms: int) -> "Access":
@@ -336,7 +373,7 @@ class Access:
 
     def may(self, path: str, op: Op) -> bool:
         """Whether ``op`` is allowed at a decoded, checked path."""
-        if self.is_nobody:
+        if self.is_nobody or (self.is_hidden and self.is_hidden(path)):
             return False
         return all(op in rules.allowed_ops(path) for rules in self.layers)
 
@@ -349,7 +386,9 @@ class Access:
 
     def may_list(self, path: str) -> bool:
         """Whether the folder ``path`` can be listed; only its allowed children are shown."""
-        return not self.is_nobody and all(rules.may_list(path) for rules in self.layers)
+        if self.is_nobody or (self.is_hidden and self.is_hidden(path)):
+            return False
+        return all(rules.may_list(path) for rules in self.layers)
 
     def may_know_exists(self, path: str) -> bool:
         """Whether the caller may learn that ``path`` exists."""

@@ -39,6 +39,9 @@ class _AccessUnion(Access):
             or Access(tuple(rules for one in self.grants for rules in one.layers)).is_slow_to_check
         )
 
+    def map_grants(self, change: Callable[[Access], Access]) -> Access:
+        return replace(self, grants=tuple(map(change, self.grants)))
+
     def with_cache(self) -> Access:
         return replace(self, grants=tuple(one.with_cache() for one in self.grants))
 
@@ -48,9 +51,9 @@ class _AccessUnion(Access):
     def may(self, path: str, op: Op) -> bool:
         return any(one.may(path, op) for one in self.grants)
 
-    def history_includes(self, path: TreePath, until_ms: int) -> bool:
+    def history_includes(self, path: TreePath, until_ms: int, created: int | None = None) -> bool:
         covering = (one for one in self.grants if any(one.may(path, op) for op in Op))
-        return any(one.history_includes(path, until_ms) for one in covering)
+        return any(one.history_includes(path, until_ms, created) for one in covering)
 
     def as_of(self, when_ms: int) -> Access:
         return unite(one.as_of(when_ms) for one in self.grants)

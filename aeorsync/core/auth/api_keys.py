@@ -102,6 +102,9 @@ class BoundItem(msgspec.Struct, frozen=True, omit_defaults=True):
         bound_at: When the rule was made. 0 for a denial that was added because its item moved.
         history_since: The time before which the rule shows no past versions.
         merged: The identities of the folders that already shared its name at that time.
+        former: The earlier paths of a grant, each with the start and end of its history there.
+        is_vacated: Whether the item of an added denial was seen to leave the path.
+        is_released: Whether other folders may use the path of such a denial.
     """
 
     path: str
@@ -109,6 +112,9 @@ class BoundItem(msgspec.Struct, frozen=True, omit_defaults=True):
     bound_at: int = 0
     history_since: int = 0
     merged: tuple[int, ...] = ()
+    former: tuple[tuple[str, int, int], ...] = ()
+    is_vacated: bool = False
+    is_released: bool = False
 
 
 class KeyRule(msgspec.Struct, frozen=True):
@@ -128,6 +134,11 @@ class KeyRule(msgspec.Struct, frozen=True):
     def is_denial(self) -> bool:
         """Whether the rule allows nothing."""
         return self.permitted == NO_FLAGS
+
+    @property
+    def is_released(self) -> bool:
+        """Whether the rule is a denial that remains only for nodes that lag or are older."""
+        return self.item is not UNSET and self.item.is_released
 
 
 class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -230,11 +241,11 @@ def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Acce
     )
     bound = [(rule, rule.item) for rules in lists for rule in rules if rule.item]
     if bound:
-        grants = (item for rule, item in bound if not rule.is_denial)
+        grants = dict.fromkeys(item for rule, item in bound if not rule.is_denial)
         access = dataclasses.replace(
             access,
             shares=tuple({(TreePath(item.path), item.history_since): None for item in grants}),
-            hides_temporary_history=any(rule.is_denial for rule, _ in bound),
+            former_shares=tuple((item.path, item.former) for item in grants),
         )
     if record.user_id == ROOT:
         return access
@@ -303,9 +314,9 @@ def merge_rule_lists(lists: Iterable[tuple[KeyRule, ...]]) -> list[tuple[KeyRule
             if not rule.item or rule.item.bound_at
         )
         kept = merged.setdefault(original, rules)
-        denied = {rule.glob for rule in kept if rule.is_denial}
-        missing = (rule for rule in rules if rule.item and rule.is_denial)
-        added = [as_added_denial(rule) for rule in missing if rule.glob not in denied]
+        denied = {(rule.glob, rule.is_released) for rule in kept if rule.is_denial}
+        denials = (rule for rule in rules if rule.item and rule.is_denial)
+        added = [as_added_denial(r) for r in denials if (r.glob, r.is_released) not in denied]
         merged[original] = (*added, *kept)
     return list(merged.values())
 
@@ -318,7 +329,7 @@ def as_added_denial(rule: KeyRule) -> KeyRule:
 
 def without_items(rules: Iterable[KeyRule]) -> tuple[KeyRule, ...]:
     """Return rules as responses show them."""
-    return tuple(KeyRule(rule.glob, rule.permitted) for rule in rules)
+    return tuple(KeyRule(rule.glob, rule.permitted) for rule in rules if not rule.is_released)
 
 
 _LISTED_FORM_KEYS = frozenset({"glob", "permitted"})

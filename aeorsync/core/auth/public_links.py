@@ -55,6 +55,8 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     thing_created: int
     # See `BoundItem.merged`. Absent in the links of older nodes, which accept any merged folder.
     merged: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
+    # Hash of what the item held when it was deleted, once another item has taken its path.
+    deleted_digest: str | msgspec.UnsetType = msgspec.UNSET
     title: str
     hand_in: bool = False  # whether this is an upload link, which shows no files
     # Hash of the password (`runtime.passwords`); None if there is none.

@@ -31,6 +31,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.bindings import Bindings
+from aeorsync.storage.records.denied_past import cover_past
 from aeorsync.storage.records.json_records import RecordEditor, RecordSchema, RecordStore
 from aeorsync.storage.records.key_lookup import KeyLookup
 from aeorsync.storage.records.login_sessions import LoginSessions, is_expired
@@ -70,6 +71,7 @@ class Accounts:
         self.keys = RecordStore(repository, KEY_SCHEMA)
         self._lookup = KeyLookup.in_store(self.keys)
         self._identity_keys = given
+        self.tombstone_retention_ms = 30 * DAY_MS  # a server sets it from its settings
         self.users = Users(repository)
         self.passwords = RecordStore(repository, PASSWORD_SCHEMA)
         self.sso_links = RecordStore(repository, SSO_LINK_SCHEMA)
@@ -132,7 +134,8 @@ class Accounts:
             )
         else:
             access = api_keys.access_of(self.bindings.in_force(record), limits)
-        return access.with_private_folders(self._is_private_folder)
+        access = access.with_private_folders(self._is_private_folder)
+        return cover_past(self.keys.repository, access, self.tombstone_retention_ms)
 
     def valid_grants(self, record: KeyRecord) -> list[KeyRecord]:
         """Return the valid grants of a device, and the shares of a login. Other keys have none."""

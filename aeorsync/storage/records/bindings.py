@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import TypeVar
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from aeorsync.core import dots
@@ -18,15 +19,17 @@ from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath, ancestors, from_key, is_inside, name, to_key
 from aeorsync.core.versions import Entry
 from aeorsync.errors import CorruptError
-from aeorsync.storage.changes import crossed_writes
+from aeorsync.storage.changes import crossed_writes, file_identity
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records import bound_rules
 from aeorsync.storage.records.bound_rules import RuleList, Suspension
 from aeorsync.storage.records.json_records import RecordEditor, RecordStore
+from aeorsync.storage.records.past_items import item_at_time
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import TreeReader
+from aeorsync.storage.tree.move_records import winning_version
 from aeorsync.storage.tree.views import View
 
 R = TypeVar("R", KeyRecord, UserRecord)
@@ -98,7 +101,7 @@ class Bindings:
             if isinstance(record, KeyRecord) and (link := record.public_link):
                 path = TreePath(link.path)
                 is_taken = items.identity_at(view, path) is not None
-                if is_taken and not bound_rules.is_shared_item(link, view):
+                if is_taken and not bound_rules.is_link_served(link, view):
                     found.add(Suspension(path, "replaced"))
         return sorted(found)
 
@@ -110,7 +113,7 @@ class Bindings:
         if isinstance(record, KeyRecord) and (link := record.public_link) and link.path == path:
             if created is not None:
                 merged = bound_rules.merged_identities(draft, path, created)
-                link = replace(link, thing_created=created, merged=merged)
+                link = replace(link, thing_created=created, merged=merged, deleted_digest=UNSET)
             return record.with_public_link(link)
         return record
 
@@ -130,19 +133,51 @@ class Bindings:
             paths = set().union(*(self._dependents[key] for key in edited))
         return sum(self._store(draft, path) for path in sorted(paths))
 
-    def deny_strays(self, draft: Draft, strays: Mapping[TreePath, Collection[TreePath]]) -> None:
-        """Extend denials to the second paths of items; see `bound_rules.deny_strays`."""
-        self._deny_strays_in(self._keys.edit(draft), strays)
-        self._deny_strays_in(self._users.edit(draft), strays)
+    def guard_late_write(self, draft: Draft, path: TreePath, read_ms: int) -> None:
+        """Keep a write from the audience of items that have taken its path since it was read.
 
-    def _deny_strays_in(
-        self, records: RecordEditor[R], strays: Mapping[TreePath, Collection[TreePath]]
+        As in `crossed_writes`, they get new identities, which suspends their links and grants.
+        """
+        for at in (path, *ancestors(path)):
+            meant = item_at_time(draft.view, at, read_ms)
+            present = items.identity_at(draft, at)
+            if meant is None or present in {None, meant.created}:
+                continue
+            moved_to = items.locate(draft, meant).reference.path
+            last = winning_version(draft.view, to_key(at))
+            if moved_to == at or last is None or last.created != present:
+                continue  # nothing was archived, or this operation has brought the item
+            if at != path:
+                self.deny_strays(draft, {path: [TreePath(moved_to + path.removeprefix(at))]})
+            self._read_dependencies(draft.view)
+            if self.depends_on(to_key(at)):
+                file_identity.set_identity(draft, at, file_identity.new_identity(draft, at))
+
+    def deny_strays(
+        self,
+        draft: Draft,
+        strays: Mapping[TreePath, Collection[TreePath]],
+        *,
+        is_guess: bool = False,
+    ) -> None:
+        """Extend denials to the second paths of items; see `bound_rules.deny_strays`."""
+
+        def deny(rules: RuleList) -> RuleList:
+            return bound_rules.deny_strays(rules, strays, is_guess=is_guess)
+
+        self._change_rules(self._keys.edit(draft), deny)
+        self._change_rules(self._users.edit(draft), deny)
+
+    def _change_rules(
+        self,
+        records: RecordEditor[R],
+        change: Callable[[RuleList], RuleList],
     ) -> None:
         with suppress(CorruptError):
             for record_name in records.names():
                 if stored := records.get(record_name):
                     record = self._follow(stored, records.draft)
-                    new = _map_lists(record, lambda rules: bound_rules.deny_strays(rules, strays))
+                    new = _map_lists(record, change)
                     if new != record:
                         records.put(record_name, new)
 
@@ -192,7 +227,10 @@ class Bindings:
             after, lambda rules: bound_rules.carry_vacant_denials(rules, view, draft)
         )
         after = _map_lists(after, lambda rules: bound_rules.bind_newcomers(rules, draft, lost))
+        after = _map_lists(after, lambda rules: bound_rules.retire_denials(rules, draft))
         if isinstance(after, KeyRecord):
+            if link := after.public_link:
+                after = replace(after, public_link=bound_rules.remember_deleted(link, draft))
             for path in list(_recreated_grants(after, draft)):
                 if self._is_author(after, draft):  # nobody else's files are in there
                     after = self.resume(draft, after, path)

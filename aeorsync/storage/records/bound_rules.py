@@ -10,34 +10,44 @@ and the item. A denial needs either.
     is replaced            is suspended                  binds the new item
     left without a trace   is suspended if replaced      suspends all rules of its list
 
+A denial keeps the name that it was made for. Other names that a denied folder had are *released*
+when it moves on.
+
 Only moves are stored. A suspension follows from the tree of each node, so it ends by itself when
 the item returns, and nodes with different trees do not overwrite each other's records. Blocking.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import chain, islice
 from typing import Final, NamedTuple, TypeAlias
 
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from aeorsync.core import temporary_names
-from aeorsync.core.auth.access import MAX_RULES, subtree_rules
+from aeorsync.core.auth.access import MAX_FOLLOWED_RULES, MAX_RULES, subtree_rules
 from aeorsync.core.auth.api_keys import NO_FLAGS, BoundItem, KeyRecord, KeyRule
 from aeorsync.core.auth.devices import NO_RIGHTS
 from aeorsync.core.auth.public_links import PublicLink
-from aeorsync.core.paths import ROOT, TreePath, ancestors, to_key, to_names
-from aeorsync.core.versions import Kind
+from aeorsync.core.hashing import content_hash
+from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, name, to_key, to_names
+from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError
+from aeorsync.storage.changes.operations import list_deleted_together
+from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import kind_of, live_versions
 from aeorsync.storage.commit.replaced_versions import list_replaced_versions
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import IMPLICIT, Fate, Reference, TreeReader
+from aeorsync.storage.tree.move_records import winning_version
 from aeorsync.storage.tree.private_folders import has_private_store, is_in_private_store
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.suspensions import Reason
 
 RuleList: TypeAlias = tuple[KeyRule, ...]
+_MAX_COMPARED: Final = 1000
+_MAX_FORMER_PATHS: Final = 16
 _UNKNOWN_TIME: Final = 1
 """`BoundItem.bound_at` of the grants that older nodes made."""
 
@@ -74,7 +84,7 @@ def bind(
 
 def keep_bindings(rules: RuleList, previous: RuleList) -> RuleList:
     """Return edited rules, in which the unchanged globs still follow their items."""
-    bound = {(rule.glob, rule.is_denial): rule.item for rule in previous if rule.item}
+    bound = {(r.glob, r.is_denial): r.item for r in previous if r.item and not r.is_released}
     return tuple(
         replace(rule, item=bound.get((rule.glob, rule.is_denial), rule.item)) for rule in rules
     )
@@ -104,7 +114,8 @@ def _item_at(tree: TreeReader, item: BoundItem) -> BoundItem:
     created = items.identity_at(tree, path)
     if created is None:
         return item
-    return replace(item, created=created, merged=merged_identities(tree, path, created))
+    merged = merged_identities(tree, path, created)
+    return replace(item, created=created, merged=merged, is_vacated=False, is_released=False)
 
 
 def _globs(path: TreePath) -> list[str]:
@@ -113,6 +124,12 @@ def _globs(path: TreePath) -> list[str]:
 
 def _reference(item: BoundItem) -> Reference | None:
     return None if item.created is None else Reference(TreePath(item.path), item.created)
+
+
+def _denials(rules: RuleList) -> list[BoundItem]:
+    """Return the items of the bound denials that are not released."""
+    bound = (rule.item for rule in rules if rule.item and rule.is_denial)
+    return [item for item in dict.fromkeys(bound) if not item.is_released]
 
 
 # Following
@@ -156,12 +173,23 @@ def follow_link(record: KeyRecord, link: PublicLink, tree: TreeReader) -> KeyRec
 
 def _follow_grant(item: BoundItem, tree: TreeReader) -> BoundItem:
     reference = _reference(item)
-    location = None if reference is None else items.locate(tree, reference)
-    if location is None or location.fate is Fate.UNKNOWN or location.reference == reference:
+    if reference is None:
+        return item
+    location = items.locate(tree, reference)
+    if location.fate is Fate.UNKNOWN or location.reference == reference:
         return item
     path, created = location.reference
     since = max(item.history_since, location.arrived_ms - 1)
-    return replace(item, path=path, created=created, history_since=since)
+    former = item.former
+    departure = items.forwarding_record(tree, reference)
+    last = winning_version(tree, to_key(reference.path))
+    if departure is not None and last is not None and since > item.history_since:
+        # A restore writes its record late, when another item may already have had the path.
+        is_exact = last.created == reference.created or last.updated >= departure.updated
+        if is_exact:
+            stay = item.path, item.history_since, departure.updated
+            former = (*former, stay)[-_MAX_FORMER_PATHS:]
+    return replace(item, path=path, created=created, history_since=since, former=former)
 
 
 def _with_new_path(rule: KeyRule, old: BoundItem, new: BoundItem) -> KeyRule:
@@ -178,9 +206,11 @@ def _follow_denials(rules: RuleList, tree: TreeReader) -> RuleList:
 
     denials = dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_denial)
     obsolete = {item for item in denials if not item.bound_at and is_free_temporary(item.path)}
-    denied, added = {item.path for item in denials}, list[KeyRule]()
-    for reference in filter(None, map(_reference, denials)):
-        for path, created in items.destinations(tree, reference):
+    denied = {item.path for item in denials if not item.is_released}
+    references = dict.fromkeys(filter(None, map(_reference, denials)))
+    added = list[KeyRule]()
+    for reference in references:
+        for path, created in items.destinations(tree, reference, known=references):
             if path not in denied and not is_free_temporary(path):
                 denied.add(path)
                 added += (
@@ -191,7 +221,7 @@ def _follow_denials(rules: RuleList, tree: TreeReader) -> RuleList:
 
 def carry_vacant_denials(rules: RuleList, before: TreeReader, after: TreeReader) -> RuleList:
     """Repeat the denials whose items are deleted or yet to come in their moved directories."""
-    denials = dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_denial)
+    denials = _denials(rules)
     denied, added = {item.path for item in denials}, list[KeyRule]()
     for item in denials:
         directory = _directory_of_vacant(item, before, after)
@@ -222,15 +252,22 @@ def _directory_of_vacant(
     return None
 
 
-def deny_strays(rules: RuleList, strays: Mapping[TreePath, Collection[TreePath]]) -> RuleList:
-    """Deny each path whose item also has a denied one. ``strays`` has those other paths."""
-    denied = {TreePath(rule.item.path) for rule in rules if rule.item and rule.is_denial}
+def deny_strays(
+    rules: RuleList, strays: Mapping[TreePath, Collection[TreePath]], *, is_guess: bool = False
+) -> RuleList:
+    """Deny each path whose item also has a denied one. ``strays`` has those other paths.
+
+    For a guess, it is not enough that a directory above them is denied.
+    """
+    denied = {TreePath(item.path) for item in _denials(rules)}
     added = list[KeyRule]()
 
     def is_denied(path: TreePath) -> bool:
         return not denied.isdisjoint((path, *ancestors(path)))
 
     for stray in sorted(strays) if denied else ():
+        if is_guess and denied.isdisjoint(strays[stray]):
+            continue
         if any(map(is_denied, strays[stray])) and not is_denied(stray):
             denied.add(stray)
             added += (KeyRule(glob, NO_FLAGS, BoundItem(stray)) for glob in _globs(stray))
@@ -241,7 +278,9 @@ def bind_newcomers(rules: RuleList, tree: TreeReader, lost: Collection[BoundItem
     """Bind the rules that accept whichever item is at their path, except the ``lost`` denials."""
 
     def accepts_any_item(rule: KeyRule, item: BoundItem) -> bool:
-        return item not in lost if rule.is_denial else not item.created
+        if rule.is_denial:
+            return item not in lost and not _is_free_name(item, tree)
+        return not item.created
 
     return tuple(
         replace(rule, item=_item_at(tree, rule.item))
@@ -249,6 +288,52 @@ def bind_newcomers(rules: RuleList, tree: TreeReader, lost: Collection[BoundItem
         else rule
         for rule in rules
     )
+
+
+def retire_denials(rules: RuleList, draft: Draft) -> RuleList:
+    """Mark the added denials whose items have left. Drop those whose history has expired."""
+    stated = {name(TreePath(item.path)) for item in _denials(rules) if item.bound_at}
+    kept = []
+    for rule in rules:
+        item = rule.item
+        if not item or item.bound_at or not rule.is_denial:
+            kept.append(rule)
+        elif draft.entry(to_key(TreePath(item.path))) is not None:
+            kept.append(replace(rule, item=_retired(item, stated, draft)))
+        elif not item.is_vacated or len(rules) <= MAX_RULES:
+            kept.append(rule)
+    return tuple(kept)
+
+
+def _retired(item: BoundItem, stated_names: Collection[str], draft: Draft) -> BoundItem:
+    path = TreePath(item.path)
+    if item.is_released:
+        return _item_at(draft, item) if _is_refilled(path, draft) else item
+    reference = _reference(item)
+    if reference is None or items.identity_at(draft, path) is not None:
+        return item
+    record = items.forwarding_record(draft, reference)
+    is_folder = record is not None and not record.base
+    has_moved = is_folder and items.locate(draft, reference).reference.path != path
+    return replace(item, is_vacated=True, is_released=has_moved and name(path) not in stated_names)
+
+
+def _is_refilled(path: TreePath, draft: Draft) -> bool:
+    """Whether an operation recreates a folder with an old file, as if it had missed the move."""
+    if items.identity_at(draft.view, path) is not None:
+        return False
+    return any(map(draft.view.entry, draft.keys_inside(path)))
+
+
+def _is_free_name(item: BoundItem, tree: TreeReader) -> bool:
+    """Whether a denial is released, and its item has left the path on this node too."""
+    if not item.is_released:
+        return False
+    path = TreePath(item.path)
+    present = items.live_identities(tree.entry(to_key(path)))
+    if not present:
+        return not tree.has_inside(to_key(path))
+    return min(present) > max((item.created or IMPLICIT, *item.merged))
 
 
 # Suspending
@@ -260,6 +345,38 @@ def is_shared_item(link: PublicLink, tree: TreeReader) -> bool:
     if path == ROOT:
         return link.thing_created == IMPLICIT
     return _is_present(tree, Reference(path, link.thing_created), link.merged)
+
+
+def is_link_served(link: PublicLink, view: View) -> bool:
+    """Whether a link's path has the shared item, or exactly what was deleted with that item."""
+    if is_shared_item(link, view):
+        return True
+    if not link.deleted_digest:
+        return False
+    path = TreePath(link.path)
+    paths = chain([path], (from_key(key) for key, _ in view.walk(path)))
+    contents = ((at, visible.winner) for at in paths if (visible := view.visible_at(at)))
+    return _digest_of(contents) == link.deleted_digest
+
+
+def remember_deleted(link: PublicLink, draft: Draft) -> PublicLink:
+    """Record what a link served last, if an operation takes the path of its deleted item."""
+    path = TreePath(link.path)
+    last = winning_version(draft.view, to_key(path))
+    if link.hand_in or last is None or not last.deleted or last.created != link.thing_created:
+        return link
+    if items.identity_at(draft, path) in {None, link.thing_created}:
+        return link
+    return replace(link, deleted_digest=_digest_of(list_deleted_together(draft.view, path)))
+
+
+def _digest_of(contents: Iterable[tuple[TreePath, Version]]) -> str:
+    """Return a hash of paths and their contents; empty if there are none, or too many."""
+    rows = [
+        to_key(path) + b"/" + version.content.hash
+        for path, version in islice(contents, _MAX_COMPARED + 1)
+    ]
+    return content_hash(b"".join(rows)).hex() if 0 < len(rows) <= _MAX_COMPARED else ""
 
 
 def _is_present(tree: TreeReader, reference: Reference, merged: Sequence[int] | UnsetType) -> bool:
@@ -294,8 +411,7 @@ def _is_replaced(item: BoundItem, view: View) -> bool:
 
 def lost_denials(rules: RuleList, view: View) -> set[BoundItem]:
     """Return the bound denials whose items may be anywhere, for another took their place."""
-    denials = {rule.item for rule in rules if rule.item and rule.is_denial}
-    return {item for item in denials if _is_lost(item, view)}
+    return {item for item in _denials(rules) if _is_lost(item, view)}
 
 
 def _is_lost(item: BoundItem, view: View) -> bool:
@@ -318,7 +434,7 @@ def find_suspensions(rules: RuleList, view: View) -> Iterator[Suspension]:
         yield Suspension(TreePath(item.path), "replaced")
     for item in lost_denials(rules, view):
         yield Suspension(TreePath(item.path), "denied_item_lost")
-    if len(rules) > MAX_RULES and rules[0].item:
+    if len(rules) > MAX_FOLLOWED_RULES and rules[0].item:
         yield Suspension(TreePath(rules[0].item.path), "too_many_rules")
 
 
@@ -326,9 +442,10 @@ def without_suspended(rules: RuleList, view: View) -> RuleList:
     """Return the followed rules that are in force."""
     if not any(rule.item for rule in rules):
         return rules
-    if len(rules) > MAX_RULES or lost_denials(rules, view):
+    if len(rules) > MAX_FOLLOWED_RULES or lost_denials(rules, view):
         return NO_RIGHTS
     replaced = replaced_grants(rules, view)
+    rules = tuple(rule for rule in rules if not (rule.item and _is_free_name(rule.item, view)))
     kept = tuple(rule for rule in rules if rule.is_denial or rule.item not in replaced)
     return kept or NO_RIGHTS  # an empty list would allow everything
 
@@ -349,7 +466,7 @@ def resume(rules: RuleList, path: TreePath, tree: TreeReader) -> RuleList:
     def is_unused(item: BoundItem) -> bool:
         return not item.bound_at and items.identity_at(tree, TreePath(item.path)) is None
 
-    if len(rules) > MAX_RULES:
+    if len(rules) > MAX_FOLLOWED_RULES:
         kept = (rule for rule in rules if not (rule.item and is_unused(rule.item)))
         return tuple(
             replace(rule, item=rebound(rule.item)) if rule.item and rule.is_denial else rule

@@ -203,7 +203,7 @@ def _change_share(old: KeyRecord, new: KeyRecord) -> KeyRecord:
     before, after, rules = old.rules[0].item, new.rules[0].item, new.rules
     if before and after and before.created == after.created:
         since_ms = min(before.history_since, after.history_since)
-        item = replace(after, history_since=since_ms)
+        item = replace(after, history_since=since_ms, former=before.former)
         rules = tuple(replace(rule, item=item) if rule.item else rule for rule in rules)
     return replace(new, key_id=old.key_id, created_at=old.created_at, rules=rules)
 

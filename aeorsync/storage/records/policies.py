@@ -9,7 +9,8 @@ concurrently, the last write wins as a whole on every node. A change also wins o
 unreadable record is reported, and its previous value applies until this process exits. If the
 previous value is unknown, replaced versions do not expire.
 
-When a folder moves, its policy is copied to the new path, and stays at the old one.
+When a folder moves, its policy is copied to the new path. The old path loses the fields that
+discard versions. It keeps the others, because the folder's history is still stored there.
 """
 
 from collections.abc import Collection
@@ -23,7 +24,7 @@ import msgspec
 from aeorsync.core.equivalent_paths import split_store_path, unicode_forms, unicode_spellings
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import VisibleVersions
-from aeorsync.core.paths import ROOT, SYSTEM, TreePath, ancestors, join, name
+from aeorsync.core.paths import ROOT, SYSTEM, TreePath, ancestors, join, name, parent
 from aeorsync.core.policies import (
     Copies,
     PathPolicy,
@@ -75,7 +76,8 @@ class _PolicyRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 class Policies:
     """The policies of all folders. Blocking and thread-safe."""
 
-    def __init__(self, repository: PlainRepository) -> None:
+    def __init__(self, repository: PlainRepository, keep_versions_s: int = 0) -> None:
+        self._keep_versions_s = keep_versions_s  # where no policy sets it
         self._repository = repository
         self._last: dict[str, Policy] = {}
         # Names of the records that were unreadable at the last read.
@@ -83,7 +85,7 @@ class Policies:
         self._table = RecordCache(
             repository, POLICIES, self._read_all, PolicyTable(), private_folders=True
         )
-        repository.add_closing_step(self._copy_to_moved_folders)
+        repository.add_closing_step(self._follow_moves)
 
     @property
     def table(self) -> PolicyTable:
@@ -166,22 +168,47 @@ class Policies:
                 writers = tuple(sorted({*(policy.writers or ()), node_id}))
                 self._put(draft, msgspec.structs.replace(policy, writers=writers))
 
-    def _copy_to_moved_folders(self, draft: Draft) -> None:
-        """Give the folders that an operation has moved their policies at their new paths too."""
+    def _follow_moves(self, draft: Draft) -> None:
+        """Give the folders that an operation has moved their policies at their new paths."""
         if not draft.leading_tombstones:
             return
-        policies = dict(self.table.configured)
-        for policy in self.table.configured.values():
-            created = items.identity_at(draft.view, policy.folder)
-            if created is None or len(policies) >= MAX_POLICIES:
+        before = self.table.configured
+        policies = dict(before)
+        moved: dict[TreePath, Policy] = {}
+        for folder, policy in before.items():
+            created = items.identity_at(draft.view, folder)
+            if created is None:
                 continue
-            folder = items.locate(draft, Reference(policy.folder, created)).reference.path
-            if folder not in policies:
-                with suppress(BadRequestError):  # not every name can have a policy
-                    copy = msgspec.structs.replace(policy, folder=parse_folder(folder))
-                    check_writer_policies(_build_table(draft.view, [*policies.values(), copy]))
-                    self._put(draft, copy)
-                    policies[folder] = copy
+            target = items.locate(draft, Reference(folder, created)).reference.path
+            if target != folder:
+                moved[target] = policy
+                policies[folder] = self._left_behind(policy)
+                if policies[folder] == Policy(folder=folder):
+                    del policies[folder]
+        for target, policy in moved.items():
+            if target not in policies and len(policies) >= MAX_POLICIES:
+                continue
+            with suppress(BadRequestError):  # not every name can have a policy
+                there = policies.get(target) or Policy(folder=parse_folder(target))
+                copy = msgspec.structs.replace(policy, **msgspec.to_builtins(there))
+                check_writer_policies(_build_table(draft.view, [*policies.values(), copy]))
+                policies[target] = copy
+        for folder in sorted(before.keys() - policies.keys()):
+            delete_record(draft, _policy_record_path(folder))
+        for folder, policy in policies.items():
+            if policy != before.get(folder):
+                self._put(draft, policy)
+
+    def _left_behind(self, policy: Policy) -> Policy:
+        """Return a policy without the fields that would discard versions of the next folder."""
+        if policy.conflicts == "newest":
+            policy = msgspec.structs.replace(policy, conflicts=None)
+        inherited_s = self.at(parent(policy.folder)).keep_versions
+        if inherited_s is None:
+            inherited_s = self._keep_versions_s
+        if policy.keep_versions is not None and policy.keep_versions < inherited_s:
+            policy = msgspec.structs.replace(policy, keep_versions=None)
+        return policy
 
     def _put(self, draft: Draft, policy: Policy) -> None:
         fields = msgspec.structs.asdict(policy)

@@ -10,7 +10,7 @@ a deletion. Two more fields are used. ``base`` is the content hash of a moved fi
 marks a *copy*: the content went to the target, but the item did not. Only denials follow a copy.
 """
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from enum import Enum, auto
 from typing import Final, NamedTuple, Protocol
 
@@ -96,13 +96,14 @@ def locate(tree: TreeReader, reference: Reference) -> Location:
     """Follow the moves of an item.
 
     An item in a trash directory, and a file under a temporary name, count as deleted at their last
-    ordinary path until they return to it.
+    ordinary path until they return to it, or leave the trash.
     """
     location, current, visited = Location(reference, Fate.UNKNOWN), reference, {reference}
     is_set_aside = False
     while (hop := _next_hop(tree, current)) is not None and hop.target not in visited:
         if is_set_aside:
-            is_set_aside = hop.target.path != location.reference.path
+            is_back = hop.target.path == location.reference.path
+            is_set_aside = not (is_back or _leaves_trash(current.path, hop.target.path))
         else:
             is_set_aside = _sets_aside(current.path, hop)
         current = hop.target
@@ -122,8 +123,13 @@ def moved_path(tree: TreeReader, reference: Reference) -> TreePath:
     return locate(tree, _target_of(record)).reference.path
 
 
-def destinations(tree: TreeReader, reference: Reference) -> Iterator[Reference]:
-    """Yield every reference to which an item or its content was moved, by any node."""
+def destinations(
+    tree: TreeReader, reference: Reference, known: Container[Reference] = ()
+) -> Iterator[Reference]:
+    """Yield every reference to which an item or its content was moved, by any node.
+
+    The ``known`` references are neither yielded nor followed.
+    """
     waiting, visited = [reference], {reference}
     while waiting:
         source = waiting.pop()
@@ -133,7 +139,7 @@ def destinations(tree: TreeReader, reference: Reference) -> Iterator[Reference]:
         if not targets and (hop := _next_hop(tree, source)):
             targets = [hop.target]
         for target in targets:
-            if target.path.startswith("/") and target not in visited:
+            if target.path.startswith("/") and target not in visited and target not in known:
                 visited.add(target)
                 waiting.append(target)
                 yield target
@@ -174,6 +180,13 @@ def _sets_aside(source: TreePath, hop: _Hop) -> bool:
     if hop.is_file and temporary_names.is_move_to_temporary(source, target):
         return True
     return temporary_names.is_in_trash(target) and not temporary_names.is_in_trash(source)
+
+
+def _leaves_trash(source: TreePath, target: TreePath) -> bool:
+    """Whether a move takes an item out of a trash directory. A save's backup stays aside."""
+    if temporary_names.is_temporary(source) or temporary_names.is_in_trash(target):
+        return False
+    return temporary_names.is_in_trash(source)
 
 
 def _fate(tree: TreeReader, reference: Reference) -> Fate:

@@ -4,51 +4,22 @@ from typing import Any
 
 import pytest
 
+from aeorsync.storage.records import bound_rules
 from aeorsync.storage.records.accounts import KEY_SCHEMA
 from aeorsync.storage.records.json_records import RecordStore
+from tests.support.api.bindings import (
+    NONE,
+    READ,
+    WRITE,
+    Holder,
+    delete,
+    expire_tombstones,
+    move,
+    now,
+    put,
+    suspensions,
+)
 from tests.support.api.nodes import NodeClient
-
-NONE, READ, WRITE = "--------", "-r--l---", "crudl---"
-
-
-class Holder:
-    """A key with rules for whole subtrees, of which some follow their items."""
-
-    def __init__(self, call: NodeClient, rules: dict[str, str], follow: list[str]) -> None:
-        pairs = [{path + end: flags} for path, flags in rules.items() for end in ("", "/**")]
-        made = call.json("POST", "/auth/keys", json={"rules": pairs, "follow": follow})
-        self.call, self.id = call, made["key_id"]
-        self.headers = {"authorization": f"Bearer {made['key']}"}
-
-    def read(self, path: str, **params: Any) -> str | None:
-        reply = self.call("GET", f"/files{path}", headers=self.headers, params=params)
-        assert reply.status_code in {200, 404}
-        return reply.text if reply.status_code == 200 else None
-
-
-def put(call: NodeClient, *paths: str, text: str = "") -> None:
-    for path in paths:
-        call.json("PUT", f"/files{path}", content=text or path)
-
-
-def move(call: NodeClient, path: str, to: str) -> None:
-    call.json("PATCH", f"/files{path}", json={"to": to, "replace": True})
-
-
-def delete(call: NodeClient, path: str) -> None:
-    call.json("DELETE", f"/files{path}", params={"recursive": "true"})
-
-
-def suspensions(call: NodeClient, **fields: Any) -> list[tuple[str, str]]:
-    listed = call.json("GET", "/auth/suspensions", **fields)["suspensions"]
-    return [(item["path"], item["reason"]) for item in listed]
-
-
-def now(call: NodeClient) -> int:
-    call.here.wait(2000)
-    moment = call.repository.now_ms()
-    call.here.wait(2000)
-    return moment
 
 
 def test_a_grant_follows_its_folder_and_a_path_rule_does_not(call):
@@ -159,7 +130,10 @@ def test_a_denied_file_survives_any_number_of_saves_through_temporary_names(call
     assert (eve.read("/docs/open"), suspensions(call)) == ("/docs/open", [])
 
 
-def test_too_many_renames_of_a_denied_folder_suspend_the_key_until_it_is_resumed(call):
+def test_too_many_renames_of_a_denied_folder_suspend_the_key_until_it_is_resumed(
+    call, monkeypatch
+):
+    monkeypatch.setattr(bound_rules, "MAX_FOLLOWED_RULES", 100)
     put(call, "/docs/hr0/pay", "/docs/open")
     eve = Holder(call, {"/docs/hr0": NONE, "/docs": READ}, ["/docs/hr0"])
     for number in range(50):
@@ -168,6 +142,59 @@ def test_too_many_renames_of_a_denied_folder_suspend_the_key_until_it_is_resumed
     assert suspensions(call) == [("/docs/hr50", "too_many_rules")]
     call.json("POST", "/auth/suspensions/resume", json={"id": eve.id, "path": "/docs/hr50"})
     assert (eve.read("/docs/open"), eve.read("/docs/hr50/pay")) == ("/docs/open", None)
+
+
+@pytest.mark.parametrize("keeps_logs", [True, False])
+def test_rotating_a_denied_log_does_not_end_the_access(call, keeps_logs):
+    put(call, "/docs/log", "/docs/open")
+    eve = Holder(call, {"/docs/log": NONE, "/docs": READ}, ["/docs/log"])
+    for number in range(55):
+        move(call, "/docs/log", f"/docs/log-{number}")
+        put(call, "/docs/log")
+        if not keeps_logs:
+            delete(call, f"/docs/log-{number}")
+            expire_tombstones(call)
+    listed = eve.read("/docs/")
+    assert ("/docs/open" in listed, "/docs/log" in listed, suspensions(call)) == (True, False, [])
+    assert keeps_logs or len(RecordStore(call.repository, KEY_SCHEMA).get(eve.id).rules) <= 100
+
+
+@pytest.fixture
+def twice_renamed(call: NodeClient) -> Holder:
+    """A key that is denied /docs/hr, which became /docs/misc and then /docs/staff."""
+    put(call, "/docs/hr/pay", "/docs/hr/bonus")
+    eve = Holder(call, {"/docs/hr": NONE, "/docs": WRITE}, ["/docs/hr"])
+    move(call, "/docs/hr", "/docs/misc")
+    delete(call, "/docs/misc/bonus")
+    move(call, "/docs/misc", "/docs/staff")
+    now(call)
+    return eve
+
+
+def test_a_name_that_a_denied_folder_once_had_is_free_without_its_past(call, twice_renamed):
+    eve = twice_renamed
+    call.json("PUT", "/files/docs/misc/menu", content="soup", headers=eve.headers)
+    assert call.json("GET", "/files/deleted?path=/docs", headers=eve.headers)["items"] == []
+    assert "/docs/misc" not in call("GET", "/auth/keys").text
+    expire_tombstones(call)
+    move(call, "/docs/misc", "/docs/canteen")
+    assert (eve.read("/docs/canteen/menu"), eve.read("/docs/staff/pay")) == ("soup", None)
+    move(call, "/docs/staff", "/docs/misc")
+    assert (eve.read("/docs/misc/pay"), suspensions(call)) == (None, [])
+
+
+def test_a_writer_that_missed_the_rename_of_a_denied_folder_shows_nothing(call, twice_renamed):
+    put(call, "/docs/misc/pay")
+    assert twice_renamed.read("/docs/misc/pay") is None
+
+
+def test_a_denial_keeps_its_own_name_in_a_renamed_parent(call):
+    put(call, "/docs/team/hr/pay")
+    eve = Holder(call, {"/docs/team/hr": NONE, "/docs": READ}, ["/docs/team/hr"])
+    move(call, "/docs/team", "/docs/crew")
+    move(call, "/docs/crew/hr", "/docs/2025")
+    put(call, "/docs/crew/hr/next")
+    assert eve.read("/docs/crew/hr/next") is None
 
 
 def test_an_exception_inside_a_shared_folder_moves_with_it(call):
@@ -285,6 +312,18 @@ def test_a_policy_is_copied_to_the_new_path_of_its_folder(call):
     assert (
         policies.at("/home/notes/x").conflicts == policies.at("/docs/notes/x").conflicts == "merge"
     )
+
+
+@pytest.mark.parametrize("zones", [(), ("attic",)])
+def test_a_policy_that_discards_versions_leaves_the_old_name_and_returns(call, zones):
+    put(call, "/logs/today")
+    policies = call.repository.policies
+    fields = {"conflicts": "newest", "keep_versions": 0, "zones": zones or None}
+    policies.update("/logs", fields).result()
+    for old, new in (("/logs", "/old"), ("/old", "/logs")):
+        move(call, old, new)
+        effective = [(p.conflicts, p.keep_versions, p.zones) for p in map(policies.at, (old, new))]
+        assert effective == [("keep", None, zones), ("newest", 0, zones)]
 
 
 @pytest.mark.parametrize("may_see", ["/from", "/to"])

@@ -48,7 +48,7 @@ def send_save_steps(dav: Dav, steps: Sequence[Step], **fields: str) -> None:
     for method, path, *rest in steps:
         extra = {"body": rest[0]} if method == "PUT" else {"destination": rest[0]} if rest else {}
         reply = dav(method, path, **extra, **fields)
-        if (method, path, reply.status_code) == (*DELETE, 403):
+        if (method, path.removeprefix("/client"), reply.status_code) == (*DELETE, 403):
             reply = dav(method, path, **fields)
         assert reply.is_success, f"{method} {path}: {reply.text}"
 
@@ -376,3 +376,49 @@ def test_reads_leave_the_reserve_of_a_full_disk_alone_and_still_count(
     assert call.repository.head == before
     send_save_steps(dav, [WRITE])
     assert conflict_contents(call) == [b"bob", b"ada"]
+
+
+def archive_and_share_next(call: NodeClient, dav: Dav, created: str, shared: str) -> str:
+    """Archive /client after a read of /client/doc. Return a link into the next /client."""
+    put(call, "/client/doc", b"miller")
+    dav("GET", "/client/doc")
+    call.here.wait(5000)
+    call.json("PATCH", "/files/client", json={"to": "/archive"})
+    call.here.wait(5000)
+    put(call, created, b"novak")
+    call.here.wait(5000)
+    return call.json("POST", "/auth/keys", json={"public_link": {"path": shared}})["url"]
+
+
+def in_client_folder(steps: Sequence[Step]) -> list[Step]:
+    return [tuple(f"/client{s}" if s.startswith("/") else s for s in step) for step in steps]
+
+
+@pytest.mark.parametrize(
+    ("save", "created", "shared"),
+    [
+        *((save, "/client/doc", at) for save in SAVES for at in ("/client", "/client/doc")),
+        *((save, "/client/other", "/client") for save in ("in place", "moved over")),
+    ],
+)
+def test_a_save_of_an_archived_file_is_kept_but_not_served_by_the_next_link(
+    call: NodeClient, dav: Dav, save: str, created: str, shared: str
+) -> None:
+    url = archive_and_share_next(call, dav, created, shared)
+    send_save_steps(dav, in_client_folder(SAVES[save]))
+    kept = [b"bob", b"novak"] if created == "/client/doc" else [b"bob"]
+    assert conflict_contents(call, "/client/doc") == kept
+    assert call.status("GET", url, token="") == 404
+    if shared == "/client":
+        [suspension] = call.json("GET", "/auth/suspensions")["suspensions"]
+        assert suspension["path"] == shared
+
+
+@each_save
+def test_a_save_of_a_file_that_was_read_after_an_archiving_keeps_the_link(
+    call: NodeClient, dav: Dav, steps: Sequence[Step]
+) -> None:
+    url = archive_and_share_next(call, dav, "/client/doc", "/client")
+    dav("GET", "/client/doc")
+    send_save_steps(dav, in_client_folder(steps))
+    assert call("GET", f"{url}/doc?download=1", token="").content == b"bob"

@@ -99,3 +99,33 @@ def test_a_save_by_temporary_file_keeps_the_permission_bits(call: NodeClient, ro
     put(call, "/run.tmp", b"new")
     move(call, route, "/run.tmp", "/run")
     assert call("HEAD", "/files/run").headers["x-aeorsync-mode"] == "700"
+
+
+def test_a_link_follows_its_file_out_of_the_trash(call: NodeClient, share: CreateLink) -> None:
+    put(call, "/d/menu", b"soup")
+    url = share("/d/menu")["url"]
+    move(call, "api", "/d/menu", "/.trash/menu")
+    move(call, "api", "/.trash/menu", "/menu")
+    assert request_as_visitor(call, url).content == b"soup"
+
+
+@pytest.mark.parametrize(("shared", "changed"), [("/d/a", "/d/a"), ("/d", "/d/a"), ("/d", "/d/c")])
+def test_a_link_serves_its_deleted_contents_if_they_return_and_nothing_else(
+    call: NodeClient, share: CreateLink, shared: str, changed: str
+) -> None:
+    def check_out() -> None:
+        put(call, "/d/a", b"a")
+        put(call, "/d/sub/b", b"b")
+
+    def state() -> tuple[int, int]:
+        suspensions = call.json("GET", "/auth/suspensions")["suspensions"]
+        return request_as_visitor(call, url).status_code, len(suspensions)
+
+    check_out()
+    url = share(shared)["url"]
+    for _ in range(2):
+        call.json("DELETE", "/files/d?recursive=true")
+        check_out()
+        assert state() == (200, 0)
+    put(call, changed, b"private")
+    assert state() == (404, 1)
