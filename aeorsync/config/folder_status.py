@@ -57,6 +57,7 @@ _CAUSE_CODES_AND_ADVICE: Final[dict[str, tuple[Exit, str]]] = {
     Cause.REFUSED.value: (Exit.NODE_REFUSED, "the key works again, or you log in with another"),
     Cause.OTHER_CLUSTER.value: (Exit.FOLDER_GONE, "the right cluster responds again"),
     Cause.FOLDER.value: (Exit.FOLDER_GONE, "the folder is back"),
+    Cause.MOVED.value: (Exit.FOLDER_GONE, "that is resolved"),
     Cause.PRIVATE.value: (Exit.FOLDER_GONE, "that is resolved"),
     Cause.BUSY.value: (Exit.DATA_LOCKED, "the other process has finished"),
     Cause.DISK.value: (Exit.PROBLEMS, "the disk or the system allows it again"),

@@ -12,6 +12,7 @@
     max_delete = "50%"        # or a number of files
     delete_local = true       # apply remote deletions locally
     delete_remote = true      # apply local deletions on the server
+    keep_path = true          # stay on the remote path if its folder is moved away
     private = true            # encrypted; only a private folder may be nested in another folder
     consistency = "quorum"    # nodes that must store each upload; default: the server's setting
 
@@ -74,6 +75,7 @@ KEY_TYPES: Final[Mapping[str, type]] = {
     "delete_remote": bool,
     "consistency": str,
     "private": bool,
+    "keep_path": bool,
 }
 _TYPE_NAMES: Final[Mapping[type, str]] = {
     str: "a string",
@@ -107,10 +109,15 @@ class SyncFolder(msgspec.Struct, frozen=True):
     # How many nodes must store each upload. None uses the server's setting.
     consistency: Level | None = None
     private: bool = False  # must be private, and is created as such if missing
+    keep_path: bool = False  # whether to stay on the remote path if its folder is moved away
 
     def is_private_in(self, outer: "SyncFolder") -> bool:
         """Whether this is a private folder inside another local folder."""
         return self.private and outer.local in self.local.parents
+
+    def at_path(self, path: str) -> "SyncFolder":
+        """Return the folder with another path on the same server."""
+        return replace(self, remote=RemoteLocation(self.remote.url, parse(path)))
 
     def options(self, limit: DeleteLimit, *, dry_run: bool = False) -> Options:
         """Return the options for a pass, with ``limit`` in place of `max_delete`."""
@@ -121,6 +128,8 @@ class SyncFolder(msgspec.Struct, frozen=True):
             delete_local=self.delete_local,
             delete_remote=self.delete_remote,
             max_delete=limit,
+            configured_path=self.remote.path,
+            keep_path=self.keep_path,
             dry_run=dry_run,
         )
 
@@ -197,6 +206,13 @@ def set_profile(file: Path, local: Path, name: str) -> None:
     for number, one in enumerate(load_if_exists(file)):
         if one.local == local:
             _write_table(file, number, {"profile": name})
+
+
+def set_remote_path(file: Path, folder: SyncFolder, path: str) -> None:
+    """Replace the server path of a listed folder, unless its table has changed."""
+    for number, listed in enumerate(load_if_exists(file)):
+        if listed == folder:
+            _write_table(file, number, _table_values(folder.at_path(path), ["remote"]))
 
 
 def rename_profile(file: Path, url: str | None, old: str, new: str) -> None:
@@ -376,6 +392,7 @@ def _folder_from_table(table: Mapping[str, object], origin: str) -> SyncFolder:
         delete_local=table.get("delete_local", True) is True,
         delete_remote=table.get("delete_remote", True) is True,
         private=table.get("private") is True,
+        keep_path=table.get("keep_path") is True,
         consistency=(
             values.parse_consistency(text("consistency", "")) if "consistency" in table else None
         ),

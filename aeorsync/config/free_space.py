@@ -48,7 +48,7 @@ async def free_space(folder: SyncFolder, *, dry_run: bool = False) -> FreedSpace
         ledger = stack.enter_context(await blocking.run(Ledger, record.ledger, read_only=dry_run))
         server = await blocking.run(_open_server, folder, record, ledger, client)
         root = stack.enter_context(await blocking.run(_open_root, folder, ledger))
-        scope = RemoteScope.from_path(folder.remote.path)
+        scope = RemoteScope.from_path(ledger.journal.moved_to or folder.remote.path)
         options = folder.options(folder.max_delete, dry_run=dry_run)
         return await SpaceFreer(root, ledger, server, scope, options, inner_folders).run()
 
@@ -69,8 +69,8 @@ def _find_record(folder: SyncFolder) -> tuple[FolderRecord, set[str]]:
             inner.add(there.relative_to(here).as_posix())
         elif here == there or (there in here.parents and not stored.is_private):
             raise ConflictError(
-                f"these files are also synced with {status.url}{status.path}, and would be "
-                "deleted there. Nothing was removed"
+                f"these files are also synced with {status.url}{status.current_path}, and would "
+                "be deleted there. Nothing was removed"
             )
     return record, inner
 

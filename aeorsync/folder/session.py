@@ -52,6 +52,7 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, Server
+from aeorsync.folder.moves import synced_path
 from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.saves.bases import SaveBases
@@ -75,6 +76,7 @@ LARGE_PASS_PATHS: Final = 500
 REMOTE_RECHECK_S: Final = 10.0
 """After a large transfer, a single run reads the remote changes again if they are this old."""
 _HELD_RECHECK_S: Final = 60.0
+_REFILL_POLL_S: Final = 3.0
 _RETRY_DELAY_S: Final = 0.05
 _GENERATION_INTERVAL_S: Final = 60.0
 """The minimum interval between increments of the generation, except on closing."""
@@ -102,7 +104,7 @@ class Status(msgspec.Struct, frozen=True):
         last_pass: End of the last full pass that reached the server, in milliseconds since the
             Unix epoch, or 0 if there was none.
         moved_to: The server's path of the folder, if it was moved away from the configured one.
-        deselected: The later paths of deselected directories, each with its pattern.
+        deselected: The current paths of moved deselected directories, each with its pattern.
     """
 
     conflicts: tuple[Conflicted, ...] = ()
@@ -234,6 +236,7 @@ class FolderSync:
                 listen_to_folder(watch, pair.root, pair.ledger, triggers),
                 listen_to_current_path(pair, triggers),
                 self._rescan_after_releases(triggers),
+                self._rescan_after_refill(triggers),
                 poll_confirmations(pair, triggers),
                 self._sync_continuously(triggers, meter, retry or Retry(report)),
             )
@@ -249,7 +252,7 @@ class FolderSync:
             copies: dict[str, list[str]] = {path: [] for path in ledger.journal.conflicts.all()}
             for path, copy in sorted(ledger.conflict_copies().items()):
                 copies.setdefault(copy.path, []).append(path)
-            withheld = ledger.journal.withheld
+            withheld = {*ledger.journal.withheld.all(), *ledger.journal.exposing_moves.all()}
             waiting = ledger.journal.pending_count  # older releases do not record it
             return Status(
                 tuple(
@@ -402,6 +405,15 @@ class FolderSync:
             await self._wait_for_release()
             triggers.add_local(None)
 
+    async def _rescan_after_refill(self, triggers: "PassTriggers") -> None:
+        """Request a pass if a former path is refilled. The events cover only the current one."""
+        pair = self._open_pair
+        while True:
+            await asyncio.sleep(_REFILL_POLL_S)
+            with suppress(AeorError):  # a pass reports it
+                if await synced_path.find_refilled(pair):
+                    triggers.add_local(None)
+
     async def _wait_for_release(self) -> None:
         """Wait until the user releases deletions or withheld paths (``sync release``)."""
         ledger = self._open_pair.ledger
@@ -427,6 +439,7 @@ class FolderSync:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
         async with nullcontext() if self._on_demand is None else self._on_demand.pass_lock:
+            await synced_path.settle(self._open_pair, report)
             return await SyncPass(
                 self._open_pair, scan_scope, report, run.stats, run.urgent_changes
             ).run()
@@ -558,6 +571,10 @@ class FolderSync:
             tag = ledger.journal.tag = content_hash(name.encode()).hex()[:8]
         chunking = PLAIN if self._private is None else self._private.key
         root = SafeRoot(folder, tag, identity.stored_id(ledger), chunking)
+        has_moved = self.options.configured_path not in {None, self.remote_path}
+        if has_moved and ledger.journal.moved_to is None:
+            ledger.mark_moved()
+            ledger.journal.moved_to = self.remote_path
         scope = RemoteScope.from_path(ledger.journal.moved_to or self.remote_path)
         transfers = TransferManager(self._clock, self._max_rate)
         # A dry run writes nothing, not even the file that is used to read the disk's clock.

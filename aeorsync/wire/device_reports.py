@@ -62,6 +62,7 @@ class Cause(StrEnum):
     SERVER = "server"
     REFUSED = "refused"
     FOLDER = "folder"
+    MOVED = "moved"
     PRIVATE = "private"
     DISK = "disk"
     DAMAGED = "damaged"

@@ -119,7 +119,7 @@ def _find_or_create_record(
     synced = [(record, note) for record, note in known if record.ledger.exists()]
     own = [(record, note) for record, note in synced if note.local == str(local)]
     for record, note in own:
-        if note.path == where.path and is_same_server(note):
+        if note.current_path == where.path and is_same_server(note):
             if record.is_running and not note.is_private:
                 text = f"a process is syncing {local}; nothing was changed. Stop it first"
                 raise CommandError(escape_unprintable(text), Exit.DATA_LOCKED)
@@ -130,7 +130,7 @@ def _find_or_create_record(
                 )
             return record
     for _, note in own:
-        text = f"{local} is synced with {note.url}{note.path}, not with {where.path}"
+        text = f"{local} is synced with {note.url}{note.current_path}, not with {where.path}"
         raise CommandError(escape_unprintable(f"{text}; nothing was changed"), Exit.USAGE)
     return registry.new_record(local, cluster or where.node.url, where.path)
 

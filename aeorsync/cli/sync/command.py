@@ -7,6 +7,7 @@
     aeorsync sync resume [LOCAL]                            ends a pause
     aeorsync sync release LOCAL [--delete-local|-remote]    allows deletions that are held
     aeorsync sync release --withheld PATH                   allows uploads that are withheld
+    aeorsync sync release LOCAL --keep-path|--follow-path   chooses a path after a move
     aeorsync sync forget LOCAL                              ends the sync of a folder
 
 This module defines the arguments and the help. `cli.sync.runner` implements the command.
@@ -133,6 +134,13 @@ def sync(  # noqa: PLR0913  # one parameter a flag
             help="Delete remote files that were deleted locally.",
         ),
     ] = None,
+    keep_path: Annotated[
+        bool | None,
+        typer.Option(
+            "--keep-path/--follow-path",
+            help="Stay on the remote path if its folder is moved away.",
+        ),
+    ] = None,
     consistency: Annotated[
         str | None,
         typer.Option(
@@ -153,7 +161,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     ] = None,
     withheld: Annotated[
         bool,
-        typer.Option("--withheld", help="With release: upload files that used to be ignored."),
+        typer.Option("--withheld", help="With release: upload files that are withheld."),
     ] = False,
     config: Annotated[
         str | None,
@@ -185,8 +193,11 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     --max-delete. Add --delete-local or --delete-remote to choose the side. In a private folder, it
     first replaces files that a node has forged.
 
-    aeorsync sync release --withheld PATH allows the upload of files at or below PATH that were
-    ignored until someone else removed their rule.
+    aeorsync sync release --withheld PATH allows the upload of files at or below PATH that someone
+    else would have exposed, by removing their ignore rule or by moving a folder.
+
+    aeorsync sync release LOCAL with --keep-path or --follow-path decides where syncing continues
+    if the remote folder was moved and a new one has taken its name.
 
     aeorsync sync forget LOCAL removes a folder's sync state. Its files are kept.
     """
@@ -200,10 +211,11 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         consistency=consistency,
         profile=profile,
         private=private,
+        keep_path=keep_path,
     )
     is_subcommand = not all_ and _names_subcommand(local, remote)
-    sides = FolderFlags(delete_local=delete_local or None, delete_remote=delete_remote or None)
-    if is_subcommand and flags != (sides if local == _RELEASE and not withheld else FolderFlags()):
+    is_release = local == _RELEASE and not withheld
+    if is_subcommand and flags != FolderFlags() and not (is_release and _is_decision(flags)):
         if not Path(str(local)).is_dir():
             text = f"aeorsync sync {local} takes no folder options; nothing was done"
             raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
@@ -242,12 +254,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
 
         raise typer.Exit(forget_folder(remote, as_json=as_json))
     if is_subcommand:
-        from aeorsync.cli.sync.records import release_held_changes  # noqa: PLC0415  # opens a ledger
-
-        chosen = {Side.LOCAL: delete_local, Side.REMOTE: delete_remote}
-        raise typer.Exit(
-            release_held_changes(remote, [one for one in Side if chosen[one]], as_json=as_json)
-        )
+        raise typer.Exit(_release(remote, flags, as_json=as_json))
     with loading_modules():
         from aeorsync.cli.sync.runner import SyncOptions, run  # noqa: PLC0415  # loads HTTP
 
@@ -263,6 +270,24 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         bandwidth_limit=None if limit is None else table.parse_limit(limit),
     )
     raise typer.Exit(run(settings.folders, sync_options, settings.bandwidth_limit))
+
+
+def _is_decision(flags: "FolderFlags") -> bool:
+    """Whether the flags only choose the sides of held deletions, or only a path."""
+    sides = FolderFlags(
+        delete_local=flags.delete_local or None, delete_remote=flags.delete_remote or None
+    )
+    return flags in (sides, FolderFlags(keep_path=flags.keep_path))
+
+
+def _release(folder: str | None, flags: "FolderFlags", *, as_json: bool) -> int:
+    from aeorsync.cli.sync import records  # noqa: PLC0415  # opens a ledger
+
+    if flags.keep_path is not None:
+        return records.choose_path(folder, keep_path=flags.keep_path, as_json=as_json)
+    chosen = {Side.LOCAL: flags.delete_local, Side.REMOTE: flags.delete_remote}
+    sides = [side for side in Side if chosen[side]]
+    return records.release_held_changes(folder, sides, as_json=as_json)
 
 
 def _names_subcommand(local: str | None, remote: str | None) -> bool:
@@ -293,6 +318,7 @@ class FolderFlags(msgspec.Struct, frozen=True, kw_only=True):
     consistency: str | None = None
     profile: str | None = None
     private: bool = False
+    keep_path: bool | None = None
 
 
 def _select_folders(
@@ -318,6 +344,7 @@ def folder_from_arguments(local: str, remote: str, flags: FolderFlags) -> SyncFo
         remote=table.parse_remote(RawValue(remote, "REMOTE_URL")),
         profile=flags.profile,
         private=flags.private,
+        keep_path=bool(flags.keep_path),
         direction=table.parse_direction(RawValue(flags.direction or "both", "--direction")),
         include=table.parse_globs(flags.include or (), "--include"),
         exclude=table.parse_globs(flags.exclude or (), "--exclude"),

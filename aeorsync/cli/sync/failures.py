@@ -27,6 +27,7 @@ from aeorsync.folder.ledger.database import LedgerWriteError
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError
 from aeorsync.folder.model.events import Outcome, ProblemReason
+from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import Status
@@ -38,6 +39,7 @@ from aeorsync.runtime.command_lines import start_over_command
 _EXIT_CODES_BY_ERROR: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (MassDeletionError, Exit.MASS_DELETION),
     (OtherClusterError, Exit.FOLDER_GONE),
+    (PathMovedError, Exit.FOLDER_GONE),
     (RootGoneError, Exit.FOLDER_GONE),
     (FolderMismatchError, Exit.FOLDER_GONE),
     (PassphraseError, Exit.LOCKED),
@@ -131,6 +133,7 @@ def sync_command(folder: SyncFolder) -> str:
     words += ["--no-delete-local"] * (not folder.delete_local)
     words += ["--no-delete-remote"] * (not folder.delete_remote)
     words += ["--private"] * folder.private
+    words += ["--keep-path"] * folder.keep_path
     return command_lines.join(words)
 
 

@@ -148,13 +148,14 @@ class LocalFolder:
         options = stored.options or StoredOptions()
         self.folder = SyncFolder(
             local=Path(stored.local),
-            remote=RemoteLocation(stored.url, parse(stored.path)),
+            remote=RemoteLocation(stored.url, parse(stored.current_path)),
             profile=stored.profile,
             direction=Direction(stored.direction),
             include=options.include,
             exclude=options.exclude,
             delete_local=options.delete_local,
             delete_remote=options.delete_remote,
+            keep_path=options.keep_path,
         )
 
     def local_path(self, path: str) -> Path:

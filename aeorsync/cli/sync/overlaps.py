@@ -59,7 +59,7 @@ def refuse_overlaps(
             record.is_running or identity.is_ledger_folder_at(record.ledger, Path(other.local))
         ):
             continue
-        if (here[1], stored.path) == (there[1], other.path):
+        if (here[1], stored.current_path) == (there[1], other.current_path):
             continue  # the same pair under another name: only one process syncs it at a time
         inner, outer = PurePosixPath(there[1]), PurePosixPath(here[1])
         if inner.is_relative_to(outer):
@@ -82,7 +82,7 @@ def _remote_paths_overlap(one: StatusRecord, other: StatusRecord) -> bool:
         is_same = one.cluster == other.cluster
     else:
         is_same = other.has_address(one.url)
-    paths = PurePosixPath(one.path), PurePosixPath(other.path)
+    paths = PurePosixPath(one.current_path), PurePosixPath(other.current_path)
     is_inside = paths[0].is_relative_to(paths[1]) or paths[1].is_relative_to(paths[0])
     is_one_way = one.direction == other.direction != "both"
     return is_same and is_inside and not is_one_way
@@ -114,9 +114,9 @@ def _excludes_inner_folder(record: FolderRecord, stored: StatusRecord, inner: st
 
 def _nested_folders_message(one: StatusRecord, other: StatusRecord) -> str:
     return redact(
-        f"{one.local} and {other.local} are nested, and so are {one.path} and {other.path} on "
-        "the server, so each would copy the other endlessly. Nothing was changed. Use "
-        "separate remote paths, or ignore the inner folder in the outer one. If "
+        f"{one.local} and {other.local} are nested, and so are {one.current_path} and "
+        f"{other.current_path} on the server, so each would copy the other endlessly. Nothing was "
+        "changed. Use separate remote paths, or ignore the inner folder in the outer one. If "
         f"{other.local} is no longer synced: {forget_command(other.local)}"
     )
 
@@ -182,7 +182,7 @@ def refuse_other_users_overlaps(
 
 
 def _make_sync_marker(folder: SyncFolder, stored: StatusRecord) -> SyncMarker:
-    paths = stored.path.strip("/").split("/") if stored.path != "/" else []
+    paths = stored.current_path.strip("/").split("/") if stored.current_path != "/" else []
     above = ["/".join(paths[:count]) for count in range(len(paths) + 1)]
     server = stored.cluster or stored.url
     places = (content_hash(f"{server}\0{path}".encode(errors="surrogateescape")) for path in above)

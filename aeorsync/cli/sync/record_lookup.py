@@ -9,6 +9,7 @@ its record (`disk.identity`).
 
 from pathlib import Path
 
+from aeorsync.cli.sync.moved_paths import read_origin
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.folder.disk import identity
@@ -26,6 +27,7 @@ async def find_record_and_cluster(
     known = await blocking.run(registry.records_for, folder.local, path)
     if not any(stored.has_address(url) and record.ledger.exists() for record, stored in known):
         known = await blocking.run(_add_records_of_moved_folder, registry, folder, known)
+        known = await _find_records_of_moved_path(registry, folder, client) + known
     latest = next((one for one in known if one[1].has_address(url)), None)
     # A record without a cluster was last written by an older version. It must not be ignored, so
     # the server is asked whether the record is its own.
@@ -47,6 +49,20 @@ async def find_record_and_cluster(
     return registry.new_record(folder.local, server.cluster or url, path), server.cluster
 
 
+async def _find_records_of_moved_path(
+    registry: FolderRegistry, folder: SyncFolder, client: FolderClient
+) -> list[tuple[FolderRecord, StatusRecord]]:
+    """Return this folder's records that have yet to follow a move to the configured path."""
+    records = []
+    for record, stored in await blocking.run(registry.all):
+        is_same_pair = stored.local == str(folder.local) and stored.has_address(folder.remote.url)
+        if is_same_pair and not stored.has_path(folder.remote.path):
+            origin = await blocking.run(read_origin, record, stored)
+            if (await origin.locate(client)).path == folder.remote.path:
+                records.append((record, stored))
+    return records
+
+
 def _add_records_of_moved_folder(
     registry: FolderRegistry, folder: SyncFolder, known: list[tuple[FolderRecord, StatusRecord]]
 ) -> list[tuple[FolderRecord, StatusRecord]]:
@@ -54,7 +70,7 @@ def _add_records_of_moved_folder(
     found = [
         (record, stored)
         for record, stored in registry.all()
-        if stored.path == folder.remote.path
+        if stored.has_path(folder.remote.path)
         and stored.local != str(folder.local)
         and record.ledger.exists()
         and identity.is_same_folder_at_new_path(record.ledger, Path(stored.local), folder.local)

@@ -8,6 +8,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from msgspec.structs import replace
+
+from aeorsync.cli.sync.moved_paths import remember_origin
 from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folder_list import user_pauses
 from aeorsync.config.folders import parse_local, parse_remote
@@ -40,6 +43,7 @@ def forget_folder(text: str | None, *, as_json: bool) -> int:
     if not record.is_running:
         _leave_last_synced(record, stored)
     try:
+        remember_origin(record, stored)
         record.forget(dismiss_watchers=True)
         remove_sync_marker(record, stored)
         with suppress(BusyError, OSError):  # the pause then applies if it is synced again
@@ -48,7 +52,7 @@ def forget_folder(text: str | None, *, as_json: bool) -> int:
         reason = f"a process is syncing {redact(stored.local)}: stop it first"
         raise StartupError(f"{reason}. Nothing was forgotten", Exit.DATA_LOCKED) from error
     except OSError as error:
-        reason = f"{error.filename or record.folder} cannot be removed: {error.strerror}"
+        reason = f"{error.filename or record.folder} cannot be changed: {error.strerror}"
         raise StartupError(reason, Exit.DATA_UNUSABLE) from error
     if as_json:
         fields = {"local": stored.local, "url": stored.url, "path": stored.path}
@@ -97,6 +101,28 @@ def release_held_changes(text: str | None, sides: Sequence[Side] = (), *, as_jso
     return release_in_record(*_find_synced_folder(text, "release"), sides, as_json=as_json)
 
 
+def choose_path(text: str | None, *, keep_path: bool, as_json: bool) -> int:
+    """Decide where a folder continues whose old path was refilled; return the exit code."""
+    record, stored = _find_synced_folder(text, "release")
+    name = redact(stored.local)
+    path = None
+    if record.ledger.exists():
+        with Ledger(record.ledger) as ledger, ledger.transaction():
+            if (choice := ledger.journal.path_choice) and ledger.journal.vacated_paths:
+                path = choice.old if keep_path else choice.new
+                ledger.journal.path_choice = replace(choice, chosen=path)
+    if path is None:
+        reason = f"{name} does not wait for a choice of its path; nothing was changed"
+        raise StartupError(reason, Exit.USAGE)
+    if as_json:
+        print(json.dumps({"released": {"local": stored.local, "path": path}}))  # noqa: T201
+        return Exit.OK
+    print(f"{name}: the next sync pass continues with {redact(path)}")  # noqa: T201
+    if keep_path:
+        print("To always stay, sync with --keep-path, or set keep_path = true in aeorsync.toml.")  # noqa: T201
+    return Exit.OK
+
+
 def release_in_record(
     record: FolderRecord, stored: StatusRecord, sides: Sequence[Side], *, as_json: bool
 ) -> int:
@@ -109,6 +135,10 @@ def release_in_record(
     # A process that syncs the folder checks the ledger for this every second.
     with Ledger(record.ledger) as ledger, ledger.transaction():
         ledger.detect_external_writes()
+        if (choice := ledger.journal.path_choice) and choice.chosen is None:
+            advice = f"Add --follow-path for {choice.new}, or --keep-path for {choice.old}"
+            reason = f"{name} waits for you to choose its path, so nothing was changed"
+            raise StartupError(f"{reason}. {redact(advice)}", Exit.USAGE)
         # Release one kind at a time: replacing forged files must not confirm a mass deletion.
         forged = 0 if sides else holds.release_forged(ledger)
         chosen = () if forged else sides or _only_held_side(ledger, Path(stored.local))
@@ -179,7 +209,7 @@ def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, Stat
     if text.startswith(("http://", "https://")):
         remote = parse_remote(RawValue(text, "FOLDER"))
         found = [
-            one for one in known if one[1].has_address(remote.url) and one[1].path == remote.path
+            one for one in known if one[1].has_address(remote.url) and one[1].has_path(remote.path)
         ]
     else:
         local = str(registry.recorded_spelling(parse_local(RawValue(text, "FOLDER"))))
@@ -197,4 +227,4 @@ def _find_synced_folder(text: str | None, verb: str) -> tuple[FolderRecord, Stat
 
 
 def _format_sync_pair(stored: StatusRecord) -> str:
-    return redact(f"{stored.local} <-> {stored.url}{stored.path}")
+    return redact(f"{stored.local} <-> {stored.url}{stored.current_path}")

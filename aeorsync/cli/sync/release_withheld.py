@@ -1,4 +1,4 @@
-"""``aeorsync sync release --withheld``: allows the upload of files that used to be ignored."""
+"""``aeorsync sync release --withheld``: allows the upload of withheld files."""
 
 import json
 from collections.abc import Iterable

@@ -265,7 +265,7 @@ class Reporter:
                 system=user.system_name()[:MAX_TEXT],
                 version=__version__,
                 folder_id=_identify_folder(
-                    client_id, str(folder.local), folder.remote.path, self._key
+                    client_id, str(folder.local), self._status.status_record.path, self._key
                 ),
                 path=path,
                 state=condition.state,

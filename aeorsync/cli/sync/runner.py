@@ -36,6 +36,7 @@ from aeorsync.cli.sync.failures import (
 )
 from aeorsync.cli.sync.folder_group import FolderGroup, run_until_first_done
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE, describe_pause
+from aeorsync.cli.sync.moved_paths import inherit_path
 from aeorsync.cli.sync.overlaps import (
     refuse_other_users_overlaps,
     refuse_overlaps,
@@ -48,7 +49,7 @@ from aeorsync.cli.sync.screen import FILE_EVENTS, JsonScreen, LineScreen, Screen
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
-from aeorsync.config.folders import BYTES_PER_KB, SyncFolder, SyncSettings
+from aeorsync.config.folders import BYTES_PER_KB, SyncFolder, SyncSettings, set_remote_path
 from aeorsync.config.roaming import roaming_for
 from aeorsync.config.switches import may_force_color
 from aeorsync.config.target import TargetNode, resolve_target
@@ -235,6 +236,7 @@ class FolderRunner:
         self._registry = registry
         self._private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"), inner_private)
         self._change_count = 0
+        self._saved_path: str = folder.remote.path
         self._pass_ended = asyncio.Event()
         self._reported_problems: dict[str, events.Problem] = {}
         record = registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
@@ -299,6 +301,10 @@ class FolderRunner:
     @property
     def _record(self) -> FolderRecord:
         return self._status.record
+
+    @property
+    def _current_path(self) -> str:
+        return self._status.status_record.current_path
 
     def _find_node(self) -> TargetNode:
         return find_node(self._folder, self._sync_options.key)
@@ -393,12 +399,14 @@ class FolderRunner:
                 await blocking.run(stack.enter_context, self._record.mark_running())
                 await blocking.run(self._claim_folder)
                 server = self._status.status_record.cluster or self._folder.remote.url
-                target = f"{server}\0{self._folder.remote.path}"
+                target = f"{server}\0{self._status.status_record.path}"
                 # The thread registers the release, because a cancellation discards its result.
                 await blocking.run(lambda: stack.callback(FolderLock(root, target).release))
                 await blocking.run(
                     self._registry.remove_obsolete, self._record, self._status.status_record
                 )
+                if self._status.status_record.former_paths:  # before a new ledger hides them
+                    await self._status.write()
 
             outputs = (
                 [] if self._watcher is None else await blocking.run(_own_output_patterns, root)
@@ -430,7 +438,7 @@ class FolderRunner:
         return FolderSync(
             root,
             client,
-            self._folder.remote.path,
+            self._current_path,
             options,
             ledger,
             private=private,
@@ -462,13 +470,20 @@ class FolderRunner:
         await task_group(
             select_record(), *([look_up_path()] if await blocking.run(is_new_path) else [])
         )
-        return is_plain
+        if not self._record.ledger.exists():
+            status = await inherit_path(self._folder, self._status.status_record, client)
+            self._status.set_fields(moved_to=status.moved_to, former_paths=status.former_paths)
+            if status.current_path != path and not self._folder.keep_path:
+                text = f"{path} was moved to {status.current_path}; syncing continues there"
+                self._report_event(events.Noted("", f"{text}. To use {path}, add --keep-path"))
+        return is_plain and self._current_path == path
 
     async def _open_private(
         self, client: FolderClient, *, is_known_plain: bool
     ) -> "PrivateServer | None":
         """Return the private folder that is synced; None for a plain one."""
-        folder, record = self._folder, self._record
+        folder = self._folder.at_path(self._current_path)
+        record = self._record
         notes = [note for _, note in self._registry.records_for(folder.local, folder.remote.path)]
         was_private = any(note.is_private for note in (self._status.status_record, *notes))
         enclosing = await blocking.run(self._private_folders.find_enclosing, folder.local)
@@ -517,6 +532,7 @@ class FolderRunner:
             await blocking.run(self._status.record_start)
             async with client.prefetching_config():
                 outcome = await sync.run_once(self._report_event)
+            await self._update_settings()
             return exit_code_for_outcome(outcome, sync.status())
 
     async def _check_after_each_pass(self, watcher: "Watcher") -> None:
@@ -524,8 +540,23 @@ class FolderRunner:
             await self._pass_ended.wait()
             self._pass_ended.clear()
             await watcher.on_pass_ended()
+            await self._update_settings()
             # Another user may have begun to sync a folder around this one.
             await blocking.run(self._refuse_other_users_overlaps)
+
+    async def _update_settings(self) -> None:
+        """Write the folder's path into ``aeorsync.toml``, if it has moved."""
+        file = self._sync_options.config
+        path = self._current_path
+        if file is None or self._sync_options.dry_run or path == self._saved_path:
+            return
+        listed = self._folder.at_path(self._saved_path)
+        self._saved_path = path
+        await self._status.write()  # so that the new path leads to this record
+        try:
+            await blocking.run(set_remote_path, file, listed, path)
+        except StartupError as error:  # the old path keeps leading to it too
+            self._report_event(events.Noted("", error.message))
 
     def _claim_folder(self) -> None:
         """Refuse a folder that overlaps with another, and mark it as synced. Blocking."""

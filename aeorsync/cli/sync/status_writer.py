@@ -260,9 +260,10 @@ class StatusWriter:
             status = self._status()
             self._conflicts = {conflict.path: conflict.copies for conflict in status.conflicts}
             self._pending = status.waiting
+            if status.moved_to is not None:
+                self.status_record = self.status_record.moved(status.moved_to)
             self.set_fields(
                 waiting=self._waiting + self._pending,
-                moved_to=status.moved_to,
                 deselected=status.deselected,
             )
 

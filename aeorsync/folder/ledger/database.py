@@ -223,7 +223,8 @@ class LedgerFile:
     def mark_moved(self) -> None:
         """Mark it as the ledger of a folder that has followed a move of its path."""
         with self.transaction():
-            self._db.execute(f"PRAGMA user_version={_MOVED_SCHEMA_VERSION}")
+            if not self.is_private:
+                self._db.execute(f"PRAGMA user_version={_MOVED_SCHEMA_VERSION}")
 
     def _read_format(self) -> tuple[bool, bool]:
         version = self.select("PRAGMA user_version")[0][0]

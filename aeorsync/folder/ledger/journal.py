@@ -468,6 +468,8 @@ class Journal:
         """The `withheld` paths whose directory was replaced by a shared one (`moves.unsent`)."""
         self.exposing_moves = PathRecords(texts, "exposing", json_codec(tuple[str, Release]))
         """Items whose unsent work would get more readers, with their targets (`moves.waiting`)."""
+        self.moves_in_use = PathRecords(texts, "in-use", TEXT_CODEC)
+        """Items whose rename has waited for a program, each with its file (`plan.open_files`)."""
         self.deselected = PathRecords(texts, "deselected", TEXT_CODEC)
         """The current paths of moved deselected directories, each with its pattern."""
         self.stale_copies = PathRecords(texts, "stale", json_codec(tuple[str, str]))

@@ -11,7 +11,7 @@ Nothing here is cached, because the passes, the file system and commands each ha
 Blocking and thread-safe.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import Final, TypeAlias
 
 from aeorsync.folder.ledger.database import LedgerFile
@@ -120,6 +120,15 @@ class OnlineFiles:
         rows = [(pin,) for pin in self.pins() if local.is_inside(pin, path)]
         self._file.write("DELETE FROM pins WHERE path = ?", rows)
         return bool(rows)
+
+    def move_pins(self, new_path: Callable[[str], str]) -> bool:
+        """Give each pin its new path, and return whether any has changed."""
+        with self._file.transaction():
+            moved = [pin for pin in self.pins() if new_path(pin) != pin]
+            self._file.write("DELETE FROM pins WHERE path = ?", [(pin,) for pin in moved])
+            for pin in moved:
+                self.pin(new_path(pin))
+        return bool(moved)
 
     def copy_pins(self, path: str, new_path: str) -> bool:
         """Repeat the pins at and below a path at another one; return whether there were any."""

@@ -88,11 +88,18 @@ class StoredOptions(msgspec.Struct, frozen=True):
     exclude: tuple[str, ...] = ()
     delete_local: bool = True
     delete_remote: bool = True
+    keep_path: bool = False
 
     @classmethod
     def from_options(cls, options: Options) -> "StoredOptions":
         """Return the part of a sync's options that is recorded."""
-        return cls(options.include, options.exclude, options.delete_local, options.delete_remote)
+        return cls(
+            options.include,
+            options.exclude,
+            options.delete_local,
+            options.delete_remote,
+            options.keep_path,
+        )
 
 
 class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
@@ -124,7 +131,8 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
         conflict_count: All paths in conflict; ``conflicts`` lists at most `MAX_LISTED`.
         problem_count: All problems; ``problems`` lists at most `MAX_LISTED`.
         moved_to: The server's path of the folder, if it was moved away from ``path``.
-        deselected: The later paths of deselected directories, each with its pattern.
+        former_paths: Its earlier paths. A command line may still name any of them.
+        deselected: The current paths of moved deselected directories, each with its pattern.
     """
 
     local: str
@@ -157,12 +165,25 @@ class StatusRecord(msgspec.Struct, frozen=True, kw_only=True):
     problem_count: int = 0
     problems: list[StoredProblem] = []
     moved_to: str | None = None
+    former_paths: list[str] = []
     deselected: dict[str, str] = {}
 
     @property
     def current_path(self) -> str:
         """The folder's path on the server now. ``path`` is the one that identifies its record."""
         return self.moved_to or self.path
+
+    def has_path(self, path: str) -> bool:
+        """Whether the folder has this path on the server, or had it before a move."""
+        return path in {self.path, self.moved_to, *self.former_paths}
+
+    def moved(self, path: str) -> "StatusRecord":
+        """Return the status with another current path."""
+        return msgspec.structs.replace(
+            self,
+            moved_to=None if path == self.path else path,
+            former_paths=sorted({*self.former_paths, self.current_path} - {path}),
+        )
 
     def has_address(self, url: str) -> bool:
         """Whether the server was reached by this address."""
@@ -358,7 +379,7 @@ class FolderRegistry:
         found = [
             (record, status)
             for record, status in self.all()
-            if status.path == path and is_same_folder(status.local, local)
+            if status.has_path(path) and is_same_folder(status.local, local)
         ]
         return sorted(found, key=lambda pair: -pair[1].last_pass)
 

@@ -272,6 +272,7 @@ class Cause(Enum):
     REFUSED = "refused"
     OTHER_CLUSTER = "other-cluster"
     FOLDER = "folder"
+    MOVED = "moved"
     PRIVATE = "private"
     BUSY = "busy"
     DISK = "disk"

@@ -1,39 +1,198 @@
-"""Follows a move of the synced path itself."""
+"""Decides what a folder does when the synced path itself is moved. The first match applies.
 
+    case                                                  the folder
+    ----                                                  ----------
+    it backs a mount                                      stops
+    the user has configured the new path                  follows
+    `Options.keep_path` is set                            stays
+    the directory is a share, or its successor is shared  follows
+    the old path is refilled within an hour               waits for ``sync release``
+    otherwise                                             follows
+
+The folder may have followed before the old path is refilled. So for an hour, each pass begins by
+looking at that path.
+"""
+
+from typing import Final
+
+from aeorsync.core import paths
+from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
+from aeorsync.folder.ledger.journal import PathChoice, VacatedPath
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Noted
+from aeorsync.folder.model.events import Noted, Report
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.pair import SyncPair
 from aeorsync.runtime import blocking
+from aeorsync.runtime.command_lines import folder_command
 from aeorsync.wire.items import ItemLocation
+
+REFILL_WINDOW_MS: Final = 3_600_000
+
+
+class PathMovedError(ConflictError):
+    """The synced path was moved, and the folder cannot continue without the user."""
 
 
 async def follow(pair: SyncPair, context: PassContext, location: ItemLocation | None) -> bool:
     """Switch to the new path of the folder, if it has one, and return whether."""
-    old = context.scope
-    if location is None or location.path in {None, old.absolute("")} or pair.mount:
+    old = pair.scope.absolute("")
+    if location is None or location.path is None or location.path == old:
         return False
-    new = RemoteScope.from_path(location.path or "")
-    await blocking.run(_record_move, context, new, location)
-    pair.scope = context.scope = new
-    pair.has_new_scope.set()
-    text = f"{old.prefix} was moved to {new.prefix} on the server; syncing continues there"
+    if pair.mount is not None:
+        raise _mount_error(pair, location.path)
+    if location.path != pair.options.configured_path:
+        if pair.options.keep_path:
+            return await blocking.run(_stay, pair, location)
+        await blocking.run(_record_vacated, pair, location)
+        await _check_vacated_paths(pair)
+    else:
+        await blocking.run(setattr, pair.ledger.journal, "vacated_paths", None)
+    await _switch(pair, location.path, location.created)
+    context.scope = pair.scope
+    text = f"{old} was moved to {location.path} on the server; syncing continues there"
     context.report(Noted("", local.printable(text)))
     return True
 
 
-def _record_move(context: PassContext, new: RemoteScope, location: ItemLocation) -> None:
-    ledger = context.ledger
+async def settle(pair: SyncPair, report: Report) -> None:
+    """Before a pass, go to the path that the user has chosen, or raise `PathMovedError`."""
+    journal = pair.ledger.journal
+    fixed_path = pair.options.configured_path if pair.options.keep_path else None
+    before = pair.scope
+    choice = journal.path_choice
+    if choice is not None and choice.chosen is not None:
+        if journal.vacated_paths:
+            await _carry_out(pair, choice)
+        if fixed_path in {None, choice.chosen}:  # until then, the choice overrides the setting
+            await blocking.run(setattr, journal, "path_choice", None)
+    elif fixed_path is not None and (
+        fixed_path != before.absolute("") or fixed_path in (journal.vacated_paths or ())
+    ):
+        await _switch(pair, fixed_path, None)
+    elif choice is not None or journal.vacated_paths:
+        await _check_vacated_paths(pair)
+    if pair.scope != before:
+        report(Noted("", local.printable(f"syncing continues with {pair.scope.prefix}")))
+
+
+async def find_refilled(pair: SyncPair) -> PathChoice | None:
+    """Return the choice that the user has to make, if a vacated path was refilled."""
+    vacated = await blocking.run(lambda: pair.ledger.journal.vacated_paths)
+    if not vacated:
+        return None
+    try:
+        locations = await pair.server.locate({path: vacated[path].created for path in vacated})
+    except NotFoundError:  # an older node has responded
+        return None
+    for path, move in vacated.items():
+        location = locations.get(path)
+        if location is None or location.path is None or location.successor is None:
+            continue
+        if location.is_share or location.is_successor_shared:
+            continue
+        if location.path == pair.options.configured_path and path == pair.scope.prefix:
+            continue  # the user has answered by correcting the setting
+        # An identity is the time at which the item took its path.
+        if location.successor <= move.moved_ms + REFILL_WINDOW_MS:
+            return PathChoice(path, paths.parse(location.path))
+    return None
+
+
+async def _check_vacated_paths(pair: SyncPair) -> None:
+    """Raise if a vacated path was refilled. Otherwise forget those whose hour has passed."""
+    journal = pair.ledger.journal
+    oldest_ms = await blocking.run(pair.clock.now_ms) - REFILL_WINDOW_MS
+    choice = await find_refilled(pair)
+    await blocking.run(_record_question, pair, choice)
+    if choice is not None:
+        raise _choice_error(pair, choice)
+    vacated = journal.vacated_paths or {}
+    recent = {path: move for path, move in vacated.items() if move.noticed_ms > oldest_ms}
+    await blocking.run(setattr, journal, "vacated_paths", recent or None)
+
+
+def _record_question(pair: SyncPair, choice: PathChoice | None) -> None:
+    with pair.ledger.transaction():
+        pair.ledger.detect_external_writes()  # the user may just have answered
+        stored = pair.ledger.journal.path_choice
+        if stored is None or stored.chosen is None:
+            pair.ledger.journal.path_choice = choice
+
+
+def _record_vacated(pair: SyncPair, location: ItemLocation) -> None:
+    journal = pair.ledger.journal
+    created, _ = pair.ledger.items.displaced()[""]
+    move = VacatedPath(created, location.moved_ms, pair.clock.now_ms())
+    journal.vacated_paths = (journal.vacated_paths or {}) | {pair.scope.prefix: move}
+
+
+async def _carry_out(pair: SyncPair, choice: PathChoice) -> None:
+    journal = pair.ledger.journal
+    if choice.chosen == choice.old:
+        await _switch(pair, choice.old, None)
+    elif move := (journal.vacated_paths or {}).get(choice.old):
+        location = (await pair.server.locate({choice.old: move.created})).get(choice.old)
+        if location and location.path and location.path != pair.scope.prefix:
+            await _switch(pair, paths.parse(location.path), location.created)
+    await blocking.run(setattr, journal, "vacated_paths", None)
+
+
+def _stay(pair: SyncPair, location: ItemLocation) -> bool:
+    """Treat the moved files as deleted. Return whether the root has a new identity."""
+    with pair.ledger.transaction():
+        pair.ledger.journal.remote_root_gone = None
+        if location.is_successor_shared:
+            return False  # the follower withholds the unsent work first
+        pair.ledger.items.adopt([""])
+    return True
+
+
+async def _switch(pair: SyncPair, path: str, created: int | None) -> None:
+    """Sync with a path from now on. Without ``created``, it has another directory than before."""
+    ledger = pair.ledger
     journal = ledger.journal
-    with ledger.transaction():
-        journal.moved_from = journal.moved_from or context.scope.prefix
-        journal.moved_to = new.prefix
-        ledger.mark_moved()
-        journal.remote_root_gone = None
-        journal.unreported_changes.clear()
-        journal.tombstones.clear()  # their ETags are those of the old path
-        journal.request_listing()
-        ledger.clear_pending(path for path, _ in ledger.pending())
-        ledger.items.store({"": Identities(location.created, location.created)})
+
+    def record() -> None:
+        with ledger.transaction():
+            journal.moved_from = journal.moved_from or pair.scope.prefix
+            journal.moved_to = path
+            ledger.mark_moved()
+            journal.remote_root_gone = None
+            journal.unreported_changes.clear()
+            journal.tombstones.clear()  # their ETags are those of the old path
+            journal.request_listing()
+            ledger.clear_pending(pending for pending, _ in ledger.pending())
+            if created is None:
+                journal.vacated_paths = None
+                ledger.items.clear()
+                ledger.clear_etags()  # or the archived files would be uploaded as lost ones
+            else:
+                ledger.items.store({"": Identities(created, created)})
+
+    await blocking.run(record)
+    pair.scope = RemoteScope.from_path(path)
+    pair.has_new_scope.set()
+
+
+def _choice_error(pair: SyncPair, choice: PathChoice) -> PathMovedError:
+    old = local.printable(choice.old)
+    new = local.printable(choice.new)
+    return PathMovedError(
+        f"{old} was moved to {new} on the server, and a new folder has taken its name. Syncing "
+        f"waits for your decision, and your files are kept. To continue with {new}, run "
+        f"`{folder_command('release', pair.root.path, '--follow-path')}`. To continue with the "
+        f"new {old}, run `{folder_command('release', pair.root.path, '--keep-path')}`"
+    )
+
+
+def _mount_error(pair: SyncPair, new_path: str) -> PathMovedError:
+    old = local.printable(pair.scope.prefix)
+    new = local.printable(new_path)
+    return PathMovedError(
+        f"{old} was moved to {new} on the server, and a mount cannot follow. Your unsent changes "
+        f"are kept here. Move it back, or mount {new} at another directory and copy them there. "
+        "To remove this mount afterwards, unmount it and run "
+        f"`{folder_command('forget', pair.root.path)}`"
+    )

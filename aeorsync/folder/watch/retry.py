@@ -32,12 +32,19 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import DiskError, RootGoneError
 from aeorsync.folder.ledger.database import LedgerWriteError
 from aeorsync.folder.model.events import Blocked, Cause, Failure, Offline, Online, Report, Resumed
+from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency.backoff import backoff
 
 FIRST_PAUSE_S: Final = 0.5
-_MAX_PAUSE_S: Final = {Cause.FOLDER: 2.0, Cause.BUSY: 2.0, Cause.DISK: 5.0, Cause.ERROR: 60.0}
+_MAX_PAUSE_S: Final = {
+    Cause.FOLDER: 2.0,
+    Cause.BUSY: 2.0,
+    Cause.DISK: 5.0,
+    Cause.MOVED: 5.0,
+    Cause.ERROR: 60.0,
+}
 _DEFAULT_MAX_PAUSE_S: Final = 15.0
 _LONG_PAUSE_S: Final = 60.0
 _PAUSE_TO_SCAN_RATIO: Final = 10
@@ -48,6 +55,7 @@ _BACKOFF_RESET_S: Final = 10.0
 # The first match counts, because some of these classes are subclasses of others.
 _CAUSES: Final[tuple[tuple[type[Exception], Cause], ...]] = (
     (RootGoneError, Cause.FOLDER),
+    (PathMovedError, Cause.MOVED),
     (OtherClusterError, Cause.OTHER_CLUSTER),
     (FolderMismatchError, Cause.PRIVATE),
     (ForgedError, Cause.PRIVATE),

@@ -1,0 +1,106 @@
+"""Finds the current server path of a folder whose ledger does not lead there.
+
+After ``sync forget``, a command line may still name a path that belongs to another directory by
+now. So a small file in ``forgotten/`` of the state directory says which directory the local files
+came from. It does not apply to an empty local folder, or with ``--keep-path``.
+"""
+
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from aeorsync.client.folder_client import FolderClient
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.xdg import app_directory
+from aeorsync.core import paths
+from aeorsync.core.hashing import content_hash
+from aeorsync.errors import AeorError, NotFoundError
+from aeorsync.folder.disk import temp_names
+from aeorsync.folder.ledger.items import Identities
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.folder.model.local import printable
+from aeorsync.folder.moves.synced_path import PathMovedError
+from aeorsync.runtime import blocking, durable
+from aeorsync.wire.items import ItemLocation
+
+
+class Origin(msgspec.Struct, frozen=True):
+    """The directory that a folder is synced with.
+
+    Attributes:
+        servers: The name and the addresses of its cluster.
+        created: Its identity at ``path``, if that is known.
+    """
+
+    servers: list[str]
+    path: str
+    former_paths: list[str]
+    created: int | None
+
+    async def locate(self, client: FolderClient) -> ItemLocation:
+        """Ask the server where the directory is now."""
+        locations = {}
+        if self.created is not None:
+            with suppress(NotFoundError):  # an older node has responded
+                locations = await client.locate({self.path: self.created})
+        return locations.get(self.path, ItemLocation("gone"))
+
+
+def read_origin(record: FolderRecord, stored: StatusRecord) -> Origin:
+    """Return the origin of a synced folder, even if its ledger is damaged. Blocking."""
+    created = None
+    with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
+        stored = stored.moved(ledger.journal.moved_to or stored.current_path)
+        created = ledger.items.at([""]).get("", Identities()).created
+    servers = [stored.cluster or stored.url, stored.url, *stored.addresses]
+    return Origin(servers, stored.current_path, [stored.path, *stored.former_paths], created)
+
+
+def remember_origin(record: FolderRecord, stored: StatusRecord) -> None:
+    """Store the origin of a folder that is about to be forgotten. Blocking."""
+    origin = read_origin(record, stored)
+    if origin.created is not None or origin.path != stored.path:
+        file = _origin_file(Path(stored.local))
+        durable.make_folders(file.parent, mode=0o700)
+        durable.write_atomically(file, msgspec.json.encode(origin))
+
+
+async def inherit_path(
+    folder: SyncFolder, status: StatusRecord, client: FolderClient
+) -> StatusRecord:
+    """Return the status for a new ledger, with the path of the folder's forgotten origin."""
+    if status.last_pass:  # only its ledger was lost, and the status is newer
+        return status
+    origin = await blocking.run(_load_origin, folder)
+    if origin is None or {status.cluster, status.url}.isdisjoint(origin.servers):
+        return status
+    location = await origin.locate(client)
+    current = paths.parse(location.path or origin.path)
+    history = [*origin.former_paths, origin.path, current]
+    if folder.remote.path not in history:
+        return status
+    if location.has_more_readers and folder.remote.path != current:
+        raise PathMovedError(
+            f"{origin.path} was moved to {printable(current)}, where more people can read it. "
+            "Nothing was sent. Sync with that path, or add --keep-path"
+        )
+    for path in history:
+        status = status.moved(path)
+    return status
+
+
+def _load_origin(folder: SyncFolder) -> Origin | None:
+    with suppress(FileNotFoundError, NotADirectoryError, msgspec.DecodeError):
+        origin = msgspec.json.decode(_origin_file(folder.local).read_bytes(), type=Origin)
+        is_empty = all(temp_names.is_temp(entry.name) for entry in folder.local.iterdir())
+        if not (is_empty or folder.keep_path):
+            return origin
+    return None
+
+
+def _origin_file(local: Path) -> Path:
+    name = content_hash(os.fsencode(local)).hex()[:24]
+    return app_directory("XDG_STATE_HOME") / "forgotten" / f"{name}.json"
