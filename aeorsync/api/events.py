@@ -4,7 +4,8 @@ File events come from the feed, and an event id is a feed row. A client that rec
 ``Last-Event-ID`` receives the events that it missed. If the feed does not reach back that far, or
 the id is from another database, the client receives a ``reset`` and must list everything
 again. The bus only wakes the stream, which then reads the feed. A slow client therefore misses
-nothing and uses no extra memory.
+nothing and uses no extra memory. A client may prefer a ``reset`` to a long backlog, such as the
+events of a large move.
 
 A new client may request the most recent events from before it connected. They are read from the
 feed, so they survive a restart.
@@ -27,6 +28,7 @@ from weakref import WeakKeyDictionary
 from starlette.responses import Response
 
 from aeorsync import __version__
+from aeorsync.api.cluster.diff import omitted_parts
 from aeorsync.api.file_events import (
     CONFLICT,
     CREATED,
@@ -60,15 +62,21 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
+from aeorsync.storage.tree.snapshot_records import is_record_key
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.addresses import ADDRESSES_EVENT
 from aeorsync.wire.event_kinds import AEORDB_ONLY_KINDS, AEORDB_ONLY_PREFIXES, EVENT_KINDS
 from aeorsync.wire.peers import Heartbeat
+from aeorsync.wire.sync import OMIT_BACKLOG, OMIT_HEADER
 
 _EVENT_ID_PATTERN = re.compile(r"([0-9]{1,18})-([0-9a-f]{1,16})\Z")
 """Matches an event id: a feed row and the epoch that assigned it (`Repository.epoch`)."""
 MAX_PAST_EVENTS = 500
 """Maximum number of past events that a client may request."""
+MAX_BACKLOG = 6000
+"""Maximum number of waiting changes that a client with `OMIT_BACKLOG` receives. It exceeds two
+commits of a synced folder, because a ``reset`` interrupts that folder's upload."""
+_FEED_KIND_PREFIXES = ("entries_", "conflicts_", "versions_")
 _LOST_POSITION = -1
 """Stands for a position that is not in the feed."""
 _feed_readers: WeakKeyDictionary[Bus[Committed], SharedFeedReader] = WeakKeyDictionary()
@@ -107,6 +115,13 @@ class _EventFilter:
         """Whether the client requested events of this type."""
         return self.kinds is None or kind in self.kinds
 
+    @property
+    def needs_feed(self) -> bool:
+        """Whether the client requested any type of event that comes from the feed."""
+        if self.kinds is None:
+            return True
+        return any(kind.startswith(_FEED_KIND_PREFIXES) for kind in self.kinds)
+
     def accepts_pathless(self, kind: str) -> bool:
         """Whether the client requested events of this type, which has no path."""
         return self.folder is None and self.accepts(kind)
@@ -114,7 +129,7 @@ class _EventFilter:
     def accepts_row(self, row: Change) -> bool:
         """Whether the client may receive an event for this feed row."""
         if is_system_key(row.key):
-            return self.is_unrestricted and self.folder in {None, ROOT}
+            return self.folder in {None, ROOT} and is_record_key(row.key) and self.is_unrestricted
         kinds = (CREATED, CONFLICT) if row.now else (DELETED,)
         return any(map(self.accepts, kinds)) and self.accepts_path(from_key(row.key))
 
@@ -174,6 +189,12 @@ class _EventFilter:
             "last",
             {"type": "integer", "minimum": 0, "maximum": MAX_PAST_EVENTS},
             "Number of past events to send first. Ignored when resuming after an event id.",
+        ),
+        Parameter(
+            OMIT_HEADER,
+            {"type": "string"},
+            f"`{OMIT_BACKLOG}` replaces more than {MAX_BACKLOG} waiting changes with a `reset`.",
+            "header",
         ),
         Parameter("last_event_id", {"type": "string"}, "The same as the `Last-Event-ID` header."),
         Parameter(
@@ -275,6 +296,8 @@ class _EventProducer:
         node = self._node = call.node
         self._is_unrestricted_root = call.caller.is_root and call.caller.access.is_unrestricted
         self._filter = event_filter
+        self._omits_backlog = OMIT_BACKLOG in omitted_parts(call)
+        self._counted_seq = 0  # the row up to which the backlog is known to be short
         if node.bus not in _feed_readers:
             _feed_readers[node.bus] = SharedFeedReader(node.repository, node.wall)
         self._feed = _feed_readers[node.bus]
@@ -323,6 +346,16 @@ class _EventProducer:
 
         Each event is serialized only when it is sent, so a slow client uses no extra memory.
         """
+        head_seq = self._node.repository.head.seq
+        uncounted = head_seq - max(self._position, self._counted_seq)
+        if not self._filter.needs_feed:
+            self._position = head_seq
+        elif self._omits_backlog and uncounted > MAX_BACKLOG:
+            backlog = await blocking.run(self._read_backlog, head_seq)
+            if backlog is None:
+                return (self.reset_event(),)
+            self._counted_seq = head_seq
+            self._position = backlog[0].seq - 1 if backlog else head_seq
         if not self.is_behind:
             return ()
         page = await self._feed.page(self._position)
@@ -330,6 +363,21 @@ class _EventProducer:
             return (self.reset_event(),)
         self._position = page.end
         return filter(None, map(self._filter.filter_event, page.events))
+
+    def _read_backlog(self, head_seq: int) -> list[Change] | None:
+        """Return the client's unread rows; None if some are lost or there are too many. Blocking.
+
+        Rows that the client may not see do not count, because a ``reset`` would reveal them.
+        """
+        backlog: list[Change] = []
+        after = self._position
+        while after < head_seq:
+            rows = self._node.repository.changes(after, min(MAX_BACKLOG, head_seq - after))
+            backlog += filter(self._filter.accepts_row, rows)
+            if not rows or rows[0].seq != after + 1 or len(backlog) > MAX_BACKLOG:
+                return None
+            after = rows[-1].seq
+        return backlog
 
     def sync_cycle_events(self) -> list[bytes]:
         """Return events about the sync cycles that ended since the last call."""

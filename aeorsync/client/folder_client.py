@@ -64,9 +64,9 @@ class FolderClient(SyncCalls):
         self, kinds: Iterable[str] = (), prefix: str | None = None, last_id: str | None = None
     ) -> AsyncGenerator[Any, None]:
         """Yield server events until closed. See `EventCalls`."""
-        from aeorsync.client.calls.events import EventCalls  # noqa: PLC0415  # only for watching
+        from aeorsync.client.calls.events import FolderEventCalls  # noqa: PLC0415  # for watching
 
-        return self.with_same_connection(EventCalls).events(kinds, prefix, last_id)
+        return self.with_same_connection(FolderEventCalls).events(kinds, prefix, last_id)
 
     @asynccontextmanager
     async def prefetching_config(self) -> AsyncIterator[None]:

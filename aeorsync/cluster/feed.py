@@ -18,7 +18,7 @@ intermediate state, so each of those states is reported as gone:
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from functools import lru_cache, partial
 from itertools import filterfalse
 from typing import Final
 
@@ -30,6 +30,7 @@ from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.globs import Filter
 from aeorsync.core.paths import from_key
 from aeorsync.core.replication.cursors import Cursor, Phase
+from aeorsync.core.tree.nodes import KeyFinder
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry, encode_entry
 from aeorsync.errors import StaleError
 from aeorsync.runtime.concurrency.bus import Batch
@@ -46,7 +47,7 @@ from aeorsync.storage.tree.snapshot_records import (
 )
 from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire import framing
-from aeorsync.wire.limits import KIB, MIB
+from aeorsync.wire.limits import KIB, MAX_PAGE, MIB
 from aeorsync.wire.sync import KeyedEntry, pack
 
 PAGE_ITEMS: Final = 4_000
@@ -69,7 +70,7 @@ class ReaderFilter(msgspec.Struct, frozen=True):
     shows_system: bool = False
     # Node id of the reader, so that its own changes are not echoed back; 0 to include them.
     reader_id: int = 0
-    includes_tombstones: bool = False  # whether a listing includes tombstones
+    includes_tombstones: bool = False  # whether the reader gets the entries of deleted paths
     access: Access = EVERYTHING  # the permissions of the reader's API key
     peer_scope: PeerScope = ALL_PATHS  # the paths that this node's filters allow for the reader
 
@@ -138,7 +139,7 @@ def key_matches_filter(wanted: Filter, key: bytes) -> bool:
     return path is None or (key.startswith(HISTORY_PREFIXES) and wanted.passes(path))
 
 
-class PathChangeSpan(msgspec.Struct, frozen=True):
+class PathChangeSpan(msgspec.Struct, frozen=True, gc=False):
     """A span: all rows about one path in a range of the feed, combined."""
 
     key: bytes
@@ -150,15 +151,20 @@ class PathChangeSpan(msgspec.Struct, frozen=True):
 
 def change_spans_by_path(rows: Iterable[Change]) -> list[PathChangeSpan]:
     """Return one span for each path, in the order of their first rows."""
-    found: dict[bytes, tuple[Change, set[int], Change]] = {}
+    spans: dict[bytes, PathChangeSpan] = {}
     for row in rows:
-        first, kinds, _ = found.get(row.key, (row, {row.was}, row))
-        kinds.add(row.now)
-        found[row.key] = (first, kinds, row)
-    return [
-        PathChangeSpan(first.key, first.seq, first.was, frozenset(kinds - {0}), last.via)
-        for first, kinds, last in found.values()
-    ]
+        kinds = _kinds_of_row(row.was, row.now)
+        span = spans.get(row.key)
+        if span is None:
+            spans[row.key] = PathChangeSpan(row.key, row.seq, row.was, kinds, row.via)
+        else:
+            spans[row.key] = msgspec.structs.replace(span, kinds=span.kinds | kinds, via=row.via)
+    return list(spans.values())
+
+
+@lru_cache
+def _kinds_of_row(was: int, now: int) -> frozenset[int]:
+    return frozenset({was, now} - {0})
 
 
 def deleted_kinds(span: PathChangeSpan, now: int, *, exact: bool) -> set[int]:
@@ -167,7 +173,7 @@ def deleted_kinds(span: PathChangeSpan, now: int, *, exact: bool) -> set[int]:
     return set(had - {0, now})
 
 
-class FeedStep(msgspec.Struct, frozen=True):
+class FeedStep(msgspec.Struct, frozen=True, gc=False):
     """One entry for the reader, or only a new cursor."""
 
     cursor: Cursor  # the reader's cursor after this step
@@ -175,7 +181,7 @@ class FeedStep(msgspec.Struct, frozen=True):
     span: PathChangeSpan | None = None  # the span of the feed about it; None in a listing
     stored: bytes | None = None  # the bytes of the entry as stored, in a listing
     # The present entry, in the feed; None also if it was deleted and its tombstone has been
-    # dropped.
+    # dropped or is not wanted.
     current_entry: Entry | None = None
     has_hidden_changes: bool = (
         False  # whether the filters of this node have hidden any change so far
@@ -224,6 +230,8 @@ def iter_changes(
         steps = _read_feed(repository, view, cursor, reader_filter)
     else:
         steps = _iter_listing_steps(view, cursor, reader_filter)
+    if not reader_filter.shows_system:
+        return steps
     return filterfalse(reader_filter.names_hidden_path, steps)
 
 
@@ -274,23 +282,39 @@ def _read_feed(
     repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
 ) -> Iterator[FeedStep]:
     last = view.head.seq
-    rows = [row for row in repository.changes(cursor.seq, MAX_ROWS_PER_PAGE) if row.seq <= last]
+    # Rows beyond the end of a full page would be read again for the next one.
+    limit = min(MAX_ROWS_PER_PAGE, MAX_PAGE)
+    rows = [row for row in repository.changes(cursor.seq, limit) if row.seq <= last]
     if cursor.seq < last and (not rows or rows[0].seq != cursor.seq + 1):
         raise StaleError(
             "the change feed was truncated while it was being read; retry the request"
         )
     end = rows[-1].seq if rows else cursor.seq
-    found = change_spans_by_path(rows)
-    kept_back = any(reader_filter.hides_path(span.key) for span in found)
-    for at, span in enumerate(found):
+    is_filtered = not reader_filter.peer_scope.is_everything
+    kept_back = is_filtered and any(reader_filter.hides_path(row.key) for row in rows)
+    if not reader_filter.shows_system:
+        rows = [row for row in rows if not is_system_key(row.key)]
+    spans = change_spans_by_path(rows)
+    # A move alternates between two places in the tree, and a finder remembers only one.
+    new_paths = KeyFinder(view.head.root, view.cache.read)
+    old_paths = KeyFinder(view.head.root, view.cache.read)
+    tombstones = KeyFinder(view.head.tombstone_root, view.cache.read)
+    for at, span in enumerate(spans):
         is_echo = reader_filter.reader_id != 0 and span.via == reader_filter.reader_id
         if is_echo or not reader_filter.allows_key(span.key):
             continue
+        live = old_paths if span.previous_kind else new_paths
+        data = live.get(span.key)
+        if data is None and reader_filter.includes_tombstones:
+            data = tombstones.get(span.key)
         # All rows before the first one of the next span are about paths that were yielded.
-        reached = found[at + 1].first_seq - 1 if at + 1 < len(found) else end
-        here = msgspec.structs.replace(cursor, seq=reached)
+        reached = spans[at + 1].first_seq - 1 if at + 1 < len(spans) else end
         yield FeedStep(
-            here, span.key, span, current_entry=view.entry(span.key), has_hidden_changes=kept_back
+            Cursor(cursor.epoch, reached),
+            span.key,
+            span,
+            current_entry=None if data is None else decode_entry(data),
+            has_hidden_changes=kept_back,
         )
     yield FeedStep(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=kept_back)
 

@@ -191,6 +191,8 @@ class Globs:
 
     globs: tuple[Glob, ...]
     _plain: _Pattern | None = field(repr=False, compare=False)
+    # Prefixes of paths that certainly match. Comparing them is much faster than calling RE2.
+    _subtrees: tuple[str, ...] = field(repr=False, compare=False)
 
     @classmethod
     def parse(cls, texts: Iterable[str]) -> "Globs":
@@ -203,10 +205,17 @@ class Globs:
                     f"There are more than {MAX_GLOBS} globs, or the globs are too long."
                 )
         plain = [glob.expression for glob in globs if not glob.is_negated]
-        return cls(tuple(globs), _compile(b"|".join(plain)) if plain else None)
+        subtrees = []
+        for glob in globs:
+            directory = _LITERAL_PREFIX.match(glob.text)
+            if directory and glob.text[directory.end() :] == "/**":
+                subtrees.append(literal_prefix(glob.text) + "/")
+        return cls(tuple(globs), _compile(b"|".join(plain)) if plain else None, tuple(subtrees))
 
     def matches(self, path: str) -> bool:
         """Whether any of the globs matches the whole of ``path``."""
+        if path.startswith(self._subtrees):
+            return True
         if self._plain is not None and self._plain.fullmatch(path.encode()) is not None:
             return True
         return any(glob.matches(path) for glob in self.globs if glob.is_negated)

@@ -30,10 +30,12 @@ INLINE_HEADER = "X-AeorSync-Inline"
 """Comma-separated content hashes of the files whose chunks a JSON page of changes should include.
 It is a header because older nodes reject unknown fields and parameters."""
 OMIT_HEADER = "X-AeorSync-Omit"
-"""Comma-separated parts that a JSON page of changes should leave out; unknown parts are ignored.
+"""Comma-separated parts that a page of changes or an event stream should leave out, if known.
 It is a header for the same reason as `INLINE_HEADER`."""
 OMIT_CHUNKS = "chunks"
 """The part in `OMIT_HEADER` that stands for the chunk ids of all files and losing versions."""
+OMIT_BACKLOG = "backlog"
+"""The part in `OMIT_HEADER` that stands for a long backlog of events. A ``reset`` replaces it."""
 MAX_INLINE_FILES = 16
 """Maximum number of hashes in `INLINE_HEADER`."""
 MAX_INLINE_BYTES = 64 * KIB

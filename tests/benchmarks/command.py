@@ -34,6 +34,7 @@ from tests.benchmarks.mount import MOUNT_WORKS
 from tests.benchmarks.node import NODE_WORKS
 from tests.benchmarks.placement import PLACEMENT_WORKS
 from tests.benchmarks.private_folders import PRIVATE_WORKS
+from tests.benchmarks.renames import RENAME_WORKS
 from tests.benchmarks.search import SEARCH_WORKS
 from tests.benchmarks.shared_store import SHARED_WORKS
 from tests.benchmarks.shared_store_growth import SHARED_GROWTH_WORKS
@@ -55,6 +56,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **HISTORY_WORKS,
     **TIMELINE_WORKS,
     **DELTA_WORKS,
+    **RENAME_WORKS,
     **SLOW_LINE_WORKS,
     **LISTING_WORKS,
     **LOAD_WORKS,

@@ -232,6 +232,14 @@ def test_a_set_matches_when_any_of_it_does() -> None:
         ), some
 
 
+@pytest.mark.parametrize(
+    "text", ["/a/**", "!/a/**", r"/\*/**", "/*/**", r"/a\/**", r"/a\\/**", "/a/**/b", "/a//**"]
+)
+def test_a_subtree_matches_the_same_paths_alone_and_in_a_set(text: str) -> None:
+    for path in ("/a", "/ab", "/a/b", "/a/b/c", "/*/b", "/a\\/b", "/\\*/b", "/b/a"):
+        assert Globs.parse([text]).matches(path) == Glob.parse(text).matches(path), path
+
+
 def test_braces_are_their_alternatives() -> None:
     draw = Random(1)
     for _ in range(100):

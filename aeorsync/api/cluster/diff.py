@@ -183,7 +183,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         request,
         inline,
         is_peer=call.caller.is_peer,
-        omits_chunks=_omits_chunks(call),
+        omits_chunks=OMIT_CHUNKS in omitted_parts(call),
     )
     if call.caller.is_peer:
         body, chunk_ids = await with_recovery(call.node, page)
@@ -245,9 +245,10 @@ def _inline_hashes(call: Call, reader_filter: ReaderFilter) -> set[str]:
     return {one.strip().lower() for one in text.split(",")[:MAX_INLINE_FILES]}
 
 
-def _omits_chunks(call: Call) -> bool:
+def omitted_parts(call: Call) -> set[str]:
+    """Return the parts of the response that the caller does not want."""
     parts = call.request.headers.get(OMIT_HEADER, "").split(",")
-    return OMIT_CHUNKS in {one.strip().lower() for one in parts}
+    return {part.strip().lower() for part in parts}
 
 
 def _validate_since_hash(since: str | None) -> str | None:

@@ -8,7 +8,8 @@ from aeorsync.cluster.feed import (
     deleted_kinds,
 )
 from aeorsync.core import etags
-from aeorsync.core.hashing import parse_ids
+from aeorsync.core.chunks.manifest import is_single_chunk
+from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.core.merge import VisibleVersions, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.versions import Content, Entry, Kind, Version
@@ -173,31 +174,35 @@ class DiffPage:
         self._estimated_bytes += _BYTES_PER_CHANGE + len(path)
 
     def _deletions_of(self, kind: int) -> list[PathOnly]:
-        match Kind(kind):
+        match kind:
             case Kind.FILE:
                 return self._changes.files_deleted
             case Kind.SYMLINK:
                 return self._changes.symlinks_deleted
-            case Kind.DIRECTORY:
+            case _:
                 return self._changes.directories_deleted
 
     def _add_live(
         self, path: TreePath, entry: Entry, visible: VisibleVersions, *, is_new: bool
     ) -> None:
         changes = self._changes
-        match Kind(visible.winner.kind):
+        match visible.winner.kind:
             case Kind.FILE:
                 files = changes.files_added if is_new else changes.files_modified
                 files.append(self._describe_file(path, entry, visible))
             case Kind.SYMLINK:
                 links = changes.symlinks_added if is_new else changes.symlinks_modified
                 links.append(self._describe_symlink(path, entry, visible))
-            case Kind.DIRECTORY:
+            case _:
                 # A folder has no content, so it changes only by versions in conflict with it.
                 changes.directories_added.append(self._describe_folder(path, entry, visible))
 
     def _chunks_to_list(self, content: Content) -> Iterable[tuple[int, bytes, int]]:
-        return () if self._omits_chunks else self._repository.references(content)
+        if self._omits_chunks:
+            return ()
+        if is_single_chunk(content):
+            return [(0, content.refs[:HASH_SIZE], content.size)]
+        return self._repository.references(content)
 
     def _describe_file(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FileAdded:
         version = visible.winner

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
 from contextlib import aclosing
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -22,6 +22,7 @@ from aeorsync.errors import (
 from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import NOT_A_NODE_HINT, Request
 from aeorsync.remote.sse import EVENT_STREAM_HEADERS, EventDecoder
+from aeorsync.wire.sync import OMIT_BACKLOG, OMIT_HEADER
 
 CONNECTED: Final = "connected"
 """A client-generated event: no events are missed from this point on."""
@@ -38,6 +39,8 @@ _HIDDEN_BY_DEFAULT: Final = frozenset({_ID_MARKER_KIND, CONNECTED, DISCONNECTED,
 
 class EventCalls(BaseCalls):
     """Calls that subscribe to server events."""
+
+    _event_headers: ClassVar[dict[str, str]] = {}
 
     def events(
         self,
@@ -80,7 +83,9 @@ class EventCalls(BaseCalls):
             "path_prefix": prefix,
             "last": last or None,
         }
-        request = Request("GET", f"/system/events{format_query(query)}")
+        request = Request(
+            "GET", f"/system/events{format_query(query)}", headers=self._event_headers
+        )
         return BatchedIterator(self._listen(request, wanted_kinds, last_id, reconnect=reconnect))
 
     async def _listen(
@@ -145,6 +150,12 @@ class EventCalls(BaseCalls):
         except DECODE_ERRORS as error:
             raise BadRequestError(f"{self.address} sent a malformed event: {error}") from error
         return Event(event_id, name, event.timestamp, event.payload)
+
+
+class FolderEventCalls(EventCalls):
+    """The events for a synced folder, which reads all changes from ``/sync/diff`` anyway."""
+
+    _event_headers: ClassVar[dict[str, str]] = {OMIT_HEADER: OMIT_BACKLOG}
 
 
 def _is_wanted(kind: str, wanted_kinds: frozenset[str]) -> bool:

@@ -1,0 +1,135 @@
+"""`./scripts/bench rename`: what renaming a directory of 40,000 files costs the node.
+
+    on the server    one request, while no folder is syncing
+    one-time sync    the directory is renamed on the disk, and then `aeorsync sync` runs
+    watching         the directory is renamed in a watched folder
+
+Another client saves a file four times a second throughout.
+"""
+
+import time
+from collections import defaultdict
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
+from statistics import median
+from typing import Final, NamedTuple
+
+from tests.benchmarks import measuring
+from tests.benchmarks.cluster import ask
+from tests.benchmarks.deltas import put
+from tests.benchmarks.folder import make_tiny, run
+from tests.benchmarks.measuring import Figures, NodeProcess, cpu_seconds, wait_until
+from tests.support.relay import Relay
+from tests.tools.folders.clients import FolderProcess
+
+_MAX_RATIO: Final = 1.5
+_MAX_SAVE_S: Final = 2.0
+_SAVE_INTERVAL_S: Final = 0.25
+_IDLE_S: Final = 2.0
+_CLOCK_TICK_S: Final = 0.01
+_TIMEOUT_S: Final = 600
+_BASELINE: Final = "on the server"
+
+
+class Cost(NamedTuple):
+    """The cost of one rename. The bytes are those of the synced folder."""
+
+    node_seconds: float
+    slowest_save_s: float
+    bytes_sent: int
+    bytes_received: int
+
+
+def bench_rename(folder: Path, figures: Figures) -> None:
+    """Rename a large directory in each of the three ways."""
+    costs: dict[str, list[Cost]] = defaultdict(list)
+    with (
+        NodeProcess(folder / "rename-node") as node,
+        Relay(node.port) as relay,
+        FolderProcess(folder, "renamer", f"{relay.url}/docs", node.key or "") as client,
+    ):
+        make_tiny(client.root / "0", measuring.scaled(40_000))
+        run(client)
+        for turn in range(figures.wanted.rounds):
+            for way, cost in _run_round(node, relay, client, turn).items():
+                costs[way].append(cost)
+    for way, rounds in costs.items():
+        name = f"40 000 files renamed, {way}"
+        seconds = median(cost.node_seconds for cost in rounds)
+        figures.add(f"{name}: node's processor time", seconds, "s", "", met=True)
+        save = max(cost.slowest_save_s for cost in rounds)
+        target = f"<= {_MAX_SAVE_S}"
+        figures.add(f"{name}: slowest save", save, "s", target, met=save <= _MAX_SAVE_S)
+        if way != _BASELINE:
+            ratio = seconds / median(cost.node_seconds for cost in costs[_BASELINE])
+            figures.add(name, ratio, "x server", f"<= {_MAX_RATIO}", met=ratio <= _MAX_RATIO)
+            sent = median(cost.bytes_sent for cost in rounds)
+            received = median(cost.bytes_received for cost in rounds)
+            figures.add(f"{name}: sent", sent / 1000, "kB", "", met=True)
+            figures.add(f"{name}: received", received / 1000, "kB", "", met=True)
+
+
+def _run_round(
+    node: NodeProcess, relay: Relay, client: FolderProcess, turn: int
+) -> dict[str, Cost]:
+    """Rename the directory three times, from the number of this round to that of the next."""
+
+    def on_server() -> None:
+        ask(node, "PATCH", f"/files/docs/{turn}", {"to": f"/docs/{turn}a"})
+
+    def once() -> None:
+        (client.root / f"{turn}a").rename(client.root / f"{turn}b")
+        run(client)
+
+    def watching() -> None:
+        (client.root / f"{turn}b").rename(client.root / str(turn + 1))
+        wait_until(lambda: any(_moves_by_pass(client)), _TIMEOUT_S)
+
+    costs = {_BASELINE: _measure(node, relay, on_server)}
+    run(client)
+    costs["one-time sync"] = _measure(node, relay, once)
+    client.log_file.unlink(missing_ok=True)
+    client.start()
+    wait_until(lambda: bool(_moves_by_pass(client)), _TIMEOUT_S)
+    costs["watching"] = _measure(node, relay, watching)
+    client.stop()
+    return costs
+
+
+def _measure(node: NodeProcess, relay: Relay, rename: Callable[[], None]) -> Cost:
+    seconds = _seconds_when_idle(node)
+    sent = relay.bytes_forwarded
+    received = relay.bytes_returned
+    slowest_save_s = 0.0
+    with ThreadPoolExecutor(1) as pool:
+        renaming = pool.submit(rename)
+        while not renaming.done():
+            began = time.perf_counter()
+            put(node, "/other/saved", str(began).encode())
+            slowest_save_s = max(slowest_save_s, time.perf_counter() - began)
+            wait([renaming], _SAVE_INTERVAL_S)
+        renaming.result()
+    return Cost(
+        max(_seconds_when_idle(node) - seconds, _CLOCK_TICK_S),
+        slowest_save_s,
+        relay.bytes_forwarded - sent,
+        relay.bytes_returned - received,
+    )
+
+
+def _seconds_when_idle(node: NodeProcess) -> float:
+    """Return the node's processor time once its background work has ended."""
+    while True:
+        before = cpu_seconds(node)
+        time.sleep(_IDLE_S)
+        if cpu_seconds(node) - before < 3 * _CLOCK_TICK_S:
+            return cpu_seconds(node)
+
+
+def _moves_by_pass(client: FolderProcess) -> list[int]:
+    ended = (event for event in client.events() if event["event"] == "pass-ended")
+    return [event["outcome"]["moved"] for event in ended]
+
+
+RENAME_WORKS = {"rename": bench_rename}
