@@ -124,6 +124,7 @@ async def get_chunking_config(call: Call) -> Json[ConfigReply]:
             confirmations=True,
             merges=True,
             items=True,
+            moved_bases=True,
         )
     )
 

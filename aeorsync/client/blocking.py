@@ -428,6 +428,7 @@ class Client:
     diff = _wrap_coroutine(AsyncClient.diff)
     locate = _wrap_coroutine(AsyncClient.locate)
     move_item = _wrap_coroutine(AsyncClient.move_item)
+    find_exposing_moves = _wrap_coroutine(AsyncClient.find_exposing_moves)
     announce_copies = _wrap_coroutine(AsyncClient.announce_copies)
     version_status = _wrap_coroutine(AsyncClient.version_status)
     find_replaced_contents = _wrap_coroutine(AsyncClient.find_replaced_contents)

@@ -6,7 +6,8 @@ minimum of the sides' vectors covers exactly those, and its dots are the *tips*.
 that applies gives the ancestor:
 
 1. All sides were edited from the same content: that content.
-2. A side was edited directly from the common versions: the content that it was edited from.
+2. A side was edited directly from the common versions: the content that it was edited from. There
+   are none if the side was edited at an earlier path of the file.
 3. A side contains a merge of the newest tip with other common versions: that merge. This happens
    when two nodes merged the same conflict.
 4. The newest retained tip, if no tip is missing or a version that is not common directly replaced
@@ -29,6 +30,7 @@ from msgspec.structs import replace
 
 from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import (
+    EMPTY_CONTENT_HASH,
     MERGED_BASE,
     UNMERGED_BASE,
     Dot,
@@ -180,7 +182,9 @@ class Lineage:
             if side.vector == common and is_content_base(side.base)
             if side.dot not in self.resolved
         }
-        if common and bases:
+        if not common:
+            bases.discard(EMPTY_CONTENT_HASH)  # a move marks an emptied side in this way
+        if bases:
             return self._with_content(bases.pop(), common) if len(bases) == 1 else None
         tips = sorted((self.versions[dot] for dot in common if dot in self.versions), key=_stamp)
         if not tips:

@@ -9,11 +9,12 @@ nodes that merge concurrently write equal versions, which count as one (`core.me
 resolution like any other: its sides are retained, and it can be undone.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from aeorsync.core import modes
 from aeorsync.core.ancestors import Lineage
+from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.line_diff import Budget
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
@@ -35,6 +36,8 @@ from aeorsync.storage.commit.resolved_conflicts import (
     merge_ancestor_record,
 )
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots.history import earlier_versions
+from aeorsync.storage.tree.move_records import moved_from
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
@@ -118,13 +121,21 @@ def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = Fals
         if reason := _reason_to_refuse(view, path, sides):
             raise refusal_error(path, reason)
         lineage = read_lineage(view, path, entry)
+        earlier = {
+            past.version.dot: past.version for past in earlier_versions(view, path, EVERYTHING)
+        }
+        lineage = replace(lineage, undated={**earlier, **lineage.undated})
+        # Edits that met after a move share no version at this path, but are not new files.
+        has_moved = any(moved_from(view, path, side.created) for side in sides)
+        is_one_file = len({side.created for side in sides}) == 1
     if by_policy and lineage.is_restored(sides):
         raise refusal_error(path, Refusal.UNDONE)
     order = lineage.merge_order(sides)
-    if order is None and is_note(path) and lineage.are_new_files(sides):
+    may_be_new = order is None and not (has_moved and is_one_file)
+    if may_be_new and is_note(path) and lineage.are_new_files(sides):
         return MergePlan(path, entry, sides, [], [])
     # A file that took the name of another one continues its versions, but not its text.
-    if order is None or len({side.created for side in sides}) > 1:
+    if order is None or not is_one_file:
         raise refusal_error(path, Refusal.NO_ANCESTOR)
     if any(one.content.size > MAX_MERGE_SIZE for one in order.ancestors):
         raise refusal_error(path, Refusal.TOO_LARGE)

@@ -30,12 +30,18 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
         path: Its current path, if it is live.
         created: Its identity at that path, if it is live.
         is_successor_shared: Whether a link or an invitation shares what has its old path now.
+        moved_ms: When it was moved to its current path, in milliseconds since the Unix epoch.
+        successor: The identity of what has its old path now, if it has moved.
+        is_share: Whether it is shared itself. Set only with ``successor``.
     """
 
     state: Literal["live", "unseen", "gone"]
     path: str | None = None
     created: Identity | None = None
     is_successor_shared: bool = False
+    moved_ms: int = 0
+    successor: Identity | None = None
+    is_share: bool = False
 
 
 class LocateReply(msgspec.Struct, frozen=True):
@@ -46,6 +52,26 @@ class LocateReply(msgspec.Struct, frozen=True):
     """
 
     items: dict[str, ItemLocation]
+
+
+class ExposureRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The moves that a client's unsent work would follow.
+
+    Attributes:
+        moves: By the current path of each item, the path at which the client has it.
+    """
+
+    moves: dict[str, str]
+
+
+class ExposureReply(msgspec.Struct, frozen=True):
+    """The moves that would show unsent work to someone else.
+
+    Attributes:
+        exposing: The current paths that have a reader whom the client's path lacks.
+    """
+
+    exposing: list[str]
 
 
 class MoveItemRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -72,18 +98,21 @@ class MoveItemReply(msgspec.Struct, frozen=True):
     path: str
 
 
-class ItemCopy(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class ItemCopy(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
     """A file or folder that a client will upload under a new name, because it cannot move it.
 
     Attributes:
         path: A path that it had.
         created: Its identity at that path.
         to: The path of the upload.
+        is_guess: Whether the upload only resembles the file. The denials of the folders above that
+            file then do not apply.
     """
 
     path: str
     created: Identity
     to: str
+    is_guess: bool = False
 
 
 class CopiesRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):

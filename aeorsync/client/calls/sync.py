@@ -54,6 +54,8 @@ from aeorsync.wire.items import (
     MAX_LOCATED,
     CopiesReply,
     CopiesRequest,
+    ExposureReply,
+    ExposureRequest,
     ItemCopy,
     ItemLocation,
     LocateReply,
@@ -88,6 +90,8 @@ _DAY_S: Final = 24 * 3600
 _MIN_STREAMED_SIZE: Final = MIB
 """Minimum size in bytes of a request body that is streamed."""
 _MERGES_PER_REQUEST: Final = 100
+_NEWER_FILE_FIELDS: Final = (("edited_from", "", "moved_bases"), ("merged", False, "merges"))
+"""Fields that older nodes refuse, newest first, with their defaults and `ConfigReply` flags."""
 
 
 class SyncCalls(BaseCalls):
@@ -168,6 +172,16 @@ class SyncCalls(BaseCalls):
             call = Call(method="POST", path="/sync/locate", body=outgoing, may_repeat=True)
             locations |= (await self._request_json(call, LocateReply)).items
         return locations
+
+    async def find_exposing_moves(self, moves: Mapping[str, str]) -> set[str]:
+        """Return the new paths that have more readers. ``moves`` has the old path of each."""
+        exposing = set[str]()
+        pairs = list(moves.items())
+        for at in range(0, len(pairs), MAX_LOCATED):
+            outgoing = ExposureRequest(dict(pairs[at : at + MAX_LOCATED]))
+            call = Call(method="POST", path="/sync/exposure", body=outgoing, may_repeat=True)
+            exposing.update((await self._request_json(call, ExposureReply)).exposing)
+        return exposing
 
     async def move_item(self, path: str, created: int, to: str) -> None:
         """Move a file or directory. Raises `ItemMovedError` if another one has taken its path."""
@@ -387,11 +401,14 @@ class SyncCalls(BaseCalls):
 
         files = list(map(blobs.without_sizes, request.files))
         request = msgspec.structs.replace(request, files=files)
-        if any(file.merged for file in files):
-            if (await self._cached_config()).merges and (reply := await send(request)):
-                return reply
-            files = [msgspec.structs.replace(file, merged=False) for file in files]
-            request = msgspec.structs.replace(request, files=files)
+        for field, unset, feature in _NEWER_FILE_FIELDS:
+            if any(getattr(file, field) for file in files):
+                if getattr(await self._cached_config(), feature) and (
+                    reply := await send(request)
+                ):
+                    return reply
+                files = [msgspec.structs.replace(file, **{field: unset}) for file in files]
+                request = msgspec.structs.replace(request, files=files)
         if request.expects:
             if (await self._cached_config()).items and (reply := await send(request)):
                 return reply

@@ -1,8 +1,10 @@
 """The ledger's table of the versions that files had when they were deselected.
 
 A deselected file has no synced state, so that it never appears deleted. Its last synced version
-shows later whether an edit is based on the server's version (`stages.former_state`). The
-table is created when it is first needed, and older clients ignore it. Blocking and thread-safe.
+shows later whether an edit is based on the server's version (`stages.former_state`). A
+directory has a row ``PATH/.`` with its ID on the disk (`disk.directory_ids`).
+
+The table is created when it is first needed, and older clients ignore it. Blocking.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -11,6 +13,7 @@ from typing import Final
 from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.model import local
 
+DIRECTORY_SUFFIX: Final = "/."
 _CREATE_TABLE: Final = (
     "CREATE TABLE IF NOT EXISTS deselected (path TEXT PRIMARY KEY, version TEXT NOT NULL)"
     " WITHOUT ROWID"
@@ -32,6 +35,15 @@ def read_versions(ledger: LedgerFile) -> dict[str, str]:
     return dict(ledger.select("SELECT path, version FROM deselected"))
 
 
+def read_directory_ids(ledger: LedgerFile) -> dict[str, int]:
+    """Return the IDs that directories had when they were deselected, by path."""
+    return {
+        local.parent(path): int(text)
+        for path, text in read_versions(ledger).items()
+        if path.endswith(DIRECTORY_SUFFIX)
+    }
+
+
 def remove_versions(ledger: LedgerFile, paths: Iterable[str]) -> None:
     """Remove paths that `read_versions` has returned."""
     ledger.write("DELETE FROM deselected WHERE path = ?", [(path,) for path in paths])
@@ -39,7 +51,7 @@ def remove_versions(ledger: LedgerFile, paths: Iterable[str]) -> None:
 
 def remove_missing(ledger: LedgerFile, exists: Callable[[str], bool]) -> None:
     """Remove the files whose directory was deleted. A later file there is no edit of them."""
-    paths = read_versions(ledger)
+    paths = [path for path in read_versions(ledger) if not path.endswith(DIRECTORY_SUFFIX)]
     gone = {
         directory for directory in set(map(local.parent, paths)) - {""} if not exists(directory)
     }

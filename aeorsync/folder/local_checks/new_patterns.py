@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from aeorsync.core.versions import Kind
+from aeorsync.folder.disk.directory_ids import stored_directory_id
 from aeorsync.folder.ledger import deselected
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_path
@@ -47,13 +48,14 @@ def _remember_deselected(ledger: Ledger, rules: Ignore) -> None:
     if not rules.salt:
         return
     is_left_out = make_left_out_test(rules)
-    versions = {
-        path: synced.version
-        for path, synced in ledger.synced_below()
-        if synced.version
-        and not synced.fingerprint.is_online
-        and is_left_out(path, synced.kind is Kind.DIRECTORY)
-    }
+    versions = {}
+    for path, synced in ledger.synced_below():
+        if not is_left_out(path, synced.kind is Kind.DIRECTORY):
+            continue
+        if directory_id := stored_directory_id(synced):
+            versions[path + deselected.DIRECTORY_SUFFIX] = str(directory_id)
+        elif synced.version and not synced.fingerprint.is_online:
+            versions[path] = synced.version
     deselected.add_versions(ledger, versions)
 
 

@@ -68,6 +68,9 @@ class Server(Protocol):
     async def locate(self, items: Mapping[str, int]) -> dict[str, ItemLocation]:
         """Return where some items are now, given their former paths and identities."""
 
+    async def find_exposing_moves(self, moves: Mapping[str, str]) -> set[str]:
+        """Return the new paths that have more readers. ``moves`` has the old path of each."""
+
     async def move_item(self, path: str, created: int, to: str) -> None:
         """Move a file or directory, unless another one has taken its path."""
 

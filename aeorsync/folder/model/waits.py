@@ -8,13 +8,14 @@ Every pass finds the waits again. Where that needs knowledge of an earlier pass,
 that was removed since, the check keeps it in the journal.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from enum import Enum, Flag, auto
 from typing import Final, NamedTuple
 
 import msgspec
 
 from aeorsync.folder.model.events import Problem, ProblemReason
+from aeorsync.folder.model.local import path_and_ancestors
 
 
 class Step(Flag):
@@ -85,6 +86,11 @@ RENAME_FAILED: Final = WaitReason(
     Step.DOWNLOAD | Step.LOCAL_DELETE, Until.USER, ProblemReason.DISK
 )
 
+# Moves on the server. Nothing at or below the paths that they cover is planned.
+MOVE_IN_USE: Final = WaitReason(Step.CHANGE, Until.RETRY, ProblemReason.CHANGING)
+MOVE_JUST_USED: Final = WaitReason(Step.CHANGE, Until.TIME)
+MOVE_EXPOSES: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.WITHHELD)
+
 # Deletions beyond the limit
 HELD: Final = WaitReason(Step.DELETE, Until.USER, ProblemReason.HELD)
 POSSIBLY_RENAMED: Final = WaitReason(Step.DELETE, Until.FULL_PASS)
@@ -127,6 +133,12 @@ class Wait(msgspec.Struct, frozen=True):
         return (
             Problem(self.path, reported_as, self.message) if reported_as and self.message else None
         )
+
+
+def subtree_test(waits: Iterable[Wait]) -> Callable[[str], bool]:
+    """Return a test of whether a path is at or below one that waits."""
+    tops = {path for wait in waits for path in wait.paths}
+    return lambda path: "" in tops or not tops.isdisjoint(path_and_ancestors(path))
 
 
 def waiting_paths(waits: Iterable[Wait], step: Step) -> set[str]:

@@ -3,40 +3,50 @@
     the server says that the item        result
     -----------------------------        ------
     is the synced path, and has moved    the folder syncs with the new path from now on
-    is deselected, and has moved         its new path is deselected too
+    is deselected, and has moved         the deselection moves, with what is left on the disk
     is a directory that has moved        it is renamed on the disk, with all unsent work in it
     is a file that has moved             the same if it has unsent changes; else the plan moves it
     is newer than all that it has        it keeps its identity, which the next commit restates
     is gone, or cannot be renamed here   the plan compares the paths, as if it had been deleted
 
 If both sides have renamed an item, the server's name wins. If a new local entry has the name of a
-moved directory, it gets a number, so that the two are not mixed.
+moved directory, it gets a number, so that the two are not mixed. Some renames wait (`waiting`).
 """
 
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 
+from msgspec.structs import replace
+
 from aeorsync.core import paths as tree_paths
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.file_content import ParentDirectoryCache
 from aeorsync.folder.disk.names import fold_name
 from aeorsync.folder.ledger.items import Identities, RememberedMove
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Moved, Noted, Side
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteScope, is_folder
-from aeorsync.folder.moves import detection, on_disk, selection, unsent
+from aeorsync.folder.model.waits import Wait, subtree_test
+from aeorsync.folder.moves import detection, on_disk, selection, unsent, waiting
+from aeorsync.folder.moves.carried import locate_carried_files
 from aeorsync.folder.moves.on_disk import Rename
 from aeorsync.folder.moves.records import PathMap, move_records
 from aeorsync.folder.pair import SyncPair
+from aeorsync.folder.plan.open_files import is_in_use
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemCopy, ItemLocation
 
 
 class Follower:
-    """Handles the items that are displaced at one moment."""
+    """Handles the items that are displaced at one moment.
+
+    Attributes:
+        waits: The moves that `follow` has postponed.
+    """
 
     def __init__(
         self,
@@ -56,6 +66,9 @@ class Follower:
         # The paths in this folder at which the located items are now.
         self._targets: dict[str, str] = {}
         self._set_aside = set[str]()
+        self._withheld = set[str]()
+        self._left_behind = set[str]()
+        self.waits: list[Wait] = []
         options = pair.options
         self._may_move = not options.dry_run and options.restore is None
         applies_renames = options.direction is not Direction.PUSH and options.delete_local
@@ -80,15 +93,19 @@ class Follower:
         )
 
     def _find_separate_files(self, directories: set[str]) -> set[str]:
-        """Return the displaced files that did not simply move with their directories."""
+        """Return the displaced files that only the server can locate."""
         carried = PathMap(self._targets)
         implied = {path: carried.apply(path) for path in self._rows.keys() - directories}
         known = self._ledger.items.at(implied.values())
-        return {
-            path
+        separate = {
+            path: target
             for path, target in implied.items()
             if known.get(target, Identities()).reported != self._displaced[path][0]
         }
+        located = locate_carried_files(self._context, self._changes, separate, self._locations)
+        self._locations.update(located)
+        self._targets.update({path: separate[path] for path in located})
+        return separate.keys() - located.keys()
 
     async def _locate_paths(self, paths: set[str]) -> None:
         scope = self._context.scope
@@ -108,28 +125,24 @@ class Follower:
                     if path and (target := scope.relative(location.path)):
                         self._targets[path] = target
 
-    # What moves without a rename on the disk
-
     @property
     def root_location(self) -> ItemLocation | None:
         """Where the synced path itself is now, if it is displaced."""
         return self._locations.get("")
 
-    def follow_deselections(self) -> bool:
-        """Deselect the new paths of deselected directories, and return whether. Blocking."""
-        moved = {
-            target: self._deselected[path]
-            for path, target in self._targets.items()
-            if path in self._deselected and target not in self._deselected
-        }
-        self._ledger.journal.deselected.update(moved)
-        return bool(moved)
+    @property
+    def _deselected_targets(self) -> dict[str, str]:
+        """The new paths of the deselected directories that have moved."""
+        targets = {path: self._targets.get(path, path) for path in self._deselected}
+        return {path: target for path, target in targets.items() if target != path}
 
     # Renames
 
     @property
     def paths_to_scan(self) -> set[str]:
         """The paths whose local changes decide what happens to the located items."""
+        if self._former_scope is not None or self._deselected_targets:
+            return {""}
         shared = {path for path, at in self._locations.items() if at.is_successor_shared}
         return shared | {
             p for p, target in self._targets.items() if p != target and p in self._rows
@@ -145,11 +158,16 @@ class Follower:
         ``moved`` are the directories that the user has moved, and ``sent`` are those of them that
         this pass has moved on the server.
         """
-        renames = await blocking.run(self._rename_on_disk, moved) if self._may_move else []
+        renames = await blocking.run(self._plan_renames, moved) if self._may_move else []
+        renames = await self._postpone(renames, moved)
+        renames = await blocking.run(self._rename_on_disk, renames, moved)
         moves = {rename.synced_path: rename.target for rename in renames}
+        deselected = await blocking.run(self._prepare_deselections, PathMap(moves))
+        moves |= deselected
         if self._former_scope is not None:
             moves[""] = ""
         if not moves:
+            await blocking.run(self._finish_withholding)
             return self._set_aside
         paths = PathMap(moves)
         identities = {
@@ -158,14 +176,62 @@ class Follower:
             if location.created is not None and self._targets.get(path) == paths.get(path)
         }
         await blocking.run(self._remember_moves)
-        files = await move_records(self._context, paths, identities, self._former_scope)
+        files = await move_records(
+            self._context, paths, identities, self._former_scope, self._finish_withholding
+        )
         self._count(files, PathMap({path: path for path in sent}))
         for source, target in moves.items():
-            if source != target:
+            if source != target and source not in deselected:
                 self._context.report(
                     Moved(source, target, Side.REMOTE if source in sent else Side.LOCAL)
                 )
-        return {*moves, *moves.values(), *self._set_aside}
+        return {""} if deselected else {*moves, *moves.values(), *self._set_aside}
+
+    async def _postpone(
+        self, renames: list[Rename], moved: Mapping[str, str | None]
+    ) -> list[Rename]:
+        """Find the moves that wait, forget the items that they concern, and return the others."""
+        applicable = renames if self._may_rename else []
+        waits = await waiting.find_waits(
+            self._pair, self._context, applicable, self._changes, self._former_scope
+        )
+        if not waits:
+            return renames
+        files = detection.find_moved_files(self._context, self._changes, self._changes)
+        by_user = [*moved.items(), *await blocking.run(lambda: list(files))]
+        moves = [(path, target or path) for path, target in by_user]
+        moves += ((path, self._targets.get(path, path)) for path in self._displaced if path)
+        moves += ((rename.disk_path, rename.target) for rename in renames)
+        paths = waiting.with_dependent_paths((p for wait in waits for p in wait.paths), moves)
+        self.waits = [replace(waits[0], covers=paths), *waits[1:]]
+        self._former_scope = None
+        is_waiting = subtree_test(self.waits)
+        for path in list(filter(is_waiting, self._displaced)):
+            del self._displaced[path]
+            self._targets.pop(path, None)
+            self._locations.pop(path, None)
+        return [rename for rename in renames if not is_waiting(rename.synced_path)]
+
+    def _prepare_deselections(self, renamed: PathMap) -> dict[str, str]:
+        """Return the deselections that move. None may come to cover unsent work."""
+        staying = [path for path in self._changes if renamed.get(path) is None]
+        changed = local.ancestor_folders(staying) if self._deselected else set()
+        targets = {}
+        for path, target in self._deselected_targets.items():
+            has_moved_here = renamed.get(path) is not None
+            if has_moved_here or target not in changed or not self._context.root.exists(target):
+                targets[path] = target
+                self._ledger.journal.deselected.update({path: self._deselected[path]})
+                if not has_moved_here and path not in renamed.moves.values():
+                    self._left_behind.add(path)
+        return targets
+
+    def _finish_withholding(self) -> None:
+        """Withhold what the moves have exposed, now that the records have the new paths."""
+        context = self._context
+        unsent.withhold_directories(context, self._left_behind)
+        unsent.withhold(context, self._withheld)
+        unsent.release_unexposed(context, PathFilter(context.root, self._rules), self._withheld)
 
     def _count(self, files: Collection[str], sent: PathMap) -> None:
         """Count moved files as the plan does: each is written and deleted, without a transfer."""
@@ -176,17 +242,32 @@ class Follower:
         stats.downloaded += len(files) - remote
         stats.deleted_local += len(files) - remote
 
-    def _rename_on_disk(self, moved: Mapping[str, str | None]) -> list[Rename]:
+    def _rename_on_disk(
+        self, renames: list[Rename], moved: Mapping[str, str | None]
+    ) -> list[Rename]:
         """Rename what can be renamed, and return the entries that have the server's names."""
         context = self._context
-        renames = self._plan_renames(moved)
         to_do = [rename for rename in renames if rename.disk_path != rename.target]
-        if to_do and self._may_rename:
-            obsolete = self._find_obsolete(to_do, moved)
-            aside = on_disk.plan_making_room(context, to_do, obsolete)
+        deselected = self._deselected_targets
+        if (to_do or deselected) and self._may_rename and self._may_move:
+            arrived = PathMap(
+                {r.synced_path: r.target for r in renames if r.disk_path == r.target}
+            )
+            selected = PathFilter(context.root, self._rules)
+            needed = {
+                target
+                for path, target in deselected.items()
+                if arrived.get(path) != target and selected.includes(target, is_folder=True)
+            }
+            obsolete = self._find_obsolete(to_do, moved) | (needed & self._rows.keys())
+            needed.update(r.target for r in to_do if is_folder(self._rows.get(r.synced_path)))
+            aside = on_disk.plan_making_room(context, to_do, sorted(needed), obsolete)
             new_paths = PathMap({r.disk_path: r.target for r in (*renames, *aside)})
-            ignored = self._find_ignored([*to_do, *aside])
-            withheld = unsent.withhold(context, map(new_paths.apply, ignored))
+            ignored = self._find_ignored(
+                [r for r in to_do if r.synced_path not in deselected] + aside
+            )
+            exposed = set(map(new_paths.apply, ignored)).difference(deselected.values())
+            self._withheld = unsent.withhold(context, exposed)
             on_disk.rename_all(context, [*renames, *aside])
             renames += (rename for rename in aside if rename.synced_path in obsolete)
             for rename in (r for r in aside if r.disk_path == r.target and r not in renames):
@@ -195,7 +276,6 @@ class Follower:
                     f"the server has another directory of this name; yours is now {rename.target}"
                 )
                 context.report(Noted(rename.synced_path, local.printable(text)))
-            unsent.release_unexposed(context, PathFilter(context.root, self._rules), withheld)
         done = [rename for rename in renames if rename.disk_path == rename.target]
         paths = PathMap({r.synced_path: r.target for r in done if r.synced_path != r.target})
         return [rename for rename in done if paths.get(rename.synced_path) is not None]
@@ -211,7 +291,10 @@ class Follower:
         }
 
     def _plan_renames(self, moved: Mapping[str, str | None]) -> list[Rename]:
-        journal, selected = self._ledger.journal, PathFilter(self._context.root, self._rules)
+        journal = self._ledger.journal
+        deselected = self._deselected_targets
+        excluded = [*journal.exclusions.all(), *(journal.deselected.all().keys() - deselected)]
+        selected = PathFilter(self._context.root, self._rules.with_exclusions(excluded))
         # These depend on the location, or wait for a decision that names the path.
         fixed = {*journal.exclusions.all(), *journal.placeholders.all(), *journal.held.all()}
         fixed |= local.ancestor_folders(fixed)
@@ -229,6 +312,7 @@ class Follower:
             for path in carried & moved.keys()
             if not by_user.carries(path, moved[path])
         }
+        taken = set(self._targets.values())
         for path, target in self._targets.items():
             row = self._rows.get(path)
             if row is None or path in carried or path in conflicted:
@@ -238,7 +322,8 @@ class Follower:
             elif path in renamed_files:
                 disk_path = renamed_files[path]
             else:
-                disk_path = self._find_changed_file(path, moved)
+                is_in_chain = target in self._targets or path in taken
+                disk_path = self._find_file(path, moved, is_in_chain=is_in_chain)
             is_blocked = disk_path != target and (
                 path in fixed
                 or not unsent_renames.isdisjoint(local.ancestor_folders([target]))
@@ -250,19 +335,31 @@ class Follower:
                 and selected.includes(target, is_folder=is_folder(row))
             ):
                 renames.append(Rename(path, disk_path, target))
+        for path, disk_path in selection.find_leftovers(self._context, deselected).items():
+            if path not in carried:
+                renames.append(Rename(path, disk_path, deselected[path]))
         return renames + self._find_staying(renames)
 
-    def _find_changed_file(self, path: str, moved: Mapping[str, str | None]) -> str | None:
-        """Return where a synced file is on the disk, if it was edited or its directory moved."""
+    def _find_file(
+        self, path: str, moved: Mapping[str, str | None], *, is_in_chain: bool
+    ) -> str | None:
+        """Return where a synced file is on the disk, unless the plan can simply move it.
+
+        A file ``is_in_chain`` if it takes the name of another moved file, or gives it its own.
+        """
         parent = next((up for up in local.path_and_ancestors(path) if up in moved), None)
         if parent is not None:
             if (new_parent := moved[parent]) is None:
                 return None
             path = new_parent + path[len(parent) :]
         change = self._changes.get(path)
-        return (
-            path if change and change.fingerprint and not is_folder(change.fingerprint) else None
-        )
+        if change is not None:
+            return path if change.fingerprint and not is_folder(change.fingerprint) else None
+        journal = self._ledger.journal
+        if is_in_chain or path in journal.open_versions or path in journal.moves_in_use:
+            return path
+        with ParentDirectoryCache(self._context.root) as parents:
+            return path if is_in_use(parents, path, self._context.began_ns) else None
 
     def _is_respelled(self, path: str, target: str) -> bool:
         """Whether the disk takes both names for one; see `download.respelling`."""
@@ -331,18 +428,25 @@ class Follower:
         return await blocking.run(self._forget_identities, moved)
 
     def _find_copies(self, moved: Mapping[str, str | None]) -> list[ItemCopy]:
-        """Return the displaced items that the plan will upload under their user's new names."""
+        """Return the displaced items that the plan will upload as new items."""
         absolute, present = self._context.scope.absolute, set(moved.values())
         present.update(path for path, change in self._changes.items() if change.fingerprint)
-        files = dict(detection.find_moved_files(self._context, self._changes, self._displaced))
+        files = detection.find_likely_targets(self._context, self._changes)
         by_user = PathMap({old: new for old, new in {**moved, **files}.items() if new})
         originals = {path: path for path in self._displaced}
         originals |= {path: copy.path for path, copy in self._ledger.conflict_copies().items()}
-        return [
-            ItemCopy(absolute(original), self._displaced[original][0], absolute(new))
-            for path, original in originals.items()
-            if original in self._displaced and (new := by_user.get(path)) and new in present
-        ]
+        with_unsent_work = local.ancestor_folders(filter(None, present))
+        copies = []
+        for path, original in originals.items():
+            new = by_user.get(path)
+            if new is None and path in self._targets and path in with_unsent_work:
+                new = path  # it could not follow, and its denials may have left this name
+            elif new not in present:
+                continue
+            if new and original in self._displaced:
+                created = self._displaced[original][0]
+                copies.append(ItemCopy(absolute(original), created, absolute(new)))
+        return copies
 
     def _forget_identities(self, moved: Mapping[str, str | None]) -> set[str]:
         ledger, scope = self._ledger, self._context.scope
@@ -359,12 +463,16 @@ class Follower:
             elif path in self._rows and not is_folder(self._rows[path]):
                 disowned.append(path)  # until it is replaced, it is still the old file
             # A folder whose path is gone may yet return, or become visible at its new path.
-            elif path or reported is not None or self._pair.mount is not None:
+            elif path or reported is not None:
                 adopted.append(path)
         with ledger.transaction(durable=bool(shared)):
             withheld = unsent.withhold_left_behind(self._context, self._changes, shared)
             self._remember_moves(adopted=moved.keys() & adopted)
+            if ledger.is_mount:
+                by_others = {path: to for path, to in self._targets.items() if path not in moved}
+                ledger.online.move_pins(PathMap(by_others).apply)
             ledger.items.store(here)
             ledger.items.adopt(adopted)
             ledger.items.disown(disowned)
+            selection.forget_unused_paths(self._context)
         return withheld

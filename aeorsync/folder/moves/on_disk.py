@@ -1,6 +1,6 @@
 """Renames entries on the disk after the server has moved them. Blocking."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
@@ -32,9 +32,9 @@ class Rename:
 
 
 def plan_making_room(
-    context: PassContext, renames: list[Rename], obsolete: Collection[str]
+    context: PassContext, renames: list[Rename], targets: Iterable[str], obsolete: Collection[str]
 ) -> list[Rename]:
-    """Return other names for the entries that have the new names of directories.
+    """Return other names for the entries at the ``targets`` that no rename takes away.
 
     These are unsynced entries, and the ``obsolete`` directories, which the plan will delete.
     """
@@ -45,13 +45,11 @@ def plan_making_room(
         return not is_known and root.fingerprint(path) is None
 
     aside = []
-    for rename in renames:
-        target = rename.target
+    for target in targets:
         with suppress(AeorError):
             if (
                 leaving.isdisjoint(local.path_and_ancestors(target))
                 and (target in obsolete or ledger.synced_state(target) is None)
-                and is_folder(root.fingerprint(rename.disk_path))
                 and root.fingerprint(target) is not None
             ):
                 numbered = (f"{target} ({number})" for number in count(2))
@@ -67,17 +65,12 @@ def rename_all(context: PassContext, renames: list[Rename]) -> None:
     """
     failed, parked = set[Rename](), list[tuple[Rename, str]]()
     while waiting := [r for r in renames if r.disk_path != r.target and r not in failed]:
-        by_disk_path = {rename.disk_path: rename for rename in waiting}
-        targets = {rename.target for rename in waiting}
-        ready, blockers = list[Rename](), list[Rename]()
-        for rename in waiting:
-            above = list(local.path_and_ancestors(rename.target))
-            in_the_way = [by_disk_path[path] for path in above if path in by_disk_path]
-            blockers += in_the_way
-            is_carried = any(p in by_disk_path for p in local.ancestor_folders([rename.disk_path]))
-            if not (in_the_way or is_carried or targets.intersection(above[1:])):
-                ready.append(rename)
-        failed.update(r for r in ready if not _rename(context, r, r.target, renames))
+        ready, next_in_line, blockers = _find_order(waiting)
+        for rename in ready:  # it grows, so that a long chain needs only one round
+            if not _rename(context, rename, rename.target, renames):
+                failed.add(rename)
+            elif rename in next_in_line:
+                ready.append(next_in_line[rename])
         if not ready:
             blocker = blockers[0] if blockers else waiting[0]
             parked.append((blocker, blocker.disk_path))
@@ -87,6 +80,27 @@ def rename_all(context: PassContext, renames: list[Rename]) -> None:
     for rename, path in reversed(parked):
         if rename.disk_path != rename.target:
             _rename(context, rename, path, renames)
+
+
+def _find_order(waiting: list[Rename]) -> tuple[list[Rename], dict[Rename, Rename], list[Rename]]:
+    """Return the possible renames, the one that each rename unblocks, and those in the way."""
+    by_disk_path = {rename.disk_path: rename for rename in waiting}
+    targets = {rename.target for rename in waiting}
+    ready: list[Rename] = []
+    next_in_line: dict[Rename, Rename] = {}
+    blockers: list[Rename] = []
+    for rename in waiting:
+        above = list(local.path_and_ancestors(rename.target))
+        in_the_way = [by_disk_path[path] for path in above if path in by_disk_path]
+        blockers += in_the_way
+        is_carried = any(p in by_disk_path for p in local.ancestor_folders([rename.disk_path]))
+        if is_carried or targets.intersection(above[1:]):
+            continue
+        if not in_the_way:
+            ready.append(rename)
+        elif len(in_the_way) == 1:
+            next_in_line[in_the_way[0]] = rename
+    return ready, next_in_line, blockers
 
 
 def _rename(context: PassContext, rename: Rename, to: str, renames: list[Rename]) -> bool:

@@ -13,20 +13,19 @@ All records move in one transaction. After a crash before it, the next pass find
 their new paths on the disk and on the server, and moves the records then.
 """
 
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Callable, Mapping
 
 from msgspec.structs import replace
 
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.item_records import move_item_records
 from aeorsync.folder.ledger.items import Identities
-from aeorsync.folder.ledger.journal import PathRecords
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import ConflictCopy, SyncedState
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.runtime import blocking
-from aeorsync.wire.sync import ClientVersion, VersionStatusReply
+from aeorsync.wire.sync import ClientVersion
 
 
 class PathMap:
@@ -65,27 +64,56 @@ async def move_records(
     paths: PathMap,
     identities: Mapping[str, int],
     former_scope: RemoteScope | None = None,
+    finish: Callable[[], None] = lambda: None,
 ) -> list[str]:
     """Move the records, and return the old paths of the moved files and symlinks.
 
     ``identities`` has, by old path, the identities that differ at the new paths. ``former_scope``
-    is the server's path of the whole folder, if that has moved too.
+    is the server's path of the whole folder, if that has moved too. ``finish`` runs last in the
+    transaction.
     """
     mover = await blocking.run(_RecordMover, context, paths)
-    absolute = (former_scope or context.scope).absolute
+    unseen, hidden = await _find_unseen(
+        context, paths, mover.unmatched, former_scope or context.scope
+    )
+
+    def write() -> list[str]:
+        with context.ledger.transaction():
+            files = mover.write(identities, unseen, hidden)
+            finish()
+        return files
+
+    return await blocking.run(write)
+
+
+async def _find_unseen(
+    context: PassContext, paths: PathMap, rows: Mapping[str, SyncedState], former: RemoteScope
+) -> tuple[set[str], set[str]]:
+    """Return the files whose versions the server has not replaced, and the hidden ones of them."""
     versions = {
-        absolute(path): ClientVersion(synced.version, synced.base)
-        for path, synced in mover.unmatched.items()
+        path: ClientVersion(synced.version, synced.base)
+        for path, synced in rows.items()
         if synced.version and synced.base
     }
-    status = (
-        await context.server.version_status(versions) if versions else VersionStatusReply([], [])
+    if not versions:
+        return set(), set()
+    queries = dict.fromkeys(paths.moves, ClientVersion("", "")) | versions
+    at_old = await context.server.version_status(
+        {former.absolute(path): version for path, version in queries.items()}
     )
-    # The key of a guest moves with the folder, and no longer shows its former path.
-    superseded = {*status.past, *(status.hidden if former_scope else ())}
-    unseen = {path for path in mover.unmatched if absolute(path) in versions.keys() - superseded}
-    hidden = {path for path in unseen if absolute(path) in status.hidden}
-    return await blocking.run(mover.write, identities, unseen, hidden)
+    unseen = versions.keys() - set(map(former.relative, at_old.past))
+    hidden = queries.keys() & set(map(former.relative, at_old.hidden))
+    old_paths = {context.scope.absolute(paths.apply(path)): path for path in unseen}
+    at_new = await context.server.version_status(
+        {new: versions[path] for new, path in old_paths.items()}
+    )
+    unseen.difference_update(map(old_paths.get, at_new.past))  # see `moves.saves`
+    # A share moves with its item, and no longer shows the former path.
+    in_moved_share = PathMap({path: path for path in hidden & paths.moves.keys()})
+    for new in old_paths.keys() - at_new.hidden:
+        if in_moved_share.get(old_paths[new]) is not None:
+            unseen.discard(old_paths[new])
+    return unseen, unseen & hidden
 
 
 class _RecordMover:
@@ -170,7 +198,9 @@ class _RecordMover:
             ledger.record_synced(sorted(states.items()))
             ledger.clear_pending([*gone, *settled])
             ledger.add_pending(pending)
-            ledger.items.adopt(vacated)
+            deselected = self._paths.moves.keys() - self._targets.keys() - {""}
+            adopted = {*vacated, *deselected, *map(self._paths.apply, deselected)}
+            ledger.items.adopt(adopted - moved_identities.keys())
             ledger.items.store(
                 {p: both for p, both in moved_identities.items() if both != known.get(p)}
             )
@@ -179,7 +209,6 @@ class _RecordMover:
                 [(path, rows[path]) for path in gone if path not in hidden], self._context.began_ns
             )
             journal.hidden.update({path: rows[path] for path in hidden})
-            journal.open_versions.remove(journal.open_versions.all().keys() & rows.keys())
             journal.moved_from = None
         self._context.stats.synced_paths.update(gone, settled)
         return [p for p, row in rows.items() if p != targets[p] and row.kind is not Kind.DIRECTORY]
@@ -191,17 +220,7 @@ class _RecordMover:
             ledger.drop_copy(path)
         for path, copy in copies.items():
             self._add_copy(paths.apply(path), replace(copy, path=paths.apply(copy.path)))
-        journal = ledger.journal
-        by_path: tuple[PathRecords[Any], ...] = (
-            journal.conflicts,
-            journal.accepted_rules,
-            journal.withheld,
-            journal.left_behind,
-        )
-        for records in by_path:
-            moved = {path: value for path, value in records.all().items() if paths.get(path)}
-            records.remove(moved)
-            records.update({paths.apply(path): value for path, value in moved.items()})
+        move_item_records(ledger, paths.get)
         if ledger.is_mount:  # what was deleted before the move is still to be deleted
             unlinked = vacated.intersection(ledger.online.unlinked_below())
             ledger.online.remove_unlinked({*unlinked, *map(paths.apply, vacated)})

@@ -49,6 +49,13 @@ def withhold(context: PassContext, paths: Iterable[str]) -> set[str]:
     return added
 
 
+def withhold_directories(context: PassContext, paths: Iterable[str]) -> None:
+    """Withhold deselected directories that keep their paths, although their items have moved."""
+    with context.ledger.transaction():
+        added = withhold(context, filter(context.root.exists, paths))
+        context.ledger.journal.left_behind.update(dict.fromkeys(added, True))
+
+
 def release_unexposed(context: PassContext, selection: PathFilter, paths: Iterable[str]) -> None:
     """End the withholding of paths that are still ignored, or that did not move after all."""
     context.ledger.journal.withheld.remove(

@@ -1,4 +1,4 @@
-"""Postpones downloads that would replace a file while a program is using or saving it.
+"""Postpones downloads and renames while a program is using or saving a file.
 
 A close is not the end of a save. LibreOffice closes the document, writes a temporary file, and
 renames it over the document without another check. It writes its lock file again when it begins.
@@ -11,16 +11,22 @@ renames it over the document without another check. It writes its lock file agai
 
 A save during the wait meets the pending download, so the server keeps both versions. If a download
 gets into a save all the same, `saves.bases` keeps both.
+
+A rename waits in the same way for each file in the item, ignored ones included. A watching client
+also waits until nothing was written in a directory for `MIN_CLOSED_S`, as after an import.
 """
 
-from collections.abc import Container, Iterator
+import stat
+from collections.abc import Container, Iterator, Mapping
+from contextlib import suppress
 from typing import Final
 
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk import temp_names
 from aeorsync.folder.disk.file_content import ParentDirectoryCache
-from aeorsync.folder.disk.root import InUseError, translate_disk_errors
+from aeorsync.folder.disk.root import InUseError, SafeRoot, translate_disk_errors
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Wait
@@ -30,10 +36,14 @@ from aeorsync.runtime.system import files
 MIN_CLOSED_S: Final = 3.0
 _MAX_SAVE_NS: Final = 30 * 1_000_000_000
 """An older lock file does not belong to a save. It may be left from a crash."""
+_MOVE_MESSAGE: Final = (
+    "it was moved to {target} on the server, and will be moved here when {file} is closed. Until"
+    " then, only saves of its existing files are synced"
+)
 
 
 class OpenFiles:
-    """The files whose downloads wait for a program. Blocking."""
+    """The files whose downloads or renames wait for a program. Blocking."""
 
     def __init__(self) -> None:
         self._closed_at: dict[str, float | None] = {}  # monotonic times; None while open
@@ -57,6 +67,33 @@ class OpenFiles:
                 elif _has_recent_lock_file(parents, path, context.began_ns):
                     yield Wait(waits.OPEN_FILE, path)
 
+    def find_waiting_moves(
+        self, context: PassContext, targets: Mapping[str, str], now: float, *, is_watching: bool
+    ) -> list[Wait]:
+        """Return a wait for each path whose rename to its target would disturb a program."""
+        last_used = context.ledger.journal.moves_in_use
+        waiting = []
+        with ParentDirectoryCache(context.root) as parents:
+            for path, target in targets.items():
+                written_ns = 0
+                for file, ctime_ns in _list_files(context.root, path, last_used.get(path)):
+                    if ctime_ns < context.began_ns + _MAX_SAVE_NS:  # else a clock is wrong
+                        written_ns = max(written_ns, ctime_ns)
+                    if is_in_use(parents, file, context.began_ns):
+                        last_used.update({path: local.printable(file)})
+                        self._closed_at[path] = None
+                        text = local.printable(_MOVE_MESSAGE.format(target=target, file=file))
+                        waiting.append(Wait(waits.MOVE_IN_USE, path, text))
+                        break
+                else:
+                    seconds = self._seconds_to_wait(path, now)
+                    if is_watching:
+                        quiet_s = (context.began_ns - written_ns) / 1e9
+                        seconds = max(seconds, MIN_CLOSED_S - quiet_s)
+                    if seconds > 0:
+                        waiting.append(Wait(waits.MOVE_JUST_USED, path, seconds=seconds))
+        return waiting
+
     def _seconds_to_wait(self, path: str, now: float) -> float:
         """Return how much longer a closed file has to stay closed."""
         if path not in self._closed_at:
@@ -65,6 +102,32 @@ class OpenFiles:
         if closed_at is None:
             closed_at = self._closed_at[path] = now
         return max(closed_at + MIN_CLOSED_S - now, 0.0)
+
+
+def is_in_use(parents: ParentDirectoryCache, path: str, now_ns: int) -> bool:
+    """Whether a program has a file open for writing, or is saving it."""
+    return _is_open_for_writing(parents, path) or _has_recent_lock_file(parents, path, now_ns)
+
+
+def _list_files(root: SafeRoot, path: str, first: str | None) -> Iterator[tuple[str, int]]:
+    """Yield the files to check at a path. Those that a listing finds have their change times."""
+    if first is not None:
+        yield first, 0
+    if root.file_size(path) is not None:
+        yield path, 0
+        return
+    directories = [path]
+    while directories:
+        parent = directories.pop()
+        with suppress(AeorError, OSError), root.open_directory(parent) as folder:
+            for entry in files.list_entries(folder.handle):
+                metadata = folder.stat(entry.name)
+                if metadata is None or temp_names.is_temp(entry.name):
+                    continue
+                if stat.S_ISDIR(metadata.st_mode):
+                    directories.append(local.join(parent, entry.name))
+                elif stat.S_ISREG(metadata.st_mode):
+                    yield local.join(parent, entry.name), metadata.st_ctime_ns
 
 
 def _is_open_for_writing(parents: ParentDirectoryCache, path: str) -> bool:

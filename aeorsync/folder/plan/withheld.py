@@ -24,6 +24,7 @@ from typing import Final, TypeAlias
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
+from aeorsync.folder.ledger.journal import Release
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChange
@@ -45,8 +46,8 @@ _MESSAGE: Final = (
 
 
 _LEFT_BEHIND_MESSAGE: Final = (
-    "its folder was replaced on the server by another one, which is shared, so it is not uploaded."
-    " Move it to where it belongs. To upload it to the new folder: {command}"
+    "its folder was moved or replaced, and others may read what has that name on the server now,"
+    " so it is not uploaded. Move it to where it belongs. To upload it here: {command}"
 )
 
 
@@ -263,9 +264,13 @@ def release_withheld(ledger: Ledger, path: str) -> list[str]:
     with ledger.transaction():
         ledger.detect_external_writes()  # a client may be running
         paths = [one for one in ledger.journal.withheld.all() if local.is_inside(one, path)]
+        ledger.journal.withheld.remove(paths)
+        ledger.journal.left_behind.remove(paths)
+        for moved, (target, _) in ledger.journal.exposing_moves.all().items():
+            if local.is_inside(moved, path):
+                ledger.journal.exposing_moves.update({moved: (target, Release.RELEASED)})
+                paths.append(moved)
         if paths:
-            ledger.journal.withheld.remove(paths)
-            ledger.journal.left_behind.remove(paths)
             ledger.journal.needs_rescan = True
     return paths
 

@@ -22,6 +22,7 @@ from aeorsync.folder.model.events import Noted, Problem
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.steps import SentChange
+from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.moves import selection
 from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.changes import RemoteChangeReader, RemoteReport
@@ -62,6 +63,7 @@ class Changes(msgspec.Struct, frozen=True):
         conflicted: The paths that were in conflict when the pass began.
         problems: The paths that the scan skipped. Reading an ignore file later may add more.
         may_have_moves: Whether either side may have moved an item (`stages.follow`).
+        waits: The moves that wait. Each covers its paths with all their contents.
     """
 
     local: LocalScan
@@ -71,6 +73,7 @@ class Changes(msgspec.Struct, frozen=True):
     conflicted: set[str]
     problems: list[Problem]
     may_have_moves: bool = False
+    waits: tuple[Wait, ...] = ()
 
 
 class ChangeCollector:
@@ -117,6 +120,7 @@ class ChangeCollector:
         may_have_moves = bool(journal.knows_items) and (
             self._ledger.items.has_displaced()
             or journal.moved_from is not None
+            or bool(journal.exposing_moves or journal.moves_in_use)
             or (not self._ledger.is_empty() and self._may_be_renamed(scanned.changes))
         )
         return Changes(
@@ -205,6 +209,7 @@ class ChangeCollector:
             self._pair.root, self._ledger, private_folders.is_private
         )
         rules = replace(self._rules, is_private=private_folders.is_private)
+        selection.forget_unused_paths(self._context)
         deselected = selection.later_paths(self._ledger.journal, self._options.exclude)
         self._rules = rules.with_exclusions([*self._exclusions, *deselected])
         if not self._pair.ledger_checked:

@@ -29,8 +29,8 @@ async def follow_moves(
     changes: Changes,
     read_remote: Callable[[], Awaitable[object]],
     attempted: set[tuple[str, str]],
-) -> ScanScope | None:
-    """Make the moves that are possible now. Return what to collect again, or None to go on.
+) -> ScanScope | Changes:
+    """Make the possible moves. Return what to collect again, or the changes with their waits.
 
     ``read_remote`` stores the server's latest changes in the ledger. For ``attempted``, see
     `requests.send_renames`.
@@ -48,10 +48,10 @@ async def follow_moves(
     again = replace(scan_scope, remote=True, all_pending=True, announced=())
     follower = Follower(pair, context, changes.rules, local_changes)
     if not await follower.locate():
-        return again if len(attempted) > count else None
+        await blocking.run(pair.ledger.journal.exposing_moves.clear)
+        await blocking.run(pair.ledger.journal.moves_in_use.clear)
+        return again if len(attempted) > count else changes
     if await synced_path.follow(pair, context, follower.root_location):
-        return replace(again, paths=None)
-    if await blocking.run(follower.follow_deselections):
         return replace(again, paths=None)
     wanted, scanned = follower.paths_to_scan, scan_scope.paths
     moved = await blocking.run(detection.find_moved_directories, context, {}, wanted) | moved
@@ -63,5 +63,5 @@ async def follow_moves(
             return replace(again, paths=None if needs_all else scanned | wanted)
     changed = await follower.follow(moved, sent) or await follower.give_up(moved)
     if not changed and len(attempted) == count:
-        return None
+        return replace(changes, waits=tuple(follower.waits))
     return replace(again, paths=None if scanned is None or "" in changed else scanned | changed)

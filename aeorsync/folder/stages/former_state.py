@@ -22,12 +22,14 @@ from msgspec.structs import replace
 
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.directory_ids import read_ids, stored_directory_id
 from aeorsync.folder.ledger import deselected
 from aeorsync.folder.local_checks.new_patterns import make_left_out_test
 from aeorsync.folder.local_checks.state_reset import read_contents, unversioned_state
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteState, is_folder
+from aeorsync.folder.moves import unsent
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.folder.scan.ignore import Ignore
@@ -80,8 +82,24 @@ class FormerStates:
             if (state := self._remote_state(path)) and state.version == versions[path]
         }
         with self._ledger.transaction():
+            self._withhold_successors()
             self._record_as_edited(unchanged_remotely)
             deselected.remove_versions(self._ledger, reselected)
+
+    def _withhold_successors(self) -> None:
+        """Withhold the directories that have taken the names of renamed, deselected ones.
+
+        The server still has the former directory under that name, with its shares.
+        """
+        root = self._context.root
+        former = deselected.read_directory_ids(self._ledger)
+        new_ids = read_ids(root, filter(self._is_new, self.local_changes))
+        replaced = [path for path in former.keys() & new_ids if former[path] != new_ids[path]]
+        if replaced:
+            existing = {stored_directory_id(synced) for _, synced in self._ledger.synced_below()}
+            existing.update(new_ids.values())
+            renamed = [path for path in replaced if former[path] in existing]
+            unsent.withhold_left_behind(self._context, self.local_changes, renamed)
 
     async def _apply_renewal(self, server: "PrivateServer", *, writes: bool) -> None:
         # Imported here, because they load the ciphers.

@@ -20,7 +20,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import Content, LocalChange, SyncedState
 from aeorsync.folder.model.steps import Plan
-from aeorsync.folder.model.waits import Step, Wait, waiting_paths
+from aeorsync.folder.model.waits import Step, Wait, subtree_test, waiting_paths
 from aeorsync.folder.moves import repeats
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
@@ -95,6 +95,9 @@ class _PlanBuilder:
         withheld_paths = withheld.WithheldFinder(
             self._context, options, self._verified.local.scan, local_changes
         ).find(is_full=self._scan_scope.paths is None)
+        if self._changes.waits:
+            for path in list(filter(subtree_test(self._changes.waits), local_changes)):
+                del local_changes[path]
         planner = Planner(
             SyncPolicy(options.direction, options.delete_local, options.delete_remote),
             self._changes.conflicted,
@@ -123,7 +126,7 @@ class _PlanBuilder:
                 *unfinished,
             ]
         )
-        plan.postpone(status.waits)
+        plan.postpone((*status.waits, *self._changes.waits))
         changes = self._verified.local.changes
         if status.waits:
             plan.postpone(

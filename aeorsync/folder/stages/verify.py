@@ -23,6 +23,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.local_checks import state_reset
 from aeorsync.folder.local_checks.conflict_copies import adopt_conflict_copies
 from aeorsync.folder.model import local
+from aeorsync.folder.model.waits import subtree_test
 from aeorsync.folder.observe.changes import RemoteReport
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
@@ -61,6 +62,9 @@ async def verify_changes(
     """Run the checks and return the corrected changes. ``rescan`` scans the folder again."""
     writes = not pair.options.dry_run
     pending = await blocking.run(_pending_in_scope, pair, scan_scope, changes)
+    if pending and changes.waits:
+        is_waiting = subtree_test(changes.waits)
+        pending = [(path, row) for path, row in pending if not is_waiting(path)]
     if pending and pair.mount is not None:
         pending = await pair.mount.add_chunk_ids(context, pending, changes.local.changes)
     local_changes = await blocking.run(

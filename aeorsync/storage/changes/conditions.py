@@ -97,8 +97,11 @@ def edited_version(entry: Entry | None, base: Vector | None) -> Version | None:
     return next((version for version in exact if not version.deleted), None)
 
 
-def edited_content_hash(entry: Entry | None, base: Vector | None) -> bytes:
-    """Return the content hash of the version that a client edited; empty when it is uncertain."""
+def edited_content_hash(entry: Entry | None, base: Vector | None, stated: bytes = b"") -> bytes:
+    """Return the content hash of the version that a client edited; empty when it is uncertain.
+
+    A client has ``stated`` it if it knows the version only from an earlier path of the file.
+    """
     if entry is None:
         return b""
     if base is None:
@@ -108,6 +111,8 @@ def edited_content_hash(entry: Entry | None, base: Vector | None) -> bytes:
     version_edited = edited_version(entry, base)
     if version_edited is not None:
         known = version_edited.content.hash
+    elif not base:
+        known = stated
     else:
         # Another edit of the same version, which replaced it, recorded its content hash.
         siblings = (

@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core import modes
+from aeorsync.core.ancestors import is_content_base
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
 from aeorsync.core.deletion_series import series_start
 from aeorsync.core.merge import VisibleVersions, visible_versions
@@ -77,6 +78,7 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
     created: int | None = None  # its identity, if the client specified an origin
     has_exact_mode: bool = False  # whether it may also restore permissions (`core.modes`)
     is_merge: bool = False  # whether the client made it by merging the versions of a conflict
+    edited_from: bytes = b""  # the hash of the edited content, if a move has voided its ETag
 
     def stored_type(self, previous: Version | None) -> str:
         """Return the media type to store, with the permissions inherited from a version."""
@@ -147,7 +149,7 @@ def put_file(
         executable=executable if file.executable is None else file.executable,
         mtime=_mtime_or_now(draft, file.mtime),
         created=_identity_of(draft, path, file, previous, base),
-        base=edited_content_hash(entry, base),
+        base=edited_content_hash(entry, base, file.edited_from),
     )
     version = draft.write(path, state, base)
     if file.is_merge and old is not None and _replaces_conflict(version, old):
@@ -460,7 +462,11 @@ def undelete(draft: Draft, path: TreePath, access: Access = EVERYTHING) -> Versi
     """Restore the most recently deleted version of a path."""
     entry = draft.entry(to_key(path))
     last = None if entry is None else last_deleted_version(entry)
-    if last is not None and last.deleted and not access.history_includes(path, last.updated):
+    if (
+        last is not None
+        and last.deleted
+        and not access.history_includes(path, last.updated, last.created)
+    ):
         last = None
     if is_path_occupied(draft, path, access, Kind.DIRECTORY if last is None else last.kind):
         raise ConflictError(f"{path} exists; rename or delete it first")
@@ -545,8 +551,10 @@ def _move_entry(draft: Draft, move: Move, seen: Vector | None = None) -> None:
         if target_entry is not None and move.is_save
         else None
     )
+    sides = (visible.winner, *visible.losers)
+    has_shared_base = bool(visible.losers) and len({side.base for side in sides}) == 1
     # Using one context for all versions preserves any conflict between them.
-    for version in sorted((visible.winner, *visible.losers), key=lambda version: version.rank):
+    for version in sorted(sides, key=lambda version: version.rank):
         is_same = version.created == move.source_created
         created = move.target_created if is_same else version.created
         # Without a base, an emptied version would count as a new file and drop out of the
@@ -555,6 +563,8 @@ def _move_entry(draft: Draft, move: Move, seen: Vector | None = None) -> None:
         base = EMPTY_CONTENT_HASH if is_emptied else b""
         if visible.losers and context:
             base = recreated_side_base(version)
+        elif has_shared_base and is_content_base(version.base):
+            base = version.base  # so that the conflict can still be merged
         state = state_of(version, base=base, created=created)
         draft.write(
             target, state if saved is None else _inherit_permissions(saved, state), context

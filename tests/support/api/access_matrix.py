@@ -354,6 +354,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("POST", "/devices/reports"): [Row("/devices/reports", SOMEBODY, {}, LET_IN)],
     ("POST", "/sync/device-reports"): [Row("/sync/device-reports", ROOT, {})],
     ("POST", "/sync/locate"): [Row("/sync/locate", SOMEBODY, {"items": {}})],
+    ("POST", "/sync/exposure"): [Row("/sync/exposure", SOMEBODY, {"moves": {}})],
     ("POST", "/sync/copies"): [Row("/sync/copies", SOMEBODY, {"items": []})],
     ("POST", "/sync/move"): [
         Row("/sync/move", SOMEBODY, {"path": "/{top}/none", "created": 1, "to": "/{top}/x"}, 404)

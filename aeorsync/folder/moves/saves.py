@@ -1,0 +1,81 @@
+"""Uploads the saves of files that keep their old paths on this disk while they are in use.
+
+Only a plain edit of the server's version is sent. Everything else, and whatever fails here, is
+left to the plan that follows the rename. The file's record stays at the old path, with the version
+at the new one.
+"""
+
+from contextlib import suppress
+from typing import Final
+
+from aeorsync.core.versions import Kind
+from aeorsync.errors import AeorError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.file_content import read_files, read_modes
+from aeorsync.folder.ledger.items import Identities
+from aeorsync.folder.local_checks.exclusions import exclude_key_files
+from aeorsync.folder.model import remote
+from aeorsync.folder.model.events import Uploaded
+from aeorsync.folder.model.local import LocalChange
+from aeorsync.folder.model.steps import Upload
+from aeorsync.folder.upload.batch import CommitBatch, make_commit_file, sent_changes
+from aeorsync.folder.upload.large_files import upload_missing_chunks
+from aeorsync.runtime import blocking
+from aeorsync.wire.blobs import CommitRequest
+from aeorsync.wire.limits import KIB
+
+_MAX_KEY_FILE_SIZE: Final = 32 * KIB
+
+
+async def send_save(context: PassContext, change: LocalChange, target: str) -> None:
+    """Upload a changed file to its path on the server, if that is safe."""
+    with suppress(AeorError):
+        upload = await blocking.run(_read_edit, context, change, target)
+        if upload is not None and await _has_moved_to(context, change.path, target):
+            await _commit(context, upload, target)
+
+
+def _read_edit(context: PassContext, change: LocalChange, target: str) -> Upload | None:
+    """Return the upload of a file that was edited from the content that the server has."""
+    ledger = context.ledger
+    fingerprint = change.fingerprint
+    state = remote.decode(ledger.pending_at(target) or b"")
+    if state is None or change.synced is None or fingerprint is None:
+        return None
+    if fingerprint.kind is not Kind.FILE or change.path in ledger.journal.open_versions:
+        return None
+    if state.losers or state.content != change.synced.content:
+        return None
+    may_be_key = fingerprint.size <= _MAX_KEY_FILE_SIZE
+    read = read_files(context.root, {change.path: fingerprint}, keep_data=may_be_key)
+    if read.failed or exclude_key_files(ledger, read.data):
+        return None
+    content = read.contents[change.path]
+    return Upload(change.path, fingerprint, content, "", state.base, change.synced)
+
+
+async def _has_moved_to(context: PassContext, path: str, target: str) -> bool:
+    absolute = context.scope.absolute
+    known = await blocking.run(context.ledger.items.at, [path])
+    created = known.get(path, Identities()).created
+    if created is None:
+        return False
+    locations = await context.server.locate({absolute(path): created})
+    return any(location.path == absolute(target) for location in locations.values())
+
+
+async def _commit(context: PassContext, upload: Upload, target: str) -> None:
+    modes = await blocking.run(read_modes, context.root, [upload.path])
+    mode = (modes or {}).get(upload.path)
+    upload = upload.with_mode(mode, is_replaced=True)
+    await upload_missing_chunks(context, upload)
+    file = make_commit_file(context.scope.absolute(target), upload, mode)
+    reply = await context.server.commit(CommitRequest(files=[file], on_conflict="refuse"))
+    for sent, stored in zip(
+        sent_changes(CommitBatch(uploads=[upload])), reply.files, strict=False
+    ):
+        if synced := sent.to_synced_state(stored.etag or "", stored.version):
+            await blocking.run(context.ledger.record_synced, [(upload.path, synced)])
+    context.remaining.has_remote_changes = True
+    context.stats.uploaded += 1
+    context.report(Uploaded(target, upload.fingerprint.size, is_new=False))

@@ -1,0 +1,154 @@
+"""Decides which of the server's moves must wait on this disk.
+
+    the item                                               it keeps its name until
+    --------                                               -----------------------
+    has unsent work, and its new place has more readers    the user releases or removes the work
+    has a file that a program is using                     the program has finished
+
+Meanwhile nothing is planned at its old or its new path, except that `moves.saves` uploads the
+saves of an item in use.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from typing import Final
+
+from aeorsync.errors import NotFoundError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.journal import Release
+from aeorsync.folder.model import local, waits
+from aeorsync.folder.model.local import LocalChange
+from aeorsync.folder.model.remote import RemoteScope, is_folder
+from aeorsync.folder.model.waits import Wait
+from aeorsync.folder.moves import saves
+from aeorsync.folder.moves.on_disk import Rename
+from aeorsync.folder.moves.records import PathMap
+from aeorsync.folder.pair import SyncPair
+from aeorsync.folder.plan.withheld import withheld_predicate
+from aeorsync.runtime import blocking, command_lines
+
+_EXPOSES_MESSAGE: Final = (
+    "it was moved to {target} on the server, where more people can read it. Your changes to {file}"
+    " were not sent, and it is not synced until you decide. To keep them from these people, copy"
+    " them elsewhere and remove them here. To send them: {command}"
+)
+
+
+async def find_waits(
+    pair: SyncPair,
+    context: PassContext,
+    renames: list[Rename],
+    changes: Mapping[str, LocalChange],
+    former_scope: RemoteScope | None,
+) -> list[Wait]:
+    """Return the waits of some renames, and of the synced path if it has a ``former_scope``."""
+    exposing: list[Wait] = []
+    if pair.may_upload:
+        exposing = await _find_exposing(context, renames, changes, former_scope)
+    if former_scope is not None:
+        # All records move in one step, so the whole folder waits or nothing does.
+        return [Wait(wait.reason, wait.path, wait.message, [""]) for wait in exposing]
+    targets = {r.disk_path: r.target for r in renames if r.disk_path != r.target}
+    for wait in exposing:
+        del targets[wait.path]
+    in_use = await blocking.run(
+        pair.open_files.find_waiting_moves,
+        context,
+        targets,
+        pair.clock.monotonic(),
+        is_watching=pair.is_watching,
+    )
+    if in_use and pair.may_upload:
+        is_in_use = waits.subtree_test(in_use)
+        is_exposing = waits.subtree_test(exposing)
+        server_paths = PathMap(targets)
+        for path, change in changes.items():
+            if change.synced and is_in_use(path) and not is_exposing(path):
+                await saves.send_save(context, change, server_paths.apply(path))
+    return exposing + in_use
+
+
+def with_dependent_paths(paths: Iterable[str], moves: Iterable[tuple[str, str]]) -> set[str]:
+    """Add both paths of each move into, out of or around a path that waits."""
+    waiting = set(paths)
+    remaining = set(moves)
+    while True:
+        above = local.ancestor_folders(waiting)
+        dependent = {
+            move
+            for move in remaining
+            for path in move
+            if path in above or not waiting.isdisjoint(local.path_and_ancestors(path))
+        }
+        if not dependent:
+            return waiting
+        waiting.update(*dependent)
+        remaining -= dependent
+
+
+async def _find_exposing(
+    context: PassContext,
+    renames: list[Rename],
+    changes: Mapping[str, LocalChange],
+    former_scope: RemoteScope | None,
+) -> list[Wait]:
+    absolute = context.scope.absolute
+    unsent = await blocking.run(lambda: dict(_find_unsent_work(context, renames, changes)))
+    server_paths = PathMap({rename.disk_path: rename.target for rename in renames})
+    sources: dict[str, str] = {}
+    disk_paths: dict[str, str] = {}
+    for rename in renames:
+        path = rename.disk_path
+        if path in unsent and path != rename.target:
+            # The user has saved the work in this directory, wherever that is now.
+            place = local.join(server_paths.apply(local.parent(path)), local.name(path))
+            sources[absolute(rename.target)] = absolute(place)
+            disk_paths[absolute(rename.target)] = path
+    if unsent and former_scope is not None and former_scope != context.scope:
+        sources[absolute("")] = former_scope.absolute("")
+        disk_paths[absolute("")] = ""
+    exposing = set[str]()
+    with suppress(NotFoundError):  # an older node cannot tell
+        exposing = await context.server.find_exposing_moves(sources)
+    targets = {path: target for target, path in disk_paths.items() if target in exposing}
+    return await blocking.run(_record_exposing, context, targets, unsent)
+
+
+def _find_unsent_work(
+    context: PassContext, renames: list[Rename], changes: Mapping[str, LocalChange]
+) -> Iterator[tuple[str, str]]:
+    """Yield the paths on the disk that are or contain a new or edited file, with that file."""
+    synced_paths = PathMap({rename.disk_path: rename.synced_path for rename in renames})
+    states = context.ledger.synced_states(map(synced_paths.apply, changes))
+    is_withheld = withheld_predicate(context.ledger)
+    for path, change in changes.items():
+        if change.fingerprint is None or is_folder(change.fingerprint):
+            continue
+        synced = states.get(synced_paths.apply(path))
+        if synced is None:
+            is_unsent = not is_withheld(path, False)  # noqa: FBT003
+        elif change.content is not None:
+            is_unsent = change.content.hash != synced.content
+        else:
+            is_unsent = not change.fingerprint.equals_ignoring_ctime(synced.fingerprint)
+        if is_unsent:
+            for above in ("", *local.path_and_ancestors(path)):
+                yield above, path
+
+
+def _record_exposing(
+    context: PassContext, targets: Mapping[str, str], unsent: Mapping[str, str]
+) -> list[Wait]:
+    """Store the exposing moves for ``sync release``, and return those that are not released."""
+    records = context.ledger.journal.exposing_moves
+    unreleased = []
+    with context.ledger.transaction():
+        context.ledger.detect_external_writes()
+        records.remove(records.all().keys() - targets.keys())
+        for path, target in targets.items():
+            if records.get(path) != (target, Release.RELEASED):
+                records.update({path: (target, Release.WAITING)})
+                command = command_lines.release_withheld_command(context.root.path, path)
+                text = _EXPOSES_MESSAGE.format(target=target, file=unsent[path], command=command)
+                unreleased.append(Wait(waits.MOVE_EXPOSES, path, local.printable(text)))
+    return unreleased

@@ -1,0 +1,308 @@
+"""All that a client knows about an item moves with it, and a move that would do harm waits."""
+
+import re
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.folder.ledger import item_records
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.events import Problem, ProblemReason
+from aeorsync.folder.plan import open_files
+from aeorsync.folder.plan.withheld import release_withheld
+from tests.folder.scenarios import (
+    NO_DELETE_LIMIT,
+    Person,
+    create_and_sync,
+    create_public_link,
+    has_event,
+    idle,
+    paths_and_reasons,
+    sync,
+    watching_all,
+)
+from tests.folder.test_moves import deny, move_on_server
+from tests.support.loops import until
+
+
+def share_with(who: Person, path: str) -> None:
+    shared = f"{who.remote}/{path}".rstrip("/")
+    rules = [{shared: "crudl---"}, {f"{shared}/**": "crudl---"}]
+    made = who.root_request("POST", "/auth/keys", json={"rules": rules, "follow": [shared]})
+    who.token = made.json()["key"]
+
+
+def release(who: Person, path: str) -> None:
+    with Ledger(who.ledger) as ledger:
+        assert release_withheld(ledger, path) == [path]
+
+
+def test_every_record_of_a_ledger_moves_with_its_item_or_has_a_reason_to_stay(tmp_path):
+    sources = "".join(
+        path.read_text() for path in Path(item_records.__file__).parents[1].rglob("*.py")
+    )
+    tables = set(re.findall(r"CREATE TABLE (?:IF NOT EXISTS )?(\w+)", sources)) - {"notes"}
+    with Ledger(tmp_path / "ledger") as ledger:
+        records = vars(ledger.journal).keys() - {"record_cache"}
+    staying = set().union(*item_records.NOT_MOVED_HERE.values())
+    assert tables - staying == set(item_records.MOVING_TABLES)
+    assert records - staying == set(item_records.MOVING_RECORDS)
+
+
+class TestMergeBase:
+    @pytest.mark.parametrize("name", ["list.md", "list.py"])
+    @pytest.mark.parametrize("moved", ["directory", "file"])
+    @pytest.mark.parametrize("steps", ["move edit", "edit move", "edit move edit move edit"])
+    def test_edits_of_different_lines_merge_across_renames(self, a, b, name, moved, steps):
+        a.root_request("PUT", "/sync/policies", json={"path": a.remote, "conflicts": "merge"})
+        path = f"d/{name}"
+        added = ""
+        a.write(path, "Ann\nCarl\nDora\nEmil\n")
+        sync(a, b)
+        b.write(path, "Ann\nDora\nEmil\n")
+        for number, step in enumerate(steps.split()):
+            if step == "edit":
+                added += f"guest{number}\n"
+                a.write(path, f"Ann\nCarl\nDora\nEmil\n{added}")
+            elif moved == "file":
+                a.move(path, path := f"d/{number}{name}")
+            else:
+                a.move(path.partition("/")[0], str(number))
+                path = f"{number}/{name}"
+            a.sync()
+        sync(b, a)
+        assert a.texts == b.texts == {path: f"Ann\nDora\nEmil\n{added}"}
+
+    def test_a_conflict_can_be_merged_after_its_directory_was_renamed(self, a, b):
+        a.write("d/list.md", "Ann\nCarl\nDora\nEmil\n")
+        sync(a, b)
+        a.write("d/list.md", "Ann\nCarl\nDora\nEmil\nFay\n")
+        b.write("d/list.md", "Ann\nDora\nEmil\n")
+        sync(a, b)
+        move_on_server(a, "d", "e")
+        a.root_request("POST", f"/sync/conflicts{a.remote}/e/list.md", json={"pick": "merge"})
+        a.sync()
+        assert a.texts == {"e/list.md": "Ann\nDora\nEmil\nFay\n"}
+
+
+@pytest.mark.parametrize("arrive_together", [False, True])
+def test_a_save_of_the_open_version_keeps_an_edit_from_before_a_rename(a, b, arrive_together):
+    create_and_sync(b, a, "d/note")
+    a.read("d/note")
+    b.write("d/note", "by b")
+    b.sync()
+    if not arrive_together:
+        a.sync()
+    b.move("d", "e")
+    sync(b, a)
+    a.write("e/note", "saved by a")
+    sync(a, b)
+    assert b.all_contents == ["by b", "saved by a"]
+
+
+def test_a_guest_who_syncs_the_parent_gets_all_changes_of_a_renamed_share(a, b):
+    a.create_files("trip/plan", "trip/wrong", "trip/days/1")
+    a.sync()
+    share_with(b, "trip")
+    b.sync()
+    b.write("trip/days/1", "by b")
+    a.write("trip/plan", "by a")
+    a.delete("trip/wrong")
+    a.move("trip/days", "trip/diary")
+    a.sync()
+    a.move("trip", "norway")
+    sync(a, b, a)
+    assert a.texts == b.texts == {"norway/plan": "by a", "norway/diary/1": "by b"}
+
+
+class TestMoreReaders:
+    @pytest.mark.parametrize("item", ["form", "forms"])
+    def test_unsent_work_waits_until_it_is_released(self, a, b, item):
+        file = "form" if item == "form" else "forms/1"
+        create_and_sync(a, b, file, "public/readme", "other")
+        visit = create_public_link(a, "public")
+        b.write(file, "filled in")
+        b.write("other", "by b")
+        a.move(item, f"public/{item}")
+        a.sync()
+        for _ in range(2):
+            assert paths_and_reasons(b.sync().problems) == [(item, ProblemReason.WITHHELD)]
+        a.sync()
+        assert (visit(file), b.texts[file], a.texts["other"]) == (file, "filled in", "by b")
+        release(b, item)
+        sync(b, a)
+        assert visit(file) == "filled in"
+        assert a.texts == b.texts
+
+    @pytest.mark.parametrize("limit", ["share", "denial"])
+    def test_a_directory_that_was_taken_out_of_reach_is_not_moved_back(self, a, b, limit):
+        a.create_files("shared/offer/draft", "own/notes")
+        a.sync()
+        if limit == "share":
+            share_with(b, "shared")
+        else:
+            deny(b, "own")
+        b.sync()
+        a.move("shared/offer", "own/offer")
+        a.write("own/offer/margin", "secret")
+        b.move("shared/offer", "shared/v2")
+        b.sync()
+        assert paths_and_reasons(a.sync().problems) == [("own/offer", ProblemReason.WITHHELD)]
+        a.move("own/offer/margin", "own/margin")
+        sync(a, b)
+        assert b.texts == {"shared/v2/draft": "shared/offer/draft"}
+        assert a.texts["own/margin"] == "secret"
+
+    def test_work_follows_renames_of_a_share_and_inside_it(self, a, b):
+        create_and_sync(a, b, "public/d/f")
+        visit = create_public_link(a, "public")
+        b.write("public/d/f", "by b")
+        move_on_server(a, "public/d", "public/e")
+        move_on_server(a, "public", "open")
+        sync(b)
+        assert visit("e/f") == "by b"
+
+    @pytest.mark.parametrize("moved", ["home", "home/work"])
+    def test_the_synced_path_waits_only_if_it_enters_a_share(self, a, b, moved):
+        b.remote += "/home/work"
+        create_and_sync(a, b, "home/work/f", "public/readme")
+        home = create_public_link(a, "home")
+        public = create_public_link(a, "public")
+        b.write("f", "by b")
+        if moved == "home":
+            move_on_server(a, "home", "house")
+            sync(b)
+            assert home("work/f") == "by b"
+            return
+        move_on_server(a, "home/work", "public/work")
+        for _ in range(2):
+            assert paths_and_reasons(b.sync().problems) == [("", ProblemReason.WITHHELD)]
+        assert public("work/f") == "home/work/f"
+        release(b, "")
+        sync(b)
+        assert public("work/f") == "by b"
+
+
+class TestOpenFiles:
+    @pytest.fixture(autouse=True)
+    def short_wait(self, monkeypatch):
+        monkeypatch.setattr(open_files, "MIN_CLOSED_S", 0.2)
+
+    @pytest.mark.parametrize(("old", "new", "file"), [("d", "e", "e/doc"), ("d/doc", "f", "f")])
+    def test_a_rename_waits_and_saves_reach_the_moved_file(self, a, b, old, new, file):
+        create_and_sync(a, b, "d/doc")
+        b.move(old, new)
+        b.sync()
+        with (a.path / "d/doc").open("r+b"):
+            assert paths_and_reasons(a.sync().problems) == [(old, ProblemReason.CHANGING)]
+            for text in ("first save", "the second save"):
+                a.write("d/doc", text)
+                a.sync()
+                b.sync()
+                assert (a.texts, b.texts) == ({"d/doc": text}, {file: text})
+        b.write(file, "by b")
+        sync(b, a)
+        assert a.texts == {file: "by b"}
+
+    def test_a_save_during_the_wait_reaches_no_successor_and_replaces_no_edit(self, a, b):
+        create_and_sync(a, b, "d/doc")
+        b.move("d", "e")
+        b.write("e/doc", "by b")
+        b.write("d/doc", "successor")
+        b.sync()
+        with (a.path / "d/doc").open("r+b"):
+            a.write("d/doc", "by a")
+            a.write("d/new", "new")
+            a.sync()
+        sync(a, b)
+        assert b.all_contents == ["by a", "by b", "new", "successor"]
+        assert {name for name in b.texts if name.startswith("d/")} == {"d/doc"}
+
+    async def test_a_database_keeps_working_and_moves_when_it_is_closed(self, a):
+        a.create_files("d/readme")
+        async with watching_all(a):
+            with closing(sqlite3.connect(a.path / "d/db", isolation_level=None)) as database:
+                database.execute("CREATE TABLE t (n)")
+                await idle(a)
+                move_on_server(a, "d", "e")
+                await until(lambda: has_event(a, Problem))
+                database.execute("INSERT INTO t VALUES (1)")
+            await until((a.path / "e/db").exists)
+            await idle(a)
+        assert (
+            a.root_request("GET", f"/files{a.remote}/e/db").content
+            == (a.path / "e/db").read_bytes()
+        )
+        assert not (a.path / "d").exists()
+
+
+class TestDeselection:
+    WITHOUT_FILMS = replace(NO_DELETE_LIMIT, exclude=("/films/",))
+
+    @pytest.fixture(autouse=True)
+    def files(self, a):
+        a.create_files("films/1", "work/thesis", "work/old")
+        a.sync()
+
+    @pytest.mark.parametrize("then", ["renamed", "deleted"])
+    def test_a_name_that_a_deselected_directory_had_can_be_used(self, a, b, then):
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        a.move("films", "archive")
+        sync(a, b)
+        if then == "renamed":
+            a.move("archive", "movies")
+        else:
+            a.delete("archive")
+        sync(a, b)
+        b.move("work", "archive")
+        sync(b, a)
+        assert a.texts["archive/thesis"] == "work/thesis"
+        assert b.texts.keys() == {"archive/thesis", "archive/old"}
+
+    @pytest.mark.parametrize("fate", ["done", "archive", "work (2)"])
+    def test_an_edit_is_uploaded_when_a_deselected_directory_takes_its_name(self, a, b, fate):
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        a.move("films", "archive")
+        sync(a, b)
+        b.write("work/thesis", "by b")
+        move_on_server(a, "work", "aside")
+        move_on_server(a, "archive", "work")
+        if fate == "work (2)":
+            a.root_request("DELETE", f"/files{a.remote}/aside?recursive=true")
+        else:
+            move_on_server(a, "aside", fate)
+        sync(b, a, b)
+        assert a.texts[f"{fate}/thesis"] == "by b"
+        assert a.texts == b.texts | {"work/1": "films/1"}
+        assert "work" not in b.names
+
+    def test_what_is_left_on_the_disk_follows_an_archiving(self, a, b):
+        b.sync()
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        a.move("films", "2025")
+        a.write("films/2", "new")
+        sync(a, b)
+        b.options = NO_DELETE_LIMIT
+        sync(b, a)
+        assert a.texts == b.texts
+        assert {"2025/1", "films/2", "work/thesis", "work/old"} == a.texts.keys()
+
+    def test_a_link_does_not_serve_the_local_successor_of_a_deselected_directory(self, a, b):
+        visit = create_public_link(a, "films")
+        b.sync()
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        b.move("films", "2025")
+        b.write("films/1", "next customer")
+        b.write("films/2", "next customer")
+        b.sync()
+        b.options = NO_DELETE_LIMIT
+        assert {problem.why for problem in b.sync().problems} == {ProblemReason.WITHHELD}
+        assert (visit("1"), visit("2")) == ("films/1", None)
+        assert b.texts["films/1"] == "next customer"
