@@ -40,7 +40,7 @@ from aeorsync.storage.commit.path_state import kind_of, live_versions
 from aeorsync.storage.commit.replaced_versions import list_replaced_versions
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import IMPLICIT, Fate, Reference, TreeReader
-from aeorsync.storage.tree.move_records import winning_version
+from aeorsync.storage.tree.move_records import FROM, record_key, winning_version
 from aeorsync.storage.tree.private_folders import has_private_store, is_in_private_store
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.suspensions import Reason
@@ -366,6 +366,8 @@ def remember_deleted(link: PublicLink, draft: Draft) -> PublicLink:
     if link.hand_in or last is None or not last.deleted or last.created != link.thing_created:
         return link
     if items.identity_at(draft, path) in {None, link.thing_created}:
+        return link
+    if record_key(path, FROM) in draft.edited:  # another item was moved there
         return link
     return replace(link, deleted_digest=_digest_of(list_deleted_together(draft.view, path)))
 
