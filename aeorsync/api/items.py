@@ -1,10 +1,11 @@
-"""``POST /sync/locate``, ``/sync/move`` and ``/sync/copies``: act on items by their identity.
+"""``/sync/locate``, ``exposure``, ``move`` and ``copies``: act on items by their identity.
 
 A synced folder uses them to rename a directory as a whole, on its disk or on the server. A caller
 learns only of moves between paths that it may see, and where a folder that is shared with it went.
 """
 
 from collections.abc import Mapping
+from functools import cache, partial
 
 from msgspec.structs import replace
 
@@ -24,11 +25,13 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op, not_found_error
+from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.paths import TreePath, is_inside, to_key
 from aeorsync.errors import ConflictError, ItemMovedError, NotFoundError, TooLargeError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes.expectations import is_newer_than_tree
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.records import readers
 from aeorsync.storage.records.bindings import shared_paths
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Fate, Reference
@@ -38,6 +41,8 @@ from aeorsync.wire.items import (
     MAX_LOCATED,
     CopiesReply,
     CopiesRequest,
+    ExposureReply,
+    ExposureRequest,
     ItemLocation,
     LocateReply,
     LocateRequest,
@@ -59,6 +64,23 @@ async def locate_items(call: Call) -> Json[LocateReply]:
     if len(request.items) > MAX_LOCATED:
         raise TooLargeError(f"a request may list at most {MAX_LOCATED} items")
     return json_response(await blocking.run(_locate_all, call.node, call.caller, request.items))
+
+
+@routes.add(
+    "POST",
+    "/sync/exposure",
+    access=Access.SYNC,
+    request=ExposureRequest,
+    revisions=Revisions.CURRENT,
+)
+async def find_exposing_moves(call: Call) -> Json[ExposureReply]:
+    """Find the moves after which more people can read a file or folder."""
+    permissions.require_login(call)
+    await require_may_sync(call)
+    request = await call.body(ExposureRequest, limits.MAX_BLOBS_JSON)
+    if len(request.moves) > MAX_LOCATED:
+        raise TooLargeError(f"a request may list at most {MAX_LOCATED} items")
+    return json_response(await blocking.run(_find_exposing, call.node, call.caller, request.moves))
 
 
 @routes.add(
@@ -110,11 +132,14 @@ async def announce_copies(call: Call) -> Json[CopiesReply]:
     originals = await blocking.run(_permitted_copies, call.caller.access, request)
 
     def operation(draft: Draft) -> None:
-        strays = {
-            to: [reference.path for reference in (item, *items.destinations(draft, item))]
-            for to, item in originals.items()
-        }
-        call.node.accounts.bindings.deny_strays(draft, strays)
+        by_certainty: dict[bool, dict[TreePath, list[TreePath]]] = {}
+        for to, item, is_guess in originals:
+            other_paths = by_certainty.setdefault(is_guess, {}).setdefault(to, [])
+            other_paths += (
+                reference.path for reference in (item, *items.destinations(draft, item))
+            )
+        for is_guess, strays in by_certainty.items():
+            call.node.accounts.bindings.deny_strays(draft, strays, is_guess=is_guess)
 
     return await call.commit(
         lambda by: call.node.repository.commit(operation, by),
@@ -122,31 +147,55 @@ async def announce_copies(call: Call) -> Json[CopiesReply]:
     )
 
 
-def _permitted_copies(access: rules.Access, request: CopiesRequest) -> dict[TreePath, Reference]:
-    originals = {
-        paths.parse(copy.to): Reference(paths.parse(copy.path), copy.created)
-        for copy in request.items
-    }
-    return {
-        to: item
-        for to, item in originals.items()
-        if to != paths.ROOT and _may_see(access, item.path) and access.may(to, Op.CREATE)
-    }
+def _permitted_copies(
+    access: rules.Access, request: CopiesRequest
+) -> list[tuple[TreePath, Reference, bool]]:
+    """Return the path of each permitted copy, its original, and whether that is a guess."""
+    permitted = []
+    for copy in request.items:
+        to = paths.parse(copy.to)
+        item = Reference(paths.parse(copy.path), copy.created)
+        if to != paths.ROOT and _may_see(access, item.path) and access.may(to, Op.CREATE):
+            permitted.append((to, item, copy.is_guess))
+    return permitted
+
+
+def _find_exposing(node: Node, caller: Caller, moves: Mapping[str, str]) -> ExposureReply:
+    access = caller.access
+    sources: dict[TreePath, TreePath] = {}
+    unknown: list[str] = []
+    with node.repository.view() as view:
+        for target_text, source_text in moves.items():
+            target = paths.parse(target_text)
+            source = paths.parse(source_text)
+            if not (access.may(target, Op.UPDATE) or access.may_inside(target, Op.CREATE)):
+                continue
+            if _knows_former_path(view, access, source, target):
+                sources[target] = source
+            else:
+                unknown.append(target)
+        keys = _keys_of_others(node, caller)
+        exposing = readers.find_exposing_moves(view, node.accounts, keys, sources)
+    return ExposureReply([*exposing, *unknown])
 
 
 def _locate_all(node: Node, caller: Caller, wanted: Mapping[str, int]) -> LocateReply:
-    located, shared = dict[str, ItemLocation](), None
+    located = dict[str, ItemLocation]()
+    shared_with_others = cache(partial(_shared_with_others, node, caller))
+    access = caller.access
     with node.repository.view() as view:
         for text, created in wanted.items():
-            reference = Reference(paths.parse(text), created)
-            location = _locate(view, caller.access, reference)
-            is_here = location.path == reference.path or location.state == "unseen"
-            may_write = caller.access.may_inside(reference.path, Op.CREATE)
-            if not is_here and may_write and view.live_entry(reference.path) is not None:
-                shared = _shared_with_others(node, caller) if shared is None else shared
-                visible = (path for path in shared if _may_see(caller.access, path))
-                is_shared = any(is_inside(path, reference.path) for path in visible)
-                location = replace(location, is_successor_shared=is_shared)
+            old_path = paths.parse(text)
+            location = _locate(view, access, Reference(old_path, created))
+            has_left = location.path != old_path and location.state != "unseen"
+            if has_left and (successor := items.identity_at(view, old_path)) is not None:
+                shared = shared_with_others()
+                if access.may_inside(old_path, Op.CREATE):
+                    is_shared = any(is_inside(path, old_path) for path in shared)
+                    location = replace(location, is_successor_shared=is_shared)
+                if location.state == "live" and _may_see(access, old_path):
+                    is_share = location.path in shared | _shares_of(access)
+                    location = replace(location, successor=successor, is_share=is_share)
             located[text] = location
     return LocateReply(located)
 
@@ -154,12 +203,28 @@ def _locate_all(node: Node, caller: Caller, wanted: Mapping[str, int]) -> Locate
 def _locate(view: View, access: rules.Access, reference: Reference) -> ItemLocation:
     location = items.locate(view, reference)
     path, created = location.reference
-    knows_source = _may_see(access, reference.path)
-    is_share = any(path == share for part in access.alternatives for share, _ in part.shares)
-    if location.fate is Fate.LIVE and _may_see(access, path) and (knows_source or is_share):
-        return ItemLocation("live", path, created)
-    is_unseen = knows_source and is_newer_than_tree(view, reference, location)
+    is_visible = location.fate is Fate.LIVE and _may_see(access, path)
+    if is_visible and (
+        _knows_former_path(view, access, reference.path, path) or path in _shares_of(access)
+    ):
+        return ItemLocation("live", path, created, moved_ms=location.arrived_ms)
+    is_unseen = _may_see(access, reference.path) and is_newer_than_tree(view, reference, location)
     return ItemLocation("unseen" if is_unseen else "gone")
+
+
+def _knows_former_path(view: View, access: rules.Access, former: TreePath, path: TreePath) -> bool:
+    """Whether the caller may see a former path, or could before its share of ``path`` moved."""
+    return _may_see(access, former) or any(
+        is_inside(former, move.source)
+        and _may_see(access, TreePath(share + former.removeprefix(move.source)))
+        for share in _shares_of(access)
+        if is_inside(path, share)
+        for move in readers.moves_to(view, share)
+    )
+
+
+def _shares_of(access: rules.Access) -> set[TreePath]:
+    return {share for part in access.alternatives for share, _ in part.shares}
 
 
 def _may_see(access: rules.Access, path: TreePath) -> bool:
@@ -168,10 +233,17 @@ def _may_see(access: rules.Access, path: TreePath) -> bool:
     )
 
 
-def _shared_with_others(node: Node, caller: Caller) -> set[TreePath]:
-    now_ms, accounts = node.wall.now_ms(), node.accounts
-    keys = (key for key in accounts.all() if key.is_usable(now_ms))
+def _keys_of_others(node: Node, caller: Caller) -> list[KeyRecord]:
+    now_ms = node.wall.now_ms()
+    keys = (key for key in node.accounts.all() if key.is_usable(now_ms))
     own = {caller.key_id, caller.user if caller.login else None}
-    others = [key for key in keys if (key.device or key.key_id) not in own]
-    users = [accounts.bindings.current(user) for user in accounts.users.all()]
-    return set().union(*map(shared_paths, others), *map(shared_paths, users))
+    return [key for key in keys if (key.device or key.key_id) not in own]
+
+
+def _shared_with_others(node: Node, caller: Caller) -> set[TreePath]:
+    """Return the shared paths that the caller may see."""
+    users = [node.accounts.bindings.current(user) for user in node.accounts.users.all()]
+    shared = set[TreePath]().union(
+        *map(shared_paths, _keys_of_others(node, caller)), *map(shared_paths, users)
+    )
+    return {path for path in shared if _may_see(caller.access, path)}
