@@ -82,14 +82,20 @@ async def inherit_path(
     history = [*origin.former_paths, origin.path, current]
     if folder.remote.path not in history:
         return status
-    if location.has_more_readers and folder.remote.path != current:
-        raise PathMovedError(
-            f"{origin.path} was moved to {printable(current)}, where more people can read it. "
-            "Nothing was sent. Sync with that path, or add --keep-path"
-        )
+    if current not in {folder.remote.path, origin.path}:
+        await _refuse_more_readers(client, origin.path, current)
     for path in history:
         status = status.moved(path)
     return status
+
+
+async def _refuse_more_readers(client: FolderClient, old: str, new: str) -> None:
+    with suppress(NotFoundError):  # an older node has responded
+        if await client.find_exposing_moves({new: old}):
+            raise PathMovedError(
+                f"{printable(old)} was moved to {printable(new)}, where more people can read it. "
+                "Nothing was sent. Sync with that path, or add --keep-path"
+            )
 
 
 def _load_origin(folder: SyncFolder) -> Origin | None:
