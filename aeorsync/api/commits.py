@@ -444,7 +444,13 @@ def _file_state(file: CommitFile, content: Content, kind: str) -> FileState:
         raise
     mtime = _clamp_optional_mtime(file.mtime_ns)
     return FileState(
-        content, kept, file.executable, mtime, has_exact_mode=file.exact_mode, is_merge=file.merged
+        content,
+        kept,
+        file.executable,
+        mtime,
+        has_exact_mode=file.exact_mode,
+        is_merge=file.merged,
+        edited_from=bytes.fromhex(file.edited_from),
     )
 
 

@@ -1,13 +1,14 @@
 """Recognizes the temporary files through which programs save, and trash directories.
 
-No protocol tells a save from a rename, so the name decides. A name that is not recognized makes a
-save count as a rename, which suspends a public link. It never makes a link serve another file.
+No protocol tells a save from a rename. These names always mean a save. A backup under any other
+name is recognized only if the file's name is refilled at once (`folder.scan.same_file`).
 
     NAME.tmp, NAME.tmp.17, NAME.part, NAME.new    most programs and libraries
     NAME~, NAME.bak, NAME.orig, #NAME#            backups of Emacs, Vim, AutoCAD and patch
     ~WRL0001.tmp, 4F2A91C0                        Word and Excel
     .goutputstream-X, NAME___jb_tmp___            GNOME and JetBrains
     sedAb12Cd, tmpab12cd34                        sed -i and Python
+    NAME.blend@                                   Blender
     NAME.sb-1a2b3c4d-X/NAME                       macOS
 """
 
@@ -17,7 +18,7 @@ from typing import Final
 _TEMPORARY: Final = re.compile(
     r"""(?:\A|/)(?:
         [^/]*(?i:\.te?mp(?:[._-]?[0-9a-f][0-9a-f._-]*)?|\.(?:bak|orig|part|partial|new|swp|crswap))
-      | [^/]*(?:~|___jb_(?:tmp|old)___)
+      | [^/]*(?:~|\.blend@|___jb_(?:tmp|old)___)
       | (?:~|\.goutputstream-|\.tmp|\.syncthing\.)[^/]*
       | \#[^/]+\#
       | (?=[0-9]*[A-F])[0-9A-F]{8}
@@ -59,6 +60,18 @@ def is_temporary_for(path: str, document: str) -> bool:
 def is_move_to_temporary(source: str, target: str) -> bool:
     """Whether a move only frees the file's name for the content that is being saved."""
     return is_temporary(target) and not is_temporary(source)
+
+
+def is_named_after(backup: str, document: str) -> bool:
+    """Whether a name extends that of a document, or has its stem as a word, outside a trash."""
+    if is_in_trash(backup):
+        return False
+    name = backup.rpartition("/")[2]
+    own = document.rpartition("/")[2]
+    stem = own.rpartition(".")[0] or own
+    before, separator, after = name.partition(stem)
+    is_word = bool(separator) and not (before[-1:].isalnum() or after[:1].isalnum())
+    return is_word or name.startswith(own)
 
 
 def is_in_trash(path: str) -> bool:

@@ -24,6 +24,7 @@ The scan does not read files that have certainly changed. The pass reads those w
 plan needs and keeps only their hashes. The upload reads the files again.
 """
 
+import asyncio
 from collections.abc import Container, Iterable
 from contextlib import nullcontext
 from typing import Final
@@ -33,6 +34,7 @@ from msgspec.structs import replace
 from aeorsync.folder.context import PassContext, PassStats, RemainingWork, UrgentChanges
 from aeorsync.folder.disk import directory_ids, identity, temp_names
 from aeorsync.folder.disk.temp_cleanup import clean_temp_files, delete_obsolete_partials
+from aeorsync.folder.download.renamed import reassign_partials
 from aeorsync.folder.download.respelling import apply_case_renames, find_unblocked_twins
 from aeorsync.folder.ledger import deselected
 from aeorsync.folder.model import local
@@ -43,6 +45,7 @@ from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.plan import deleted_directories, stale_copies
 from aeorsync.folder.plan.deletion_guard import DeletionGuard
 from aeorsync.folder.plan.dry_run import report_plan
+from aeorsync.folder.scan import same_file
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.stages import planning
 from aeorsync.folder.stages.collect import ChangeCollector, Changes
@@ -51,6 +54,7 @@ from aeorsync.runtime import blocking
 
 _MAX_MOVE_ROUNDS: Final = 20
 """Moves that depend on each other need one round each. Further ones wait for the next pass."""
+_REFILL_POLL_NS: Final = 100_000_000
 
 
 class SyncPass:
@@ -120,7 +124,9 @@ class SyncPass:
             tries.pop(path, None)
         for path in retry_paths:
             tries[path] = tries.get(path, 0) + 1
-            if self._context.keeps_changing(path):
+            problem = stats.problems.get(path)
+            is_reported = problem is not None and problem.why is ProblemReason.CHANGING
+            if self._context.keeps_changing(path) and not is_reported:
                 text = "it is being changed or used by a program; it will be checked again"
                 self._context.report_problem(path, ProblemReason.CHANGING, text)
 
@@ -157,6 +163,10 @@ class SyncPass:
         if not await guard.enforce():
             return is_partial
         await self._plan_deleted_directories(plan, changes.rules)
+        if plan.uploads:
+            from aeorsync.folder.upload import guesses  # noqa: PLC0415  # slow to load
+
+            await guesses.announce_likely_moves(context, verified.local.changes, plan)
         await self._execute_plan(plan)
         may_end_hold = await guard.finish()
         await blocking.run(self._clean_up, verified, planned)
@@ -170,19 +180,48 @@ class SyncPass:
         collector = ChangeCollector(pair, self._scan_scope, context)
         for _ in range(_MAX_MOVE_ROUNDS):
             changes = await collector.run()
-            if changes is None or not changes.may_have_moves:
+            if changes is not None and await self._await_begun_saves(changes):
+                self._scan_scope = replace(self._scan_scope, all_pending=True, announced=())
+                collector = ChangeCollector(pair, self._scan_scope, context)
+                changes = await collector.run()
+            if changes is None or not await self._may_have_moves(changes):
                 return collector, changes
             from aeorsync.folder.stages.follow import follow_moves  # noqa: PLC0415  # slow to load
 
-            scan_scope = await follow_moves(
+            result = await follow_moves(
                 pair, self._scan_scope, context, changes, collector.read_remote, attempted
             )
-            if scan_scope is None:
-                return collector, changes
-            if scan_scope.paths is None and self._scan_scope.paths is not None:
+            if isinstance(result, Changes):
+                return collector, result
+            if result.paths is None and self._scan_scope.paths is not None:
                 break
-            self._scan_scope, collector = scan_scope, ChangeCollector(pair, scan_scope, context)
+            self._scan_scope = result
+            collector = ChangeCollector(pair, result, context)
         return collector, None
+
+    async def _may_have_moves(self, changes: Changes) -> bool:
+        if changes.may_have_moves:
+            return True
+        return same_file.has_complex_moves(changes.local.changes) and await blocking.run(
+            lambda: bool(self._ledger.journal.knows_items)
+        )
+
+    async def _await_begun_saves(self, changes: Changes) -> bool:
+        """Give a program time to refill the name of a file. Return whether one did."""
+        root = self._pair.root
+        scanned = changes.local.changes
+        if not self._pair.is_watching or len(scanned) < 2:  # noqa: PLR2004
+            return False
+        vacant = await blocking.run(
+            same_file.find_begun_saves, root, scanned, self._context.began_ns
+        )
+        if not vacant:
+            return False
+        for _ in range(same_file.REFILL_NS // _REFILL_POLL_NS):
+            await asyncio.sleep(_REFILL_POLL_NS / 1e9)
+            if await blocking.run(lambda: any(map(root.exists, vacant))):
+                return True
+        return False
 
     def _plan(self, changes: Changes, verified: VerifiedChanges) -> planning.PlanResult | None:
         """Return the plan, or None if applying renames has made it out of date. Blocking."""
@@ -258,6 +297,8 @@ class SyncPass:
         pair, context = self._pair, self._context
         if pair.mount is not None:
             await pair.mount.apply_online_steps(context, plan)
+        if plan.downloads:
+            await reassign_partials(context, plan)
         await self._cancel_obsolete_transfers(plan)
         with (
             pair.transfers.prioritize_small_files() if self._has_new_work(plan) else nullcontext()

@@ -198,6 +198,12 @@ class TransferQueue(Generic[T]):
             if not slot.in_flight:
                 self._start_task(self._close_cancelled(slot))
 
+    async def stop(self, path: str) -> None:
+        """Cancel the transfer for a path, and wait until it has closed its file."""
+        self.cancel(path)
+        while self._tasks and any(slot.transfer.path == path for slot in self._cancelled):
+            await asyncio.wait(self._tasks, return_when=asyncio.FIRST_COMPLETED)
+
     def cancel_except(
         self, wanted: AbstractSet[str], scanned: AbstractSet[str] | None = None
     ) -> None:

@@ -47,6 +47,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
         merges: Whether the files of a commit may have ``merged``.
         items: Whether a commit may have ``expects``, items can be located and moved by their
             identity, and rules can ``follow`` them.
+        moved_bases: Whether the files of a commit may have ``edited_from``.
     """
 
     hash_algorithm: str
@@ -62,6 +63,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
     confirmations: bool = False
     merges: bool = False
     items: bool = False
+    moved_bases: bool = False
 
 
 class CheckRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -131,6 +133,8 @@ class CommitFile(
             not read the original are denied read access to the file.
         exact_mode: Whether ``mode`` also lifts the existing read restrictions of the file.
         merged: Whether the file is the merge of the conflict that it replaces.
+        edited_from: The content hash of the edited version, if the file has moved since and
+            ``base`` is therefore empty.
     """
 
     path: str
@@ -146,6 +150,7 @@ class CommitFile(
     mode: str = "644"
     exact_mode: bool = False
     merged: bool = False
+    edited_from: Annotated[str, msgspec.Meta(pattern="^([0-9a-f]{64})?$")] = ""
 
 
 class CommitFileWithSizes(CommitFile, frozen=True, kw_only=True):
@@ -234,7 +239,8 @@ class CommitOrigin(
     Attributes:
         path: A file, symlink or folder of the commit, or an existing folder.
         source: The path that the entry was moved from; absent if it is new.
-        base: The ETag of the moved file or symlink at ``source``.
+        base: The ETag of the moved file or symlink at ``source``. Without it, the entry counts as
+            a copy, to which only the denials of the source apply.
     """
 
     path: str

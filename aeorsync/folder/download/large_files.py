@@ -395,16 +395,18 @@ class LargeDownload(_ChunkedDownload):
         return partial_file
 
     def _close_file(self, file: StagedFile) -> None:
-        if file.name and file.size and self._is_still_needed():
+        if file.name and file.size and self._is_still_needed(file.name):
             file.close_descriptor()
         else:
             file.close()
             with suppress(AeorError):
                 self.context.ledger.remove_partial_download(self.path)
 
-    def _is_still_needed(self) -> bool:
+    def _is_still_needed(self, temp: str) -> bool:
         """Whether the server still has this content, so another download can resume it."""
-        remote_state = decode(self.context.ledger.pending_at(self.path) or b"")
+        ledger = self.context.ledger
+        paths = {part.temp: part.path for part in ledger.partial_downloads()}  # it may be renamed
+        remote_state = decode(ledger.pending_at(paths.get(temp, self.path)) or b"")
         return remote_state is not None and remote_state.content == self.step.remote.content
 
 

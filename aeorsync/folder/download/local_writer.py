@@ -152,8 +152,12 @@ class OpenDirectories:
             self._root.finish_batch()
 
     def release(self, path: str) -> None:
-        """Close a directory that is about to be removed, if being open would prevent that."""
-        if self._root.volume.has_mandatory_locks and path in self._directories:
+        """Close a directory that is about to be removed.
+
+        Windows cannot remove an open directory, and FUSE cannot sync a removed one.
+        """
+        must_close = self._root.volume.has_mandatory_locks or not self._root.has_reliable_sync
+        if must_close and path in self._directories:
             folder = self._directories.pop(path)
             with FileDescriptor(folder.handle):
                 folder.sync()

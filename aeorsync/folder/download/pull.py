@@ -42,6 +42,7 @@ from aeorsync.folder.download.local_writer import (
     StateUpdates,
     max_open_directories,
 )
+from aeorsync.folder.download.renamed import move_partials
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Deleted, Downloaded, Moved, Phase, ProblemReason, Side
 from aeorsync.folder.model.remote import is_folder
@@ -67,6 +68,7 @@ async def pull(context: PassContext, plan: Plan, clock: WallClock) -> None:
 class _Pull:
     def __init__(self, context: PassContext, plan: Plan, clock: WallClock) -> None:
         self._context = context
+        self._plan = plan
         self._writer = LocalWriter(context, clock)
         self._deletes = {step.path: step for step in plan.local_deletes}
         self._downloads = [step for step in plan.downloads if self._has_valid_name(step)]
@@ -86,6 +88,8 @@ class _Pull:
             await self._apply_in_batches(
                 self._writer.make_folders, await self._skip_name_collisions(some)
             )
+        if self._plan.moved_partials:
+            await blocking.run(move_partials, self._context, self._plan)
         leaves = [step for step in self._downloads if not is_folder(step.remote)]
         await self._install_files_and_symlinks(
             [step for step in leaves if not is_folder(step.fingerprint)]

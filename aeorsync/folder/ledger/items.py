@@ -15,6 +15,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
 from aeorsync.folder.ledger.database import LedgerFile
+from aeorsync.folder.model import local
 
 IN_DOUBT: Final = -1
 """The reported identity of a path at which the server has refused the expected one."""
@@ -103,9 +104,20 @@ class ItemRecords:
         """Forget both identities of some paths."""
         self._file.write("DELETE FROM items WHERE path = ?", [(path,) for path in paths])
 
-    def clear(self) -> None:
-        """Forget all identities."""
+    def clear(self, unverified: Iterable[str] = ()) -> None:
+        """Forget all identities.
+
+        The server may have other items at the ``unverified`` paths than this folder. They take its
+        identities only with `confirm`, or when they are synced again.
+        """
         self._file.write("DELETE FROM items", [()])
+        self.store(dict.fromkeys(unverified, Identities()))
+
+    def confirm(self, files: Collection[str]) -> None:
+        """Adopt files whose synced versions the server still has, and their directories."""
+        rows = [(path,) for path in (*files, *local.ancestor_folders(files))]
+        text = "UPDATE items SET created = reported WHERE path = ? AND created IS NULL"
+        self._file.write(f"{text} AND reported >= 0", rows)
 
     def remember_moves(self, moves: Collection[RememberedMove], now_ns: int) -> None:
         """Store moves, so that they can be repeated on a node that has lost or not seen them."""

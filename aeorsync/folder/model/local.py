@@ -248,6 +248,7 @@ class LocalChange(msgspec.Struct, frozen=True):
             not read until it is uploaded.
         was_looked_up: For a deleted path, whether its exact name was looked up on disk.
         has_new_mode: Whether the read permissions of a file were changed.
+        is_duplicate_moved_in: Whether an equal synced file was renamed onto this one.
     """
 
     path: str
@@ -260,6 +261,7 @@ class LocalChange(msgspec.Struct, frozen=True):
     is_unread: bool = False
     was_looked_up: bool = False
     has_new_mode: bool = False
+    is_duplicate_moved_in: bool = False
 
     @property
     def mtime_ns(self) -> int:

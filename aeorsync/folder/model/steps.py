@@ -75,6 +75,7 @@ class Upload(msgspec.Struct, frozen=True, gc=False):
             client that has not seen a version must not replace or hide it.
         has_new_mode: Whether the read permissions of a file were changed.
         permissions: The synced permissions after the upload. See `with_mode`.
+        edited_from: The content hash of the edited version, if a move has voided its ETag.
     """
 
     path: str
@@ -90,6 +91,7 @@ class Upload(msgspec.Struct, frozen=True, gc=False):
     visible_version: RemoteState | None = None
     has_new_mode: bool = False
     permissions: Permissions | None = None
+    edited_from: bytes = b""
 
     def with_mode(
         self, mode: int | None, source: SyncedState | None = None, *, is_replaced: bool = False
@@ -113,6 +115,14 @@ class Upload(msgspec.Struct, frozen=True, gc=False):
         if is_replaced and self.synced is not None and self.synced.permissions is not None:
             after = Permissions(after.shared | self.synced.permissions.shared, after.local)
         return replace(self, permissions=after)
+
+    @property
+    def replaces_duplicate(self) -> bool:
+        """Whether another file with the same content and times has replaced the synced one."""
+        if self.synced is None or self.content is None or self.content.hash != self.synced.content:
+            return False
+        before = self.synced.fingerprint
+        return before[:3] == self.fingerprint[:3] and before.inode != self.fingerprint.inode
 
     @property
     def was_restricted(self) -> bool:
@@ -238,6 +248,7 @@ class Plan(msgspec.Struct):
         problems: Paths whose two sides stay different, because of the options or a clash.
         waits: The paths whose steps were postponed.
         repeated_moves: The old paths of uploads that the server cannot move, by new path.
+        moved_partials: The temporary files of downloads that began under other names, by new path.
     """
 
     downloads: list[Download] = msgspec.field(default_factory=list)
@@ -250,6 +261,7 @@ class Plan(msgspec.Struct):
     problems: list[Problem] = msgspec.field(default_factory=list)
     waits: list[Wait] = msgspec.field(default_factory=list)
     repeated_moves: dict[str, str] = {}
+    moved_partials: dict[str, str] = {}
 
     def postpone(self, waits: Iterable[Wait]) -> None:
         """Remove the steps that wait. The message of a wait replaces its path's problem."""
@@ -318,10 +330,9 @@ class Plan(msgspec.Struct):
                 gone.setdefault(delete.synced.content, []).append(delete)
         found: dict[str, DeleteRemote] = {}
         for upload in self.uploads if gone else ():
-            sources = (
-                None if upload.synced or not upload.content else gone.get(upload.content.hash)
-            )
-            if sources:
+            if upload.content is None or (upload.synced and not upload.replaces_duplicate):
+                continue
+            if sources := gone.get(upload.content.hash):
                 found[upload.path] = sources.pop()
         return found
 

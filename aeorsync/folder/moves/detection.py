@@ -4,7 +4,6 @@ from collections.abc import Collection, Iterator, Mapping
 from itertools import islice
 from typing import Final
 
-from aeorsync.core.temporary_names import is_move_to_temporary
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
@@ -12,8 +11,7 @@ from aeorsync.folder.disk.directory_ids import is_comparable, stored_directory_i
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
-from aeorsync.folder.scan.same_file import is_same_file
-from aeorsync.runtime.system import files
+from aeorsync.folder.scan.same_file import Match, birth_time_ns, find_file_moves, match_file
 
 _SAMPLE_SIZE: Final = 100
 
@@ -47,37 +45,42 @@ def find_moved_directories(
 def _is_same_directory(context: PassContext, old: str, new: str) -> bool:
     """Whether a directory with the id of a synced one is that one.
 
-    Without birth times, a new directory may have the id of a deleted one.
+    Unless the id has both a lasting inode number and a birth time, a file in it must prove that.
     """
-    with context.root.open_directory() as top:
-        if files.birth_time_ns(new, top.handle) is not None:
-            return True
-    return any(
-        (now := context.root.fingerprint(new + path[len(old) :])) is not None
-        and now[:3] == synced.fingerprint[:3]
-        for path, synced in islice(context.ledger.synced_below(old), _SAMPLE_SIZE)
-        if synced.kind is not Kind.DIRECTORY
-    )
+    root = context.root
+    if root.volume.has_stable_inodes and birth_time_ns(root, new) is not None:
+        return True
+    for path, synced in islice(context.ledger.synced_below(old), _SAMPLE_SIZE):
+        new_path = new + path[len(old) :]
+        if synced.kind is not Kind.DIRECTORY and (now := root.fingerprint(new_path)):
+            match = match_file(root, old=(path, synced.fingerprint), new=(new_path, now))
+            if match is Match.CERTAIN:
+                return True
+    return root.volume.has_unique_inodes
 
 
 def find_moved_files(
     context: PassContext, changes: Mapping[str, LocalChange], paths: Collection[str]
 ) -> Iterator[tuple[str, str | None]]:
-    """Yield those of some synced files that have another path on the disk, with that path.
+    """Yield those of some synced files that have left their paths on the disk, with the new ones.
 
-    The path is None if it is that of another synced file, so that no record can move there.
+    The new path is None if no record may move there: it is a guess, or another synced file's.
     """
-    deleted = {
-        change.synced.fingerprint.inode: (path, change.synced.fingerprint)
-        for path in paths
-        if (change := changes.get(path)) and change.synced
+    if not any(path in changes for path in paths):
+        return
+    moves = {
+        source: move
+        for source, move in find_file_moves(context.root, changes).items()
+        if source in paths and move.match is not Match.BACKUP
     }
-    for path, change in changes.items() if deleted else ():
-        now = change.fingerprint
-        old = deleted.get(now.inode) if now and now.inode else None
-        if not (now and old) or old[0] == path:
-            continue
-        if changes[old[0]].fingerprint and is_move_to_temporary(old[0], path):
-            continue  # an editor's backup; the file is the one that the editor wrote
-        if is_same_file(context.root, old=old, new=(path, now)):
-            yield old[0], None if change.synced else path
+    for source, (target, match) in moves.items():
+        is_free = changes[target].synced is None or target in moves
+        yield source, target if is_free and match is Match.CERTAIN else None
+
+
+def find_likely_targets(
+    context: PassContext, changes: Mapping[str, LocalChange]
+) -> dict[str, str]:
+    """Return the new paths to which the denials of synced files must extend, by synced path."""
+    moves = find_file_moves(context.root, changes)
+    return {source: move.target for source, move in moves.items()}

@@ -34,7 +34,7 @@ def wait_for_unseen_sources(
     if not unseen:
         return []
     moved = detection.find_moved_directories(context, changes)
-    moved |= dict(detection.find_moved_files(context, changes, unseen))
+    moved |= detection.find_likely_targets(context, changes)
     # Each end of a rename, with the rename's old and new path.
     ends = {
         end: (source, target)
@@ -67,12 +67,17 @@ def find_moves_of_deleted(
 
 def find_repeated_moves(ledger: Ledger, plan: Plan) -> dict[str, str]:
     """Return the old path of each upload whose move the server lacks, by new path. Blocking."""
+    return find_server_paths(ledger, (upload.path for upload in plan.uploads))
+
+
+def find_server_paths(ledger: Ledger, paths: Iterable[str]) -> dict[str, str]:
+    """Return where the server still has the items whose moves to ``paths`` it lacks. Blocking."""
     by_target: defaultdict[str, list[RememberedMove]] = defaultdict(list)
     for move in ledger.items.remembered_moves():
         by_target[move.target].append(move)
     displaced = ledger.items.displaced() if by_target else {}
     repeated: dict[str, str] = {}
-    for path in (upload.path for upload in plan.uploads if upload.path in displaced):
+    for path in filter(displaced.__contains__, paths):
         earlier = _earlier_references(path, displaced[path][0], by_target)
         on_server = ledger.items.at(source for source, _ in earlier)
         for source, created in earlier:

@@ -2,10 +2,13 @@
 
 The server then also moves what this folder lacks: deselected, undownloaded and newer contents. If
 it refuses, the plan uploads and deletes the files one by one.
+
+Items that exchange their names go through a third name. The next pass resumes from there.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.core.temporary_names import is_in_trash, is_temporary
@@ -26,6 +29,8 @@ from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.moves import detection
 from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.plan.withheld import withheld_predicate
+from aeorsync.folder.scan.same_file import is_complex_move
+from aeorsync.folder.transfers import MIN_REQUEST_BYTES
 from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import CommitFolder, CommitRequest
 from aeorsync.wire.headers import format_mode
@@ -40,17 +45,42 @@ REFUSALS: Final = (
 )
 
 
+class _Rename(NamedTuple):
+    """A rename to send. ``after`` is the old path of the rename that vacates its target."""
+
+    source: str
+    created: int
+    target: str
+    after: str | None
+
+
 def find_outdated_renames(
     context: PassContext, changes: Mapping[str, LocalChange]
 ) -> dict[str, str]:
-    """Return the renamed files that someone else has edited, with their new paths. Blocking."""
+    """Return the new paths of the renamed files that a commit cannot move. Blocking.
+
+    Someone else has edited these files, or they take each other's names, or a large upload would
+    put the two paths into different passes.
+    """
     ledger = context.ledger
-    edited = ledger.pending_among(changes) - ledger.conflicted_paths()
-    return {
+    candidates = changes.keys() - ledger.conflicted_paths()
+    renames = {
         source: target
-        for source, target in detection.find_moved_files(context, changes, edited)
+        for source, target in detection.find_moved_files(context, changes, candidates)
         if target and not (is_temporary(target) or is_in_trash(target))  # a save, or a deletion
     }
+    wanted = set(ledger.pending_among(renames))
+    for source, target in renames.items():
+        now = changes[target].fingerprint
+        if now is None or is_temporary(source):
+            continue
+        successor = changes[source].fingerprint or now
+        is_large = max(now.size, successor.size) > MIN_REQUEST_BYTES
+        if target in renames:
+            wanted.update((source, target))
+        elif is_large and is_complex_move(changes[source], now):
+            wanted.add(source)
+    return {source: target for source, target in renames.items() if source in wanted}
 
 
 async def send_renames(
@@ -62,15 +92,71 @@ async def send_renames(
     renames of one pass, which are not sent again.
     """
     sent = set[str]()
-    while ready := await blocking.run(
-        lambda: list(_ready_renames(context, moved, sent, attempted))
-    ):
-        for source, created, target in ready:
-            attempted.add((source, target))
-            context.urgent_changes.own_paths.update((source, target))
-            if await send_rename(context, source, created, target, sent):
+    renames = await blocking.run(lambda: list(_possible_renames(context, moved, attempted)))
+    waiting: defaultdict[str | None, list[_Rename]] = defaultdict(list)
+    for rename in renames:
+        waiting[rename.after].append(rename)
+
+    async def send(source: str, created: int, target: str) -> bool:
+        attempted.add((source, target))
+        context.urgent_changes.own_paths.update((source, target))
+        return await send_rename(context, source, created, target, sent)
+
+    async def send_all_after(vacated: str | None) -> None:
+        ready = waiting.pop(vacated, [])
+        for source, created, target, _ in ready:  # the list grows
+            if await send(source, created, target):
                 sent.add(source)
+                ready.extend(waiting.pop(source, ()))
+
+    for source, created, target, _ in await blocking.run(_interrupted_renames, context, moved):
+        aside = _third_name(source, created)
+        if (aside, target) not in attempted and not await send(aside, created, target):
+            await send(aside, created, source)
+    await send_all_after(None)
+    for rename in _first_of_each_cycle(renames):
+        source, created, target, after = rename
+        attempted.add((source, target))
+        waiting[after].remove(rename)
+        aside = _third_name(source, created)
+        if await send(source, created, aside):
+            sent.add(source)
+            await send_all_after(source)
+            if target not in sent or not await send(aside, created, target):
+                sent.remove(source)
+                await send(aside, created, source)
     return sent
+
+
+def _third_name(path: str, created: int) -> str:
+    """Return a path that was never used, so that the item keeps its identity there."""
+    return f"{path} (moving {created:x})"
+
+
+def _interrupted_renames(context: PassContext, moved: Mapping[str, str | None]) -> list[_Rename]:
+    """Return the renames of the items that the server has under their third names."""
+    interrupted = []
+    for source, (created, reported) in context.ledger.items.at(moved).items():
+        target = moved[source]
+        if (
+            target
+            and created
+            and created != reported
+            and context.ledger.pending_at(_third_name(source, created))
+        ):
+            interrupted.append(_Rename(source, created, target, None))
+    return interrupted
+
+
+def _first_of_each_cycle(renames: list[_Rename]) -> Iterator[_Rename]:
+    """Yield one rename from each group of items that exchange their names."""
+    unvisited = {rename.source: rename.target for rename in renames}
+    for rename in renames:
+        path = unvisited.pop(rename.source, None)
+        while path is not None and path in unvisited:
+            path = unvisited.pop(path)
+        if path == rename.source:
+            yield rename
 
 
 async def send_rename(
@@ -90,13 +176,10 @@ async def send_rename(
     return True
 
 
-def _ready_renames(
-    context: PassContext,
-    moved: Mapping[str, str | None],
-    sent: set[str],
-    attempted: Container[tuple[str, str]],
-) -> Iterator[tuple[str, int, str]]:
-    """Yield the old path, the identity and the new path of the renames that can be sent."""
+def _possible_renames(
+    context: PassContext, moved: Mapping[str, str | None], attempted: Container[tuple[str, str]]
+) -> Iterator[_Rename]:
+    """Yield the renames that can be sent, at once or after another of them."""
     ledger = context.ledger
     renames = {source: target for source, target in moved.items() if target is not None}
     carried = PathMap(renames)
@@ -112,10 +195,11 @@ def _ready_renames(
     private, is_withheld = remote_private_folders(ledger, parents), withheld_predicate(ledger)
     for source, target in outermost.items():
         above = {*local.path_and_ancestors(target)}
-        is_vacated = not sent.isdisjoint(above)
+        after = next((path for path in above if path in outermost), None)
+        is_vacated = after is not None
         is_taken = known.get(target, Identities()).reported is not None and not is_vacated
         # The server must not put it into the directory that used to have a parent's name.
-        is_parent_other = not is_vacated and bool(above & moved.keys())
+        is_parent_other = not is_vacated and any(path in moved for path in above)
         created, pending = known.get(source, Identities()).created, ledger.pending_at(source)
         is_directory = remote.is_folder(ledger.synced_state(source))
         if pending and remote.is_folder(remote.decode(pending)) != is_directory:
@@ -123,7 +207,7 @@ def _ready_renames(
         is_blocked = is_taken or is_parent_other or not above.isdisjoint(private)
         is_blocked = is_blocked or is_withheld(target, is_directory)
         if created is not None and not is_blocked and displaced.isdisjoint({"", source, *above}):
-            yield source, created, target
+            yield _Rename(source, created, target, after)
 
 
 def _new_restricted_parents(

@@ -210,7 +210,8 @@ class RemoteChangeReader:
         has_new_items = page.items and not self._journal.knows_items
         if has_new_items or (self._journal.knows_items and not page.items):
             with self._ledger.transaction():
-                self._ledger.items.clear()
+                may_differ = has_new_items and self._online is None
+                self._ledger.items.clear(self._ledger.synced_paths() if may_differ else ())
                 self._journal.knows_items = page.items
                 if has_new_items:
                     self._journal.request_listing()
@@ -308,6 +309,8 @@ class RemoteChangeReader:
                     new_paths[path] = state
                 else:
                     new_changes[path] = remote.encode(state)
+            if page.full and page.items and self._online is None:
+                self._ledger.items.confirm(unchanged)
             new_changes |= self._store_or_encode(new_paths, page)
             if has_pending:
                 # When a pending change is cleared, so is its problem.

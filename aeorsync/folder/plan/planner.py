@@ -122,6 +122,9 @@ class Planner:
             reported = self._discard_losing_versions(path, reported)
         before = None if synced is None else synced.state
         local_state = before if change is None else change.state
+        if change and change.is_duplicate_moved_in and local_state and local_state == before:
+            # It counts as touched, so that no deletion of the replaced file applies to it.
+            local_state = local_state._replace(mtime_ns=local_state.mtime_ns + 1)
         known = None if isinstance(reported, _Unchanged) else reported
         remote_state = known.state if known else before if reported is UNCHANGED else None
         if not self._has_execute_bits and remote_state is not None:
@@ -324,6 +327,7 @@ class _PathStates(msgspec.Struct, frozen=True):
         # For a path that was never synced, the newer version is visible, not the last uploaded.
         is_older = reported is not None and self.required_fingerprint.mtime_ns < reported.mtime_ns
         visible_version = reported if both and was is None and is_older else None
+        is_moved = was is not None and was.kind is Kind.FILE and not (was.version or base)
         return Upload(
             path,
             self.required_fingerprint,
@@ -335,6 +339,7 @@ class _PathStates(msgspec.Struct, frozen=True):
             unread,
             visible_version=visible_version,
             has_new_mode=change is not None and change.has_new_mode,
+            edited_from=was.content if was and is_moved else b"",
         )
 
     def remote_delete_step(self, path: str, decision: Decision) -> DeleteRemote:

@@ -46,6 +46,9 @@ class ScanState(Protocol):
     def has_new_mode(self, synced: SyncedState, mode: int) -> bool:
         """Whether the read permissions of a file were changed."""
 
+    def is_moved_duplicate(self, synced: SyncedState, now: Fingerprint) -> bool:
+        """Whether an equal synced file has left its own path to replace this one."""
+
     def report_skipped(self, path: str, reason: ProblemReason, message: str) -> None:
         """Report a path that is left out."""
 
@@ -207,7 +210,9 @@ class DirectoryComparison:
         """Read what may have changed, and return it if it did."""
         is_link = stat.S_ISLNK(mode)
         has_new_mode = synced is not None and not is_link and self._scan.has_new_mode(synced, mode)
-        if copy is None and not is_link and self._can_defer_read(name, synced, fingerprint):
+        is_duplicate = synced is not None and self._scan.is_moved_duplicate(synced, fingerprint)
+        must_read = copy is not None or is_link or is_duplicate
+        if not must_read and self._can_defer_read(name, synced, fingerprint):
             racy = fingerprint.is_racy(self._since)
             return LocalChange(
                 path, fingerprint, synced, is_racy=racy, is_unread=True, has_new_mode=has_new_mode
@@ -237,8 +242,8 @@ class DirectoryComparison:
         if copy is not None and copy.is_provisional:
             self._ledger.drop_copy(path)
             found = replace(found, copy=None)
-        if has_new_mode:
-            return replace(found, has_new_mode=True)
+        if has_new_mode or is_duplicate:
+            return replace(found, has_new_mode=has_new_mode, is_duplicate_moved_in=is_duplicate)
         if (
             synced is not None
             and value == synced.content
@@ -304,15 +309,19 @@ class DirectoryComparison:
             self._report_missing_stat(name)
             return False
         try:
-            if self._folder.stat(name) is None:
+            present = self._folder.stat(name)
+            if present is None:
                 return True
             if names.find_listed_variant(self._folder.handle, name):
                 return True  # ``Docs`` became ``docs`` on a case-insensitive disk
         except OSError as error:
             self._report_os_error(name, error)
             return False
-        text = "exists, but is missing from its folder's listing; nothing is deleted"
-        self._report_skipped(name, ProblemReason.DISK, text)
+        if local.is_recent_timestamp(present.st_ctime_ns, self._since):  # it has just arrived
+            self._report_missing_stat(name)
+        else:
+            text = "exists, but is missing from its folder's listing; nothing is deleted"
+            self._report_skipped(name, ProblemReason.DISK, text)
         return False
 
     def _deletions_below(self, path: str) -> Iterator[LocalChange]:

@@ -1,27 +1,161 @@
-"""Recognizes a file that was seen before, under whatever path it has now.
+"""Decides whether a file on the disk is one that was synced under another path. Blocking.
 
-An inode number alone proves nothing, because file systems reuse it for the next new file.
+    a file with the inode number of a synced one                         is
+    --------------------------------------------                         --
+    was born before that one was synced, or numbers are never reused     certainly that file
+    was born later                                                       another file
+    has no birth time, but the same name, or the same size and mtime     likely that file
+    gave its name to new content in one save (`is_backup`)               a backup of that file
+
+Edits, deletions, links and shares follow only a certain move. Denials follow all three.
 """
 
+from collections.abc import Mapping
+from enum import Enum, auto
+from typing import Final, NamedTuple, TypeAlias
+
+from aeorsync.core import temporary_names
+from aeorsync.core.versions import Kind
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Fingerprint
+from aeorsync.folder.model.local import Fingerprint, LocalChange
 from aeorsync.runtime.system import files
 
+REFILL_NS: Final = 1_000_000_000
+"""Longest time for which a save leaves the file's name vacant."""
+_MAX_WRITING_NS: Final = 60_000_000_000
+"""Longest time for which a save writes its temporary file."""
+MAX_DUPLICATES: Final = 100
+"""Maximum number of files with equal content that are searched for a renamed file."""
 
-def is_same_file(
-    root: SafeRoot, *, old: tuple[str, Fingerprint], new: tuple[str, Fingerprint]
-) -> bool:
-    """Whether the ``new`` path holds the file that was at the ``old`` one, even if it was edited.
+FileAtPath: TypeAlias = tuple[str, Fingerprint]
 
-    Without birth times, the file must have kept its name, or its size and mtime. Blocking.
-    """
-    (old_path, before), (path, now) = old, new
-    if before.inode != now.inode:
-        return False
-    with root.open_directory() as top:
-        born = files.birth_time_ns(path, top.handle)
-    if born is not None:
-        return born <= before.ctime_ns
+
+class Match(Enum):
+    """How a file is related to a synced one."""
+
+    CERTAIN = auto()
+    LIKELY = auto()
+    BACKUP = auto()
+
+
+class FileMove(NamedTuple):
+    """The path at which a synced file is now."""
+
+    target: str
+    match: Match
+
+
+def match_file(root: SafeRoot, *, old: FileAtPath, new: FileAtPath) -> Match | None:
+    """Return how sure it is that ``new`` is the ``old`` file, perhaps edited. None if not."""
+    old_path, before = old
+    path, now = new
+    if (before.kind, before.inode) != (now.kind, now.inode) or now.inode <= 0:
+        return None
+    volume = root.volume
+    # A file in a renamed directory even keeps its ctime, which no later file can have.
+    if volume.has_unique_inodes or (volume.has_stable_inodes and before == now):
+        return Match.CERTAIN
+    born = birth_time_ns(root, path)
     is_unchanged = (before.size, before.mtime_ns) == (now.size, now.mtime_ns)
-    return is_unchanged or local.name(old_path) == local.name(path)
+    if born is not None and born <= before.ctime_ns:
+        return Match.CERTAIN if volume.has_stable_inodes or is_unchanged else Match.LIKELY
+    if born is not None and volume.has_stable_inodes:
+        return None
+    return Match.LIKELY if is_unchanged or local.name(old_path) == local.name(path) else None
+
+
+def is_same_file(root: SafeRoot, *, old: FileAtPath, new: FileAtPath) -> bool:
+    """Whether ``new`` is at least likely to be the ``old`` file."""
+    return match_file(root, old=old, new=new) is not None
+
+
+def is_backup(root: SafeRoot, *, moved: FileAtPath, successor: FileAtPath) -> bool:
+    """Whether a file was moved only so that a save could give its name to the ``successor``.
+
+    A script that archives a file and begins the next one is just as fast. The backup must
+    therefore be named after the file, or the new content must have been complete before the move.
+    """
+    backup_path, backup = moved
+    path, now = successor
+    if temporary_names.is_move_to_temporary(path, backup_path):
+        return True
+    moved_ns = backup.ctime_ns
+    born = birth_time_ns(root, path) or now.mtime_ns
+    is_moved_in = 0 <= now.ctime_ns - moved_ns <= REFILL_NS and moved_ns - born <= _MAX_WRITING_NS
+    if temporary_names.is_named_after(backup_path, path):
+        return is_moved_in or abs(born - moved_ns) <= REFILL_NS
+    return is_moved_in and max(born, now.mtime_ns) < moved_ns
+
+
+def find_file_moves(root: SafeRoot, changes: Mapping[str, LocalChange]) -> dict[str, FileMove]:
+    """Return where synced files and symlinks have gone, by their synced paths."""
+    departed: dict[int, FileAtPath] = {}
+    for path, change in changes.items():
+        if change.synced is not None and change.synced.kind is not Kind.DIRECTORY:
+            before = change.synced.fingerprint
+            if change.fingerprint is None or change.fingerprint.inode != before.inode:
+                departed[before.inode] = (path, before)
+    if not departed:
+        return {}
+    moves: dict[str, FileMove] = {}
+    sources: dict[str, str] = {}
+    refilled: list[tuple[FileAtPath, FileAtPath]] = []
+    for path, change in changes.items():
+        now = change.fingerprint
+        if now is None or now.inode not in departed:
+            continue
+        if match := match_file(root, old=departed[now.inode], new=(path, now)):
+            source, before = departed.pop(now.inode)
+            moves[source] = FileMove(path, match)
+            sources[path] = source
+            successor = changes[source].fingerprint
+            is_carried = now == before and local.name(path) == local.name(source)
+            if successor is not None and successor.kind is now.kind and not is_carried:
+                refilled.append(((path, now), (source, successor)))
+    for moved, (path, successor) in refilled:
+        if path in sources and not temporary_names.is_temporary_for(sources[path], path):
+            continue  # another document has taken the name
+        if is_backup(root, moved=moved, successor=(path, successor)):
+            moves[path] = FileMove(moved[0], Match.BACKUP)
+    return moves
+
+
+def has_complex_moves(changes: Mapping[str, LocalChange]) -> bool:
+    """Whether a file may have been renamed and then edited, or its name refilled. Never blocks."""
+    synced = {c.synced.fingerprint.inode: c for c in changes.values() if c.synced is not None}
+    for change in changes.values():
+        now = change.fingerprint
+        if now is not None and now.inode > 0:
+            source = synced.get(now.inode, change)
+            if source is not change and is_complex_move(source, now):
+                return True
+    return False
+
+
+def is_complex_move(source: LocalChange, now: Fingerprint) -> bool:
+    """Whether a moved file was also edited, or its old name refilled."""
+    is_edited = source.synced is not None and source.synced.fingerprint[:3] != now[:3]
+    return is_edited or source.fingerprint is not None
+
+
+def find_begun_saves(root: SafeRoot, changes: Mapping[str, LocalChange], now_ns: int) -> list[str]:
+    """Return the vacant paths whose files may have become backups a moment ago."""
+    vacant = []
+    for source, move in find_file_moves(root, changes).items():
+        backup = changes[move.target].fingerprint
+        if (
+            changes[source].fingerprint is None
+            and backup is not None
+            and abs(now_ns - backup.ctime_ns) < REFILL_NS
+            and local.name(move.target) != local.name(source)
+            and temporary_names.is_named_after(move.target, source)
+        ):
+            vacant.append(source)
+    return vacant
+
+
+def birth_time_ns(root: SafeRoot, path: str) -> int | None:
+    """Return when the entry at a path was created, if the disk records that."""
+    with root.open_directory() as top:
+        return files.birth_time_ns(path, top.handle)

@@ -46,6 +46,7 @@ from aeorsync.folder.model.local import (
 from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.comparison import DirectoryComparison
 from aeorsync.folder.scan.ignore import Ignore
+from aeorsync.folder.scan.same_file import MAX_DUPLICATES
 from aeorsync.folder.scan.spellings import Spellings
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
@@ -150,6 +151,16 @@ class Scan:
         """Whether the read permissions of a file, which has ``mode`` now, were changed."""
         permissions = synced.permissions
         return permissions is not None and permissions.is_changed(mode) and self._root.has_modes
+
+    def is_moved_duplicate(self, synced: SyncedState, now: Fingerprint) -> bool:
+        """Whether an equal synced file has left its own path to replace this one."""
+        if synced.fingerprint.inode == now.inode or synced.fingerprint[:3] != now[:3]:
+            return False
+        for path, duplicate in self.ledger.find_by_content(synced.content, MAX_DUPLICATES):
+            if duplicate.fingerprint.inode == now.inode:
+                remaining = self._root.fingerprint(path)
+                return remaining is None or remaining.inode != now.inode  # else it is a hard link
+        return False
 
     def report_skipped(self, path: str, reason: ProblemReason, message: str) -> None:
         """Report a path that is left out."""
@@ -271,11 +282,11 @@ class Scan:
                     frame
                 ):
                     return
+                since = self.clock.now_ns()
                 found = listing.read_named(frame.folder.handle, some - aliases)
             except OSError as error:
                 self.report_os_error(frame.folder.path, error)
                 return
-            since = self.clock.now_ns()
             comparison = DirectoryComparison(self, frame.folder, frame.rules, since)
             yield from comparison.run_for_names(found, some)
             below += [name for name in found.folders if name not in comparison.skipped_folders]

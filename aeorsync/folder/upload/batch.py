@@ -151,6 +151,7 @@ def make_commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
         else upload.fingerprint.executable,
         mode=_format_file_mode(upload.restricted_bits(DEFAULT_MODE if mode is None else mode)),
         exact_mode=upload.widens_access,
+        edited_from=upload.edited_from.hex(),
     )
     if len(file.chunks) <= 1:  # saves time for the many small files
         return file

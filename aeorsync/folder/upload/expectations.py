@@ -44,5 +44,9 @@ class Expectations:
 
 def _meant_paths(uploads: Collection[Upload]) -> Iterable[str]:
     # A save that gives up its base may be another file (`folder.saves`). A moved one has none yet.
-    edited = (up.path for up in uploads if up.synced and (up.base or not up.synced.base))
+    edited = (
+        up.path
+        for up in uploads
+        if up.synced and (up.base or up.edited_from or not up.synced.base)
+    )
     return {"", *edited, *local.ancestor_folders(upload.path for upload in uploads)}

@@ -3,17 +3,18 @@
     on the disk                                              reported to the server as
     -----------                                              -------------------------
     a path has the file or directory that another path had   moved from there
+    the same, but as a backup or by a guess (`same_file`)    copied from there
     a directory is not the one that was synced               new, and so are its files
     a file was replaced, and the old one has another name    new
-    the same, and that is a temporary or backup name         nothing: a save is an edit
+    the same, and the old one is its backup                  nothing: a save is an edit
     a file was replaced, and the old one is gone             nothing: editors save like that
 
 Most renamed directories are not among these, because `folder.moves` has moved them as a whole.
 The server decides the consequences for public links and history (`storage.changes.origins`).
 """
 
-from collections.abc import Collection, Iterable, Iterator
-from typing import Final, NamedTuple
+from collections.abc import Collection, Iterable
+from typing import NamedTuple
 
 from aeorsync.core import temporary_names
 from aeorsync.core.versions import MAX_SIZE, Kind
@@ -24,22 +25,22 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.items import Identities, RememberedMove
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import Fingerprint, SyncedState
-from aeorsync.folder.model.remote import RemoteScope, is_folder
-from aeorsync.folder.model.steps import Plan, Upload
-from aeorsync.runtime.system import files
+from aeorsync.folder.model.local import LocalChange, SyncedState
+from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
+from aeorsync.folder.moves import repeats
+from aeorsync.folder.scan import same_file
+from aeorsync.folder.scan.same_file import Match
 from aeorsync.wire.blobs import CommitOrigin, CommitReply
-
-_MAX_DUPLICATES: Final = 100
-"""Maximum number of files with equal content that are searched for a renamed file."""
 
 
 class MoveSource(NamedTuple):
-    """The former path of a moved entry, with its synced state and ETag."""
+    """The former path of a moved entry, with its synced state. A copy has no ETag."""
 
     path: str
     synced: SyncedState
     base: str | None = None
+    match: Match = Match.CERTAIN
 
 
 class UploadOrigins:
@@ -73,7 +74,12 @@ class UploadOrigins:
         self, context: PassContext, paths: Collection[str], reply: CommitReply
     ) -> None:
         """Record that the server has the origins of some paths. Blocking."""
-        sources = {path: source.path for path in paths if (source := self._sources.pop(path))}
+        stated = {path: self._sources.pop(path) for path in paths}
+        sources = {
+            path: source.path
+            for path, source in stated.items()
+            if source is not None and source.match is Match.CERTAIN
+        }
         if ids := {path: self._ids[path] for path in paths if path in self._ids}:
             directory_ids.store_ids(context.ledger, ids)
         known = context.ledger.items.at(sources.values())
@@ -98,7 +104,8 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> UploadOrigins:
     renamed = {
         source.path
         for path, source in moved.items()
-        if not temporary_names.is_move_to_temporary(source.path, path)
+        if source.match is not Match.BACKUP
+        and not temporary_names.is_move_to_temporary(source.path, path)
     }
     directories, ids = _find_directory_origins(root, ledger, plan, renamed)
     sources: dict[str, MoveSource | None] = {**directories, **moved}
@@ -108,96 +115,94 @@ def find_origins(root: SafeRoot, ledger: Ledger, plan: Plan) -> UploadOrigins:
         is_new = upload.path in renamed or not ids.keys().isdisjoint(
             local.path_and_ancestors(upload.path)
         )
-        if is_new or _was_renamed_earlier(ledger, upload, upload.synced):
+        if is_new or _was_renamed_earlier(root, ledger, upload, upload.synced):
             source = moved.get(upload.path)
             # The server would take a move from a temporary name for a save of the old file.
             if source is None or temporary_names.is_temporary_for(source.path, upload.path):
                 sources[upload.path] = None
-    if plan.repeated_moves:
-        bases = {upload.path: upload.base for upload in plan.uploads}
-        bases |= {delete.path: delete.base for delete in plan.remote_deletes}
-        used = {source.path for source in sources.values() if source}
-        for path, source_path in plan.repeated_moves.items():
-            if source_path not in used:
-                lost = SyncedState(local.UNKNOWN_FINGERPRINT)
-                sources[path] = MoveSource(source_path, lost, bases.get(source_path))
-                used.add(source_path)
+    if plan.repeated_moves or moved:
+        _correct_for_lost_moves(ledger, plan, sources, moved)
     return UploadOrigins(sources, ids)
+
+
+def _correct_for_lost_moves(
+    ledger: Ledger, plan: Plan, sources: dict[str, MoveSource | None], moved: dict[str, MoveSource]
+) -> None:
+    """Make ``sources`` name the paths at which the server has the items, as after its restore.
+
+    An ETag also covers the earlier files at its path, so the server would move one of those.
+    """
+    known = ledger.items.at(source.path for source in moved.values())
+    doubtful = {path for path, both in known.items() if both.reported not in {None, both.created}}
+    on_server = repeats.find_server_paths(ledger, known) if ledger.items.has_displaced() else {}
+    # What the server lacks of a replaced file does not apply to its successor.
+    repeated = {
+        path: source
+        for path, source in plan.repeated_moves.items()
+        if path not in on_server and path not in moved
+    }
+    copies = {}
+    for path, source in moved.items():
+        if source.path in on_server:
+            sources[path] = None
+            repeated[path] = on_server[source.path]
+        elif source.path in doubtful and sources[path] is not None:
+            sources[path] = None
+            copies[path] = source.path
+    bases = {upload.path: upload.base for upload in plan.uploads}
+    bases |= {delete.path: delete.base for delete in plan.remote_deletes}
+    used = {source.path for source in sources.values() if source}
+    lost = SyncedState(local.UNKNOWN_FINGERPRINT)
+    for path, source_path in (repeated | copies).items():
+        if source_path != path and source_path not in used:
+            used.add(source_path)
+            is_guess = path in copies or (path in moved and moved[path].match is not Match.CERTAIN)
+            if is_guess:
+                sources[path] = MoveSource(source_path, lost, None, Match.LIKELY)
+            else:
+                sources[path] = MoveSource(source_path, lost, bases.get(source_path))
 
 
 def _moved_files(root: SafeRoot, plan: Plan, non_folders: list[Upload]) -> dict[str, MoveSource]:
     """Return where files and symlinks were moved from, by their new paths."""
-    left = {
-        source.synced.fingerprint.inode: source for source in _vacated_paths(plan, non_folders)
+    steps: list[Upload | DeleteRemote] = [*plan.remote_deletes, *non_folders]
+    synced = {
+        step.path: MoveSource(step.path, step.synced, step.base) for step in steps if step.synced
     }
-    moved: dict[str, MoveSource] = {}
-    if not left:
-        return moved
-    with root.open_directory() as top:
-        for upload in non_folders:
-            source = left.get(upload.fingerprint.inode)
-            if source is not None and _is_same_file(top.handle, upload, source.synced.fingerprint):
-                moved[upload.path] = left.pop(upload.fingerprint.inode)
-    # Some file systems give a renamed file another inode number.
-    used, fingerprints = (
-        {source.path for source in moved.values()},
-        {g.path: g.fingerprint for g in non_folders},
-    )
-    for path, delete in plan.find_moves().items():
-        if delete.path not in used and _is_unchanged(
-            fingerprints[path], delete.synced.fingerprint
-        ):
-            moved.setdefault(path, MoveSource(delete.path, delete.synced, delete.base))
+    for download in plan.downloads:  # someone else has edited it, so both names stay
+        if download.fingerprint is None and download.synced:
+            synced[download.path] = MoveSource(download.path, download.synced)
+    if not synced:
+        return {}
+    changes = {path: LocalChange(path, None, source.synced) for path, source in synced.items()}
+    changes |= {up.path: LocalChange(up.path, up.fingerprint, up.synced) for up in non_folders}
+    moves = same_file.find_file_moves(root, changes)
+    targets = {move.target for move in moves.values()}
+    for target, delete in plan.find_moves().items():
+        if target not in targets:
+            moves.setdefault(delete.path, same_file.FileMove(target, Match.LIKELY))
+    moved = {}
+    for path, (target, match) in moves.items():
+        # The server keeps a document at its path during the steps of a save.
+        is_save = temporary_names.is_temporary(target) or temporary_names.is_temporary(path)
+        base = synced[path].base if match is Match.CERTAIN or is_save else None
+        moved[target] = synced[path]._replace(base=base, match=match)
     return moved
 
 
-def _vacated_paths(plan: Plan, non_folders: Iterable[Upload]) -> Iterator[MoveSource]:
-    """Yield the synced files and symlinks that are no longer at their paths."""
-    for delete in plan.remote_deletes:
-        if delete.kind is not Kind.DIRECTORY:
-            yield MoveSource(delete.path, delete.synced, delete.base)
-    for download in plan.downloads:  # someone else has edited it, so both names stay
-        if download.fingerprint is None and download.synced and not is_folder(download.synced):
-            yield MoveSource(download.path, download.synced)
-    for upload in non_folders:
-        before = upload.synced
-        if (
-            before
-            and before.kind is not Kind.DIRECTORY
-            and before.fingerprint.inode != upload.fingerprint.inode
-        ):
-            yield MoveSource(upload.path, before, upload.base)
-
-
-def _is_same_file(top: int, upload: Upload, before: Fingerprint) -> bool:
-    """Whether an upload with the inode of a synced file is that file, perhaps edited."""
-    if _is_unchanged(upload.fingerprint, before):
-        return True
-    born = files.birth_time_ns(upload.path, top)
-    return upload.fingerprint.kind is before.kind and born is not None and born <= before.ctime_ns
-
-
-def _is_unchanged(fingerprint: Fingerprint, before: Fingerprint) -> bool:
-    return (fingerprint.kind, fingerprint.size, fingerprint.mtime_ns) == (
-        before.kind,
-        before.size,
-        before.mtime_ns,
-    )
-
-
-def _was_renamed_earlier(ledger: Ledger, upload: Upload, before: SyncedState) -> bool:
+def _was_renamed_earlier(
+    root: SafeRoot, ledger: Ledger, upload: Upload, before: SyncedState
+) -> bool:
     """Whether an earlier pass has uploaded the file that was at a path, under another name."""
-    fingerprint = before.fingerprint
-    return (
-        fingerprint.inode != upload.fingerprint.inode
-        and not fingerprint.is_online
-        and any(
-            path != upload.path
-            and duplicate.fingerprint.equals_ignoring_ctime(fingerprint)
-            and not temporary_names.is_move_to_temporary(upload.path, path)
-            for path, duplicate in ledger.find_by_content(before.content, _MAX_DUPLICATES)
-        )
-    )
+    if before.fingerprint.inode == upload.fingerprint.inode:
+        return False
+    old = (upload.path, before.fingerprint)
+    successor = (upload.path, upload.fingerprint)
+    for path, duplicate in ledger.find_by_content(before.content, same_file.MAX_DUPLICATES):
+        moved = (path, duplicate.fingerprint)
+        if path != upload.path and same_file.is_same_file(root, old=old, new=moved):
+            return not same_file.is_backup(root, moved=moved, successor=successor)
+    return False
 
 
 def _find_directory_origins(

@@ -67,6 +67,9 @@ def apply_batch_with_origins(
     directories = {path: identity for path, identity in created.items() if path not in puts}
     for path, identity in directories.items():
         file_identity.set_identity(draft, path, identity)
+    for origin in of_files:
+        if _replaces_duplicate(draft, puts[origin.path], access):
+            file_identity.set_identity(draft, origin.path, created[origin.path])
     outcome = private_moves.apply_batch_moving_stores(
         draft, replace(changes, puts=list(_with_identities(changes, created)))
     )
@@ -156,6 +159,14 @@ def _may_replace(draft: Draft, path: TreePath, access: Access) -> bool:
     """Whether a directory is at a path, and the client may put another one in its place."""
     is_directory = kind_of(draft.live(path)) == Kind.DIRECTORY
     return is_directory and access.may(path, Op.DELETE) and access.may(path, Op.CREATE)
+
+
+def _replaces_duplicate(draft: Draft, put: PutChange, access: Access) -> bool:
+    """Whether a put would write no version, because it equals the one that it replaces."""
+    visible = draft.live(put.path)
+    if visible is None or not access.may(put.path, Op.UPDATE):
+        return False
+    return put.state.matches_version(visible.winner) and covers(put.base or (), visible.winner.dot)
 
 
 def _with_identities(changes: Batch, created: Mapping[TreePath, int]) -> Iterator[PutChange]:

@@ -28,6 +28,7 @@ class Capabilities(NamedTuple):
         is_network: Other machines can change files without this system noticing.
         has_access_lists: It restricts access with lists instead of permission bits.
         detects_writers: If false, `Files.is_open_for_writing` is never true on this system.
+        has_unique_inodes: A new entry never gets the inode number of a deleted one.
     """
 
     file_system: str
@@ -46,6 +47,7 @@ class Capabilities(NamedTuple):
     is_network: bool
     has_access_lists: bool = False
     detects_writers: bool = True
+    has_unique_inodes: bool = False
 
     @property
     def ignores_modes(self) -> bool:

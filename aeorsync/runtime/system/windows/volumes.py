@@ -63,6 +63,7 @@ def capabilities_of_type(file_system: str, *, is_remote: bool) -> Capabilities:
         has_symlink_times=False,
         has_attributes=False,
         has_stable_inodes=is_native,
+        has_unique_inodes=is_native,
         has_stable_id=is_native,
         has_change_time=is_native if is_native or is_fat else None,
         has_reliable_sync=False,

@@ -1,0 +1,95 @@
+"""Guesses which uploads continue a synced file, so that the server extends its denials to them.
+
+A file that was renamed and then saved by an editor has another name, inode and content. Any new
+file that resembles a vanished one may therefore be that file. A wrong guess only hides a file from
+those who were denied the other.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from posixpath import splitext
+from typing import Final
+
+from aeorsync.core.versions import Kind
+from aeorsync.errors import DeniedError, DiskFullError, InvalidFieldError, NotFoundError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.items import Identities
+from aeorsync.folder.model import local
+from aeorsync.folder.model.local import LocalChange
+from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.scan.same_file import find_file_moves
+from aeorsync.runtime import blocking
+from aeorsync.wire.items import ItemCopy
+
+_MAX_CANDIDATES: Final = 10
+"""A resemblance that more files share is no evidence."""
+
+
+async def announce_likely_moves(
+    context: PassContext, changes: Mapping[str, LocalChange], plan: Plan
+) -> None:
+    """Tell the server of the guesses, before any of their content arrives."""
+
+    def find_copies() -> list[ItemCopy]:
+        pairs = list(_guess_moves(context, changes, plan))
+        if not (pairs and context.ledger.journal.knows_items):
+            return []
+        known = context.ledger.items.at(source for source, _ in pairs)
+        absolute = context.scope.absolute
+        copies = []
+        for source, target in pairs:
+            created = known.get(source, Identities()).created or 0
+            copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
+        return copies
+
+    if len(changes) > 1 and any(change.synced for change in changes.values()):
+        # An older node knows no guesses. One that takes no writes refuses the uploads too.
+        with suppress(DeniedError, DiskFullError, InvalidFieldError, NotFoundError):
+            await context.server.announce_copies(await blocking.run(find_copies))
+
+
+def _guess_moves(
+    context: PassContext, changes: Mapping[str, LocalChange], plan: Plan
+) -> Iterator[tuple[str, str]]:
+    """Yield the possible old and new paths of files, unless one commit moves them unchanged."""
+    unchanged = plan.find_moves()
+    uploads = {upload.path: upload for upload in plan.uploads if upload.path not in unchanged}
+    if not uploads:
+        return
+    explained = {delete.path for delete in unchanged.values()}
+    for source, move in find_file_moves(context.root, changes).items():
+        explained.add(source)
+        if uploads.pop(move.target, None):
+            yield source, move.target
+    vanished = [
+        path
+        for path, change in changes.items()
+        if change.fingerprint is None and path not in explained
+        if change.synced is not None and change.synced.kind is Kind.FILE
+    ]
+    if not vanished:
+        return
+    by_trait: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)
+    for path, upload in uploads.items():
+        if upload.synced is None and upload.fingerprint.kind is Kind.FILE:
+            for trait in _traits(path):
+                by_trait[trait].append(path)
+    for source in vanished:
+        name, neighbor, extension = (by_trait[trait] for trait in _traits(source))
+        groups = [name, neighbor]
+        if not (name or neighbor) and len(vanished) <= _MAX_CANDIDATES:
+            groups = [extension]
+        for group in groups:
+            if len(group) <= _MAX_CANDIDATES:
+                yield from ((source, target) for target in group)
+
+
+def _traits(path: str) -> list[tuple[str, ...]]:
+    """Return what a file keeps when it is moved, when it is renamed, and when it is both."""
+    extension = splitext(path)[1]
+    return [
+        ("name", local.name(path)),
+        ("neighbor", local.parent(path), extension),
+        ("extension", extension),
+    ]

@@ -1,0 +1,328 @@
+"""Edits, deletions and links follow only a certain move. Denials follow a likely one too."""
+
+import asyncio
+import os
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from random import Random
+
+import pytest
+
+from aeorsync.client.calls.sync import SyncCalls
+from aeorsync.errors import LockedError
+from aeorsync.folder.download import large_files
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.scan import same_file
+from aeorsync.folder.scan.comparison import DirectoryComparison
+from aeorsync.runtime.system import files
+from tests.folder.scenarios import (
+    Person,
+    create_and_sync,
+    create_public_link,
+    idle,
+    sync,
+    watching,
+    watching_all,
+)
+from tests.support.hosts import KilledError
+from tests.support.mounts import disk
+from tests.support.nodes import NodeProcess
+
+
+def deny(who: Person, path: str) -> None:
+    denied = f"{who.remote}/{path}"
+    rules = [{denied: "--------"}, {f"{denied}/**": "--------"}, {"**": "-r--l---"}]
+    made = who.root_request("POST", "/auth/keys", json={"rules": rules, "follow": [denied]})
+    who.token = made.json()["key"]
+
+
+def swap(who: Person, first: str, second: str) -> None:
+    who.move(first, "aside")
+    who.move(second, first)
+    who.move("aside", second)
+
+
+@pytest.fixture
+def slow_saves(monkeypatch) -> None:
+    """Let a busy machine take its time between the steps of a save."""
+    monkeypatch.setattr(same_file, "REFILL_NS", 20 * 10**9)
+
+
+@pytest.mark.usefixtures("slow_saves")
+class TestBackups:
+    @pytest.mark.parametrize("backup", ["plan.txt.old", "plan.txt1", "old/plan.txt", "plan.skb"])
+    @pytest.mark.parametrize("is_edit_first", [False, True])
+    def test_only_the_denial_follows_into_a_backup(self, a, b, c, backup, is_edit_first):
+        create_and_sync(a, b, "plan.txt", "old/other")
+        visit = create_public_link(a, "plan.txt")
+        deny(c, "plan.txt")
+        b.write("plan.txt", "by b")
+        if is_edit_first:
+            b.sync()
+        a.move("plan.txt", backup)
+        a.write("plan.txt", "by a")
+        sync(a, b, a, c)
+        assert a.texts[backup] == "plan.txt"
+        assert a.all_contents == ["by a", "by b", "old/other", "plan.txt"]
+        assert visit() in {"by a", "by b"}
+        assert c.all_contents == ["old/other"]
+
+    def test_a_backup_may_have_any_name_if_the_new_content_was_written_first(self, a):
+        a.create_files("plan")
+        a.sync()
+        visit = create_public_link(a, "plan")
+        for text in ("second", "third"):
+            a.write("next", text)
+            time.sleep(0.05)
+            a.move("plan", "previous")
+            a.move("next", "plan")
+            a.sync()
+            assert visit() == text
+
+    async def test_a_watching_client_waits_for_the_second_step_of_a_save(self, a):
+        a.create_files("plan")
+        async with watching_all(a):
+            await idle(a)
+            visit = create_public_link(a, "plan")
+            a.move("plan", "plan.old")
+            await asyncio.sleep(0.4)
+            a.write("plan", "second")
+            await idle(a)
+            assert visit() == "second"
+
+
+def test_a_name_that_is_refilled_later_holds_a_new_file(a):
+    a.write("offer", "for Smith")
+    a.sync()
+    visit = create_public_link(a, "offer")
+    a.move("offer", "offer.old")
+    time.sleep(1.1)
+    a.write("offer", "for Jones")
+    a.sync()
+    assert visit() == "for Smith"
+
+
+def test_a_link_follows_a_large_file_whose_name_is_refilled(a):
+    a.write("film", "Smith" * 2_000_000)
+    a.sync()
+    visit = create_public_link(a, "film")
+    a.move("film", "sent")
+    a.write("film", "Jones" * 400_000)
+    a.sync()
+    assert visit()[:5] == "Smith"
+
+
+@pytest.mark.parametrize("doubt", ["a copy", "a reused inode", "no birth time"])
+def test_a_guess_takes_the_denial_along_but_not_the_link(a, c, monkeypatch, doubt):
+    a.create_files("form", "menu")
+    a.sync()
+    visit = create_public_link(a, "form")
+    deny(c, "form")
+    if doubt == "a copy":
+        shutil.copy2(a.path / "form", a.path / "filled")
+        a.delete("form")
+    else:
+        a.move("form", "filled")
+        born = time.time_ns() if doubt == "a reused inode" else None
+        monkeypatch.setattr(files, "birth_time_ns", lambda *_: born)
+    assert a.sync().bytes_sent == 0
+    c.sync()
+    assert (visit(), c.all_contents) == (None, ["menu"])
+
+
+@pytest.mark.parametrize("to", ["wages.ods", "pub/pay.ods", "pub/wages.ods"])
+def test_a_denied_file_that_is_renamed_and_saved_stays_denied(a, c, to):
+    a.create_files("pay.ods", "zoo.ods", "pub/menu")
+    a.sync()
+    deny(c, "pay.ods")
+    a.move("pay.ods", to)
+    a.write("new.tmp", "raised")
+    a.create_files("photo.jpg")
+    a.move("new.tmp", to)
+    a.delete("zoo.ods")
+    sync(a, c)
+    assert c.all_contents == ["photo.jpg", "pub/menu"]
+
+
+def test_a_deletion_in_a_denied_directory_hides_no_new_file(a, c):
+    a.create_files("hr/pay.ods")
+    a.sync()
+    deny(c, "hr")
+    a.create_files("menu.ods")
+    a.delete("hr/pay.ods")
+    sync(a, c)
+    assert c.all_contents == ["menu.ods"]
+
+
+@pytest.mark.parametrize("is_deletion_first", [False, True])
+@pytest.mark.parametrize(("inner", "size"), [("", 5), ("/photo", 0), ("/photo", 9 << 20)])
+def test_a_rename_onto_a_duplicate_survives_its_deletion(a, b, is_deletion_first, inner, size):
+    for name in ("import", "rome"):
+        a.write(f"{name}/photo", "x" * size)
+        os.utime(a.path / name / "photo", (1e9, 1e9))
+    sync(a, b)
+    b.delete(f"rome{inner}")
+    if is_deletion_first:
+        b.sync()
+    a.delete(f"rome{inner}")
+    a.move(f"import{inner}", f"rome{inner}")
+    sync(a, b, a)
+    assert list(a.texts) == list(b.texts) == ["rome/photo"]
+    assert a.sync().changes == 0
+
+
+@pytest.mark.parametrize("is_edit_first", [False, True])
+@pytest.mark.parametrize("inner", ["", "/list"])
+def test_edits_and_links_follow_a_swap(a, b, inner, is_edit_first):
+    create_and_sync(a, b, f"rome{inner}", f"paris{inner}")
+    visit = create_public_link(a, "paris")
+    b.write(f"rome{inner}", "by b")
+    if is_edit_first:
+        b.sync()
+    swap(a, "rome", "paris")
+    assert a.sync().bytes_sent == b.sync().bytes_received == 0
+    a.sync()
+    assert a.texts == b.texts == {f"paris{inner}": "by b", f"rome{inner}": f"paris{inner}"}
+    assert visit(inner[1:]) == f"paris{inner}"
+
+
+@pytest.mark.parametrize(("error", "step"), [(LockedError, 2), (KilledError, 2), (KilledError, 3)])
+def test_an_interrupted_swap_leaves_no_third_name(a, b, monkeypatch, error, step):
+    create_and_sync(a, b, "rome/list", "paris/list")
+    move_item = SyncCalls.move_item
+    calls = []
+
+    async def fail_once(*args):
+        calls.append(args)
+        if len(calls) == step:
+            raise error("interrupted")
+        return await move_item(*args)
+
+    monkeypatch.setattr(SyncCalls, "move_item", fail_once)
+    swap(a, "rome", "paris")
+    with suppress(KilledError):
+        a.sync()
+    sync(a, b)
+    assert a.texts == b.texts == {"rome/list": "paris/list", "paris/list": "rome/list"}
+
+
+@pytest.mark.parametrize("step", [1, -1])
+def test_renumbered_photos_are_neither_transferred_nor_a_problem(a, b, step):
+    photos = {number: Random(number).randbytes(800_000).hex() for number in range(1, 7)}
+    for number, text in photos.items():
+        a.write(f"{number}.jpg", text)
+    sync(a, b)
+    for number in sorted(photos, reverse=step > 0):
+        a.move(f"{number}.jpg", f"{number + step}.jpg")
+    for outcome in (a.sync(), b.sync()):
+        assert (outcome.problems, outcome.bytes_sent, outcome.bytes_received) == ((), 0, 0)
+    assert b.texts == {f"{number + step}.jpg": text for number, text in photos.items()}
+
+
+def test_a_name_that_is_refilled_during_a_scan_is_no_disk_problem(a, monkeypatch):
+    a.create_files("1.jpg", "2.jpg")
+    a.sync()
+    a.move("2.jpg", "3.jpg")
+    compare = DirectoryComparison.run
+
+    def renumber_first(comparison, listing):
+        if (a.path / "1.jpg").exists():
+            a.move("1.jpg", "2.jpg")
+        return compare(comparison, listing)
+
+    monkeypatch.setattr(DirectoryComparison, "run", renumber_first)
+    assert ProblemReason.DISK not in {problem.why for problem in a.sync().problems}
+
+
+def test_the_first_sync_with_identities_moves_only_the_directories_that_it_has_seen(a, b):
+    create_and_sync(a, b, "month/may", "album/1")
+    with Ledger(b.ledger) as ledger:
+        ledger.write("DELETE FROM items", [()])
+        ledger.journal.knows_items = False
+    b.move("month", "old")
+    b.move("album", "photos")
+    a.move("month", "2026-05")
+    a.create_files("month/june", "album/2")
+    sync(a, b, a)
+    assert {"month/june", "2026-05/may", "photos/2"} <= a.texts.keys()
+    a.move("month", "2026-06")
+    b.write("month/new", "new")
+    sync(a, b)
+    assert b.texts["2026-06/new"] == "new"
+
+
+@pytest.mark.parametrize(("path", "to"), [("d/film", "d/new"), ("d/film", "e/film"), ("d", "e")])
+async def test_a_download_continues_after_a_rename(a, b, monkeypatch, path, to):
+    text = Random(1).randbytes(10 << 20).hex()
+    a.write("d/film", text)
+    await asyncio.to_thread(a.sync)
+    transfer_piece = large_files.LargeDownload.transfer_piece
+    has_begun = asyncio.Event()
+    staged = []
+    stage_download = large_files.stage_download
+
+    async def stall_at_old_path(download):
+        if download.path == "d/film" and download.bytes_done:
+            has_begun.set()
+            await asyncio.sleep(0.05)
+            return True
+        return await transfer_piece(download)
+
+    def stage(folder, step):
+        staged.append(step.path)
+        return stage_download(folder, step)
+
+    monkeypatch.setattr(large_files.LargeDownload, "transfer_piece", stall_at_old_path)
+    monkeypatch.setattr(large_files, "stage_download", stage)
+    async with watching(b):
+        await has_begun.wait()
+        a.root_request("PATCH", f"/files{a.remote}/{path}", json={"to": f"{a.remote}/{to}"})
+        await idle(b)
+    assert staged == ["d/film"]
+    assert b.texts == {"d/film".replace(path, to, 1): text}
+
+
+def test_a_large_reorganisation_reaches_an_exfat_disk(a, b, tmp_path):
+    a.create_files(*(f"old/{number}/inner/photo" for number in range(30)), "new/readme")
+    with disk("exfat", tmp_path / "disk") as stick:
+        b.path = stick.path
+        sync(a, b)
+        for number in range(30):
+            a.move(f"old/{number}/inner/photo", f"new/{number}")
+        a.delete("old")
+        a.sync()
+        assert not b.sync().problems
+        assert len(list((b.path / "new").iterdir())) == 31
+        assert not (b.path / "old").exists()
+
+
+class TestRestoredNode:
+    @pytest.fixture
+    def node(self, tmp_path) -> Iterator[NodeProcess]:
+        with NodeProcess(tmp_path / "node") as process:
+            yield process
+
+    @pytest.mark.parametrize("inner", ["", "/list"])
+    def test_a_link_does_not_serve_what_was_swapped_with_its_item(self, node, a, b, inner):
+        create_and_sync(a, b, f"flyer{inner}", f"pay{inner}", f"menu{inner}")
+        visit = create_public_link(a, "flyer")
+        backup = node.data.with_name("backup")
+        node.stop()
+        shutil.copytree(node.data, backup)
+        node.start()
+        swap(a, "flyer", "pay")
+        sync(a, b)
+        node.stop()
+        shutil.rmtree(node.data)
+        backup.rename(node.data)
+        node.start()
+        swap(a, "flyer", "menu")
+        for who in (a, b):
+            who.sync()
+            assert visit(inner[1:]) in {f"flyer{inner}", None}
+        sync(a, b)
+        assert a.texts == b.texts
+        assert set(a.all_contents) == {f"flyer{inner}", f"pay{inner}", f"menu{inner}"}
