@@ -36,8 +36,9 @@ from aeorsync.runtime.system import files
 MIN_CLOSED_S: Final = 3.0
 _MAX_SAVE_NS: Final = 30 * 1_000_000_000
 """An older lock file does not belong to a save. It may be left from a crash."""
+_MAX_SILENT_WAIT_S: Final = 10.0
 _MOVE_MESSAGE: Final = (
-    "it was moved to {target} on the server, and will be moved here when {file} is closed. Until"
+    "it was moved to {target} on the server, and will be moved here when {condition}. Until"
     " then, only saves of its existing files are synced"
 )
 
@@ -47,6 +48,7 @@ class OpenFiles:
 
     def __init__(self) -> None:
         self._closed_at: dict[str, float | None] = {}  # monotonic times; None while open
+        self._moved_at: dict[str, float] = {}  # when each waiting move was first seen
 
     def find_waits(
         self, context: PassContext, plan: Plan, now: float, open_in_mount: Container[str]
@@ -71,27 +73,26 @@ class OpenFiles:
         self, context: PassContext, targets: Mapping[str, str], now: float, *, is_watching: bool
     ) -> list[Wait]:
         """Return a wait for each path whose rename to its target would disturb a program."""
-        last_used = context.ledger.journal.moves_in_use
+        self._moved_at = {path: self._moved_at.get(path, now) for path in targets}
         waiting = []
-        with ParentDirectoryCache(context.root) as parents:
-            for path, target in targets.items():
-                written_ns = 0
-                for file, ctime_ns in _list_files(context.root, path, last_used.get(path)):
-                    if ctime_ns < context.began_ns + _MAX_SAVE_NS:  # else a clock is wrong
-                        written_ns = max(written_ns, ctime_ns)
-                    if is_in_use(parents, file, context.began_ns):
-                        last_used.update({path: local.printable(file)})
-                        self._closed_at[path] = None
-                        text = local.printable(_MOVE_MESSAGE.format(target=target, file=file))
-                        waiting.append(Wait(waits.MOVE_IN_USE, path, text))
-                        break
-                else:
-                    seconds = self._seconds_to_wait(path, now)
-                    if is_watching:
-                        quiet_s = (context.began_ns - written_ns) / 1e9
-                        seconds = max(seconds, MIN_CLOSED_S - quiet_s)
-                    if seconds > 0:
-                        waiting.append(Wait(waits.MOVE_JUST_USED, path, seconds=seconds))
+        for path, target in targets.items():
+            open_file, quiet_s = _find_use(context, path)
+            if open_file is not None:
+                self._closed_at[path] = None
+                context.ledger.journal.moves_in_use.update({path: local.printable(open_file)})
+                text = _MOVE_MESSAGE.format(target=target, condition=f"{open_file} is closed")
+                waiting.append(Wait(waits.MOVE_IN_USE, path, local.printable(text)))
+                continue
+            seconds = self._seconds_to_wait(path, now)
+            if is_watching:
+                seconds = max(seconds, MIN_CLOSED_S - quiet_s)
+            if seconds > 0:
+                text = ""
+                if now - self._moved_at[path] > _MAX_SILENT_WAIT_S:
+                    text = _MOVE_MESSAGE.format(target=target, condition="no program writes in it")
+                waiting.append(
+                    Wait(waits.MOVE_JUST_USED, path, local.printable(text), seconds=seconds)
+                )
         return waiting
 
     def _seconds_to_wait(self, path: str, now: float) -> float:
@@ -107,6 +108,20 @@ class OpenFiles:
 def is_in_use(parents: ParentDirectoryCache, path: str, now_ns: int) -> bool:
     """Whether a program has a file open for writing, or is saving it."""
     return _is_open_for_writing(parents, path) or _has_recent_lock_file(parents, path, now_ns)
+
+
+def _find_use(context: PassContext, path: str) -> tuple[str | None, float]:
+    """Return a file in use at or below a path, and the seconds since the last write below it."""
+    now_ns = context.began_ns
+    written_ns = 0
+    last_used = context.ledger.journal.moves_in_use.get(path)
+    with ParentDirectoryCache(context.root) as parents:
+        for file, ctime_ns in _list_files(context.root, path, last_used):
+            if is_in_use(parents, file, now_ns):
+                return file, 0.0
+            if ctime_ns < now_ns + _MAX_SAVE_NS:  # else a clock is wrong
+                written_ns = max(written_ns, ctime_ns)
+    return None, (now_ns - written_ns) / 1e9
 
 
 def _list_files(root: SafeRoot, path: str, first: str | None) -> Iterator[tuple[str, int]]:

@@ -3,7 +3,7 @@
 1. Directories that the user has renamed are moved on the server (`moves.requests`), and so are
    renamed files that someone else has edited.
 2. Items that have moved on the server, those included, are renamed on the disk where that is still
-   necessary, and their records move (`moves.follower`).
+   necessary, and their records move (`moves.follower`). Some moves wait (`moves.waiting`).
 
 The changes are then out of date. The pass collects them again and repeats this stage, until
 nothing moves. Private folders and older servers have no identities, and skip the stage.
@@ -15,7 +15,8 @@ from msgspec.structs import replace
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local
-from aeorsync.folder.moves import detection, requests, synced_path
+from aeorsync.folder.moves import detection, requests, stranded, synced_path
+from aeorsync.folder.moves.displaced import DisplacedItems
 from aeorsync.folder.moves.follower import Follower
 from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.stages.collect import Changes
@@ -46,22 +47,25 @@ async def follow_moves(
     if len(attempted) > count:  # a refusal may be due to a move on the server
         await read_remote()
     again = replace(scan_scope, remote=True, all_pending=True, announced=())
-    follower = Follower(pair, context, changes.rules, local_changes)
-    if not await follower.locate():
+    items = DisplacedItems(context, options.exclude, local_changes)
+    if not await items.locate():
         await blocking.run(pair.ledger.journal.exposing_moves.clear)
         await blocking.run(pair.ledger.journal.moves_in_use.clear)
         return again if len(attempted) > count else changes
-    if await synced_path.follow(pair, context, follower.root_location):
+    if await synced_path.follow(pair, context, items.locations.get("")):
         return replace(again, paths=None)
-    wanted, scanned = follower.paths_to_scan, scan_scope.paths
+    wanted, scanned = items.paths_to_scan, scan_scope.paths
     moved = await blocking.run(detection.find_moved_directories, context, {}, wanted) | moved
     if scanned is not None:
-        needs_all = "" in wanted or follower.has_unscanned_renames(moved)
+        needs_all = "" in wanted or items.has_unscanned_renames(moved)
         if needs_all or any(
             scanned.isdisjoint(local.path_and_ancestors(p)) for p in wanted - sent
         ):
             return replace(again, paths=None if needs_all else scanned | wanted)
-    changed = await follower.follow(moved, sent) or await follower.give_up(moved)
+    follower = Follower(pair, context, items, changes.rules, local_changes)
+    changed = await follower.follow(moved, sent)
+    if not changed:
+        changed = await stranded.give_up(pair, context, items, local_changes, moved)
     if not changed and len(attempted) == count:
         return replace(changes, waits=tuple(follower.waits))
     return replace(again, paths=None if scanned is None or "" in changed else scanned | changed)

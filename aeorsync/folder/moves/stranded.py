@@ -1,0 +1,95 @@
+"""Leaves the displaced items that cannot follow to the plan, which compares only paths.
+
+Their unsent work stays covered by their denials, and is withheld from a shared successor.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+
+from aeorsync.errors import NotFoundError
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.items import Identities
+from aeorsync.folder.model import local
+from aeorsync.folder.model.local import LocalChange
+from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.moves import detection, selection, unsent
+from aeorsync.folder.moves.displaced import DisplacedItems
+from aeorsync.folder.moves.records import PathMap
+from aeorsync.folder.pair import SyncPair
+from aeorsync.runtime import blocking
+from aeorsync.wire.items import ItemCopy, ItemLocation
+
+
+async def give_up(
+    pair: SyncPair,
+    context: PassContext,
+    items: DisplacedItems,
+    changes: Mapping[str, LocalChange],
+    moved: Mapping[str, str | None],
+) -> set[str]:
+    """Forget the identities of the items, and return the paths to scan again."""
+    if pair.may_upload and not pair.options.dry_run and pair.options.restore is None:
+        copies = await blocking.run(_find_copies, context, items, changes, moved)
+        with suppress(NotFoundError):  # an older node has responded
+            await context.server.announce_copies(copies)
+    return await blocking.run(_forget_identities, context, items, changes, moved)
+
+
+def _find_copies(
+    context: PassContext,
+    items: DisplacedItems,
+    changes: Mapping[str, LocalChange],
+    moved: Mapping[str, str | None],
+) -> list[ItemCopy]:
+    """Return the displaced items that the plan will upload as new items."""
+    absolute, present = context.scope.absolute, set(moved.values())
+    present.update(path for path, change in changes.items() if change.fingerprint)
+    files = detection.find_likely_targets(context, changes)
+    by_user = PathMap({old: new for old, new in {**moved, **files}.items() if new})
+    originals = {path: path for path in items.identities}
+    originals |= {path: copy.path for path, copy in context.ledger.conflict_copies().items()}
+    with_unsent_work = local.ancestor_folders(filter(None, present))
+    copies = []
+    for path, original in originals.items():
+        new = by_user.get(path)
+        if new is None and path in items.targets and path in with_unsent_work:
+            new = path  # it could not follow, and its denials may have left this name
+        elif new not in present:
+            continue
+        if new and original in items.identities:
+            created = items.identities[original][0]
+            copies.append(ItemCopy(absolute(original), created, absolute(new)))
+    return copies
+
+
+def _forget_identities(
+    context: PassContext,
+    items: DisplacedItems,
+    changes: Mapping[str, LocalChange],
+    moved: Mapping[str, str | None],
+) -> set[str]:
+    ledger, scope = context.ledger, context.scope
+    shared = {p for p, at in items.locations.items() if at.is_successor_shared and p not in moved}
+    here, adopted, disowned = dict[str, Identities](), list[str](), list[str]()
+    for path, (_, reported) in items.identities.items():
+        location = items.locations.get(path, ItemLocation("gone"))
+        if location.path == scope.absolute(path):
+            here[path] = Identities(location.created, location.created)
+        elif location.state == "unseen":
+            continue
+        elif path in items.rows and not is_folder(items.rows[path]):
+            disowned.append(path)  # until it is replaced, it is still the old file
+        # A folder whose path is gone may yet return, or become visible at its new path.
+        elif path or reported is not None:
+            adopted.append(path)
+    with ledger.transaction(durable=bool(shared)):
+        withheld = unsent.withhold_left_behind(context, changes, shared)
+        items.remember_moves(adopted=moved.keys() & adopted)
+        if ledger.is_mount:
+            by_others = {path: to for path, to in items.targets.items() if path not in moved}
+            ledger.online.move_pins(PathMap(by_others).apply)
+        ledger.items.store(here)
+        ledger.items.adopt(adopted)
+        ledger.items.disown(disowned)
+        selection.forget_unused_paths(context)
+    return withheld
