@@ -16,6 +16,7 @@ from tests.tools.product.model import InvariantError
 
 ROOT: Final = "D0"
 MARKER: Final = "id-"
+BACKUP: Final = ".old"
 
 
 def item_of(text: str) -> str:
@@ -72,8 +73,9 @@ class ItemModel:
     Attributes:
         ended: The contents that someone has replaced or deleted.
         deleted: The items that were ever deleted, or merged with another one of their name.
-        copied: The files that arrived as copies, which their own denials do not cover. These are
-            the limits in ``docs/reference/promises.md``.
+        copied: The files that arrived as copies which their own denials do not cover: from an
+            older client, or with another file under the old name (``docs/reference/promises.md``).
+        backups: The contents that a program has kept as a backup while saving.
         is_disrupted: Whether nodes were separated or restored since all last synced.
     """
 
@@ -83,9 +85,11 @@ class ItemModel:
         self.ended: set[str] = set()
         self.deleted: set[str] = set()
         self.copied: set[str] = set()
+        self.backups: set[str] = set()
         self.is_disrupted = False
         self._merged: dict[str, set[str]] = {}
         self._successors: dict[str, set[str]] = {}
+        self._replaced: set[str] = set()  # renamed and replaced between two syncs
         self._actors: set[str] = set()
         self._blocked: set[str] = set()  # moved to a name that a laptop may still have in use
         self._orphans: set[str] = set()  # found in a directory without a marker
@@ -129,7 +133,7 @@ class ItemModel:
     def vanish(self, who: str, item: str, *, is_copied: bool = False) -> None:
         """A file has left a disk. Another one under its name looks like a save of it."""
         if is_copied:
-            self.copied.add(item)
+            self._replaced.add(item)
             self.deleted.add(item)
         self._vanished[item] = who
         names = {(place.parent, place.name) for place in self.tree.places[item]}
@@ -142,6 +146,7 @@ class ItemModel:
         self._merged.setdefault(item, set()).add(other)
         self._merged.setdefault(other, set()).add(item)
         self.deleted |= {item, other}
+        self.copied |= {item, other} & self._replaced
 
     def add_audience(self, audience: Audience) -> None:
         self.audiences.append(audience)
@@ -175,10 +180,37 @@ class ItemModel:
             who = f"the {audience.kind} of {audience.item}"
             raise InvariantError("secrecy", audience.kind, f"{who} shows {leaked} {how}")
 
+    def check_sent(self, audience: Audience, text: str, around: Collection[str]) -> None:
+        """An audience sees work that was just sent. Its author had it in the items ``around``."""
+        if self.is_disrupted or audience.item in self.deleted:
+            return
+        if (audience.item in around) != audience.is_share:
+            detail = f"the {audience.kind} of {audience.item} shows {text}, saved in {around}"
+            raise InvariantError("secrecy", "unsent work has followed", detail)
+
+    def check_past(self, audience: Audience, seen: Collection[str]) -> None:
+        """Check what a key finds in the history of all paths, once all have synced."""
+        if audience.is_share:
+            self.check_seen(audience, seen, "in the history")
+            return
+        for text in seen:
+            item = item_of(text)
+            if self.is_original(item) and ROOT not in self._containers(item, audience.item):
+                detail = f"the denial of {audience.item} shows {text}"
+                raise InvariantError("secrecy", "the past of a denied item", detail)
+
+    def is_original(self, item: str) -> bool:
+        """Whether an item exists, and can only have come to its place by moves."""
+        is_known = len(self.tree.places.get(item, ())) == 1
+        return is_known and self.deleted.isdisjoint(self._containers(item))
+
     def settle(self, files: Mapping[str, str], withheld: Collection[str]) -> None:
         """Check the tree that all users have, by path, and take its places for the true ones."""
         if lost := sorted(self.tree.contents - self.ended - {*files.values(), *withheld}):
             raise InvariantError("no loss", "a content is nowhere", str(lost))
+        for path, text in files.items():
+            if path.partition(" ")[0].endswith(BACKUP) and text not in self.backups:
+                raise InvariantError("truth", "an edit is in a backup", f"{text} at /{path}")
         markers = directory_items(files)
         places: dict[str, list[Place]] = {ROOT: []}
         for item, directory, name in _locations(files):

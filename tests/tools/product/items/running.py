@@ -4,6 +4,7 @@ Two laptops act on their own disks and sync when they like, so their work crosse
 on a node. A laptop of a released version, if there is one, syncs before and after each action. The
 second node is then of that version too, and this laptop uses it.
 After every change on a node, each link, guest, person and denied key tries to read everything.
+When all have synced, each key also reads the history of every path that was ever used.
 """
 
 import io
@@ -18,22 +19,27 @@ import traceback
 import zipfile
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 import httpx
+from msgspec.structs import replace
 
 from aeorsync.core.hashing import content_hash
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
+from aeorsync.folder.moves.synced_path import PathMovedError
+from aeorsync.folder.plan.withheld import release_withheld
 from tests.support.api.public_links import CURL
 from tests.support.commands.machines import accept
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, await_peer_connections, pair, pause
 from tests.support.synced_folders import SyncedFolder
 from tests.tools.product.items.model import (
+    BACKUP,
     MARKER,
     ROOT,
     Audience,
@@ -47,11 +53,23 @@ from tests.tools.product.model import InvariantError
 LENGTH: Final = 30
 FEATURES: Final = (
     *("edit", "create", "rename", "move", "archive", "delete", "link", "guest", "denial"),
-    *("person", "unshare"),
+    *("person", "unshare", "swap", "save with backup", "lookalike", "release", "refill"),
     *("root rename", "restore", "backup", "partition", "lagging node"),
     *("released client", "released node"),
 )
-_WEIGHTS: Final = {"edit": 4, "create": 3, "rename": 3, "move": 2, "archive": 5, "delete": 1}
+_WEIGHTS: Final = {
+    "edit": 4,
+    "create": 3,
+    "rename": 3,
+    "move": 4,
+    "archive": 5,
+    "delete": 1,
+    "swap": 1.5,
+    "save with backup": 1,
+    "lookalike": 0.5,
+}
+_REFILL: Final = "in the folder that has the former name of the synced one"
+_LONGEST_SAVE_S: Final = 1.1
 _NAMES: Final = {"D": "abcde", "F": "uvwxy"}
 _NO_LIMIT: Final = DeleteLimit.parse("100%")
 
@@ -129,7 +147,7 @@ class _Run:
         self.released = released
         self.current = [node for node in nodes if not isinstance(node, _ReleasedNode)]
         self.has_released_node_moved = False
-        self.model, self.top, self.numbers = ItemModel(), "/docs", itertools.count(1)
+        self.model, self.top, self.numbers = ItemModel(), "/docs", itertools.count(100)
         self.http = stack.enter_context(httpx.Client(trust_env=False, verify=False))  # noqa: S501
         options = Options(max_delete=_NO_LIMIT)
         self.laptops = {
@@ -149,6 +167,10 @@ class _Run:
         self.backup: tuple[Tree, set[Audience]] | None = None
         self.unsent: defaultdict[str, set[tuple[str, str]]] = defaultdict(set)  # by laptop
         self.excused: dict[Audience, str] = {}  # the disruption that a share has been through
+        self.drafts: defaultdict[str, set[str]] = defaultdict(set)  # unsent contents, by laptop
+        self.vacated: dict[tuple[str, str], float] = {}  # when a laptop moved a file of a name
+        self.stored: set[tuple[str, str]] = set()  # each path and content that the console saw
+        self.was_disrupted = False
 
     def run(self, length: int) -> None:
         self._write("ada", f"{MARKER}{ROOT}", ROOT)
@@ -166,6 +188,8 @@ class _Run:
             (self._settle, 2),
             (self._restore_to_time, 0.8),
             (self._rename_root, 0.4),
+            (self._refill_root, 0.3),
+            (self._move_under_unsent_work, 1),
             (self._back_up_or_lose_node if len(self.nodes) == 1 else self._separate_nodes, 1.5),
         ]
         for _ in range(length):
@@ -193,7 +217,7 @@ class _Run:
             (file["path"], self.texts[version["content_hash"]])
             for file in files
             for version in (file, *(file.get("losers", ()) if with_losers else ()))
-            if version.get("content_hash")
+            if version.get("content_hash") and self.texts[version["content_hash"]] != _REFILL
         ]
 
     def _request(
@@ -221,6 +245,7 @@ class _Run:
             saved = file.with_name(f"{file.name}.tmp") if is_new_file else file
             saved.write_text(text)
             saved.replace(file)
+            self.drafts[who].add(text)
         self.model.write(who, text, ended)
 
     def _note_unsent(self, who: str, item: str, action: str) -> None:
@@ -243,7 +268,13 @@ class _Run:
         if kind == "D":
             self._write(who, f"{path}/{MARKER}{item}", item)
         else:
-            self._write(who, path, f"{item} v0")
+            self._outlast_save(who, path)
+            self._write(who, path, f"{item} v000")
+
+    def _outlast_save(self, who: str, path: str) -> None:
+        """Be as slow as a person. ``rsync --backup-dir`` does the same steps to save a file."""
+        if moved_at := self.vacated.get((who, path.rpartition("/")[2])):
+            time.sleep(max(0, moved_at + _LONGEST_SAVE_S - time.monotonic()))
 
     def _move(self, who: str, items: list[str], path: str, to: str) -> None:
         self._log(f"{who} moves {'+'.join(items)} from {path} to {to}")
@@ -257,7 +288,10 @@ class _Run:
         if who == "console":
             self._console("PATCH", f"/files{self.top}/{path}", json={"to": f"{self.top}/{to}"})
         else:
+            self._outlast_save(who, to)
             (self.base / who / "folder" / path).rename(self.base / who / "folder" / to)
+            if items[0].startswith("F") and Path(path).parent != Path(to).parent:
+                self.vacated[who, path.rpartition("/")[2]] = time.monotonic()
         for item in items:
             self._note_unsent(who, item, "renamed")
             self.model.leave(item, path.rpartition("/")[2])
@@ -299,30 +333,29 @@ class _Run:
         files, rng = self._files(who), self.rng
         entries, directories = self._entries(files), list(directory_items(files))
         shared = {audience.item for audience in self.model.audiences}
-        paths = [p for p in entries if feature != "edit" or p in files]
+        if feature in {"save with backup", "lookalike"} and who not in self.laptops:
+            feature = "edit"
+        needs_file = feature in {"edit", "save with backup", "lookalike"}
+        paths = [p for p in entries if not needs_file or p in files]
         if feature == "create" or not paths:
             kind = rng.choice("DFF")
             if path := self._free_path(files, rng.choice(directories), kind):
                 self._create(who, path, kind)
             return
         [path] = rng.choices(paths, [1 if shared.isdisjoint(entries[p]) else 3 for p in paths])
-        item, (parent, _, name) = entries[path][0], path.rpartition("/")
+        item = entries[path][0]
+        parent = path.rpartition("/")[0]
         if feature == "edit":
             self._log(f"{who} edits {files[path]} at {path}")
             self._write(who, path, f"{item} v{next(self.numbers)}", files[path])
         elif feature == "delete":
-            self._log(f"{who} deletes {item} at {path}")
-            if who == "console":
-                seen = self._versions_at(path)
-                self._console("DELETE", f"/files{self.top}/{path}?recursive=true")
-            else:
-                seen = [text for at, text in files.items() if f"{at}/".startswith(f"{path}/")]
-                target = self.base / who / "folder" / path
-                shutil.rmtree(target) if target.is_dir() else target.unlink()
-            for deleted in entries[path]:
-                self.model.delete(who, deleted, name, seen)
-            if who != "console" and path in files:
-                self.model.vanish(who, item)
+            self._delete(who, path)
+        elif feature == "swap":
+            self._swap(who, path)
+        elif feature == "save with backup":
+            self._save_with_backup(who, path)
+        elif feature == "lookalike":
+            self._replace_by_lookalike(who, path)
         else:
             outside = [at for at in directories if not f"{at}/".startswith(f"{path}/")]
             directory = rng.choice(outside) if feature == "move" else parent
@@ -332,6 +365,87 @@ class _Run:
                     self._create(who, path, item[0])
                     if item[0] == "D":
                         self._create(who, f"{path}/u", "F")
+
+    def _delete(self, who: str, path: str) -> None:
+        files = self._files(who)
+        items = self._entries(files)[path]
+        self._log(f"{who} deletes {items[0]} at {path}")
+        if who == "console":
+            seen = self._versions_at(path)
+            self._console("DELETE", f"/files{self.top}/{path}?recursive=true")
+        else:
+            seen = [text for at, text in files.items() if f"{at}/".startswith(f"{path}/")]
+            target = self.base / who / "folder" / path
+            shutil.rmtree(target) if target.is_dir() else target.unlink()
+        for deleted in items:
+            self.model.delete(who, deleted, path.rpartition("/")[2], seen)
+        if who != "console" and path in files:
+            self.model.vanish(who, items[0])
+
+    def _swap(self, who: str, path: str) -> None:
+        files = self._files(who)
+        entries = self._entries(files)
+        parent = path.rpartition("/")[0]
+        kind = entries[path][0][0]
+        siblings = (f"{parent}/{name}".lstrip("/") for name in _NAMES[kind])
+        others = [other for other in siblings if other in entries and other != path]
+        if others and (spare := self._free_path(files, parent, kind)):
+            other = self.rng.choice(others)
+            self._move(who, entries[path], path, spare)
+            self._move(who, entries[other], other, path)
+            self._move(who, entries[path], spare, other)
+
+    def _save_with_backup(self, who: str, path: str) -> None:
+        """Save as ``sed -i.old`` does."""
+        file = self.base / who / "folder" / path
+        earlier = file.read_text()
+        item = item_of(earlier)
+        self._log(f"{who} edits {earlier} at {path}, and keeps a backup")
+        self.model.backups.add(earlier)
+        self._note_unsent(who, item, "replaced")
+        file.rename(f"{file}{BACKUP}")
+        self._write(who, path, f"{item} v{next(self.numbers)}")
+
+    def _replace_by_lookalike(self, who: str, path: str) -> None:
+        """Delete a file, and create one with its size, its date and usually its inode number."""
+        folder = self.base / who / "folder"
+        if other := self._free_path(self._files(who), path.rpartition("/")[0], "F"):
+            mtime_ns = (folder / path).stat().st_mtime_ns
+            self._delete(who, path)
+            self._create(who, other, "F")
+            os.utime(folder / other, ns=(mtime_ns, mtime_ns))
+
+    def _move_under_unsent_work(self) -> None:
+        """Let the console move an item that a laptop has edited into a shared or denied one."""
+        who = self.rng.choice(list(self.laptops))
+        self._change(who, "edit")
+        edited = {item for around in self._drafts_on_disk(who).values() for item in around}
+        files = self._files("console")
+        entries = self._entries(files)
+        ruled = {audience.item for audience in self.secrets}
+        moves = [
+            (path, target)
+            for path, target in itertools.product(entries, entries)
+            if entries[path][0] in edited and entries[target][0] in ruled
+            if target not in files and not f"{target}/".startswith(f"{path}/")
+        ]
+        if moves:
+            path, target = self.rng.choice(moves)
+            if to := self._free_path(files, target, entries[path][0][0]):
+                self._move("console", entries[path], path, to)
+                self._check_audiences()
+
+    def _drafts_on_disk(self, who: str) -> dict[str, set[str]]:
+        """Return a laptop's unsent contents, each with its item and the directories around it."""
+        files = self._files(who)
+        drafts = {}
+        for path, text in files.items():
+            if text in self.drafts[who]:
+                drafts[text] = {item_of(text)}
+                for directory, items in directory_items(files).items():
+                    if path.startswith(f"{directory}/"):
+                        drafts[text].update(items)
+        return drafts
 
     # Syncing
 
@@ -343,22 +457,50 @@ class _Run:
 
     def _sync(self, who: str) -> int:
         """Sync a laptop, and return how many changes that made."""
-        self.unsent.pop(who, None)
         if who == "old":
+            self.unsent.pop(who, None)
             self._sync_released()
             changes = 0
         else:
             laptop = self.laptops.get(who, self.cy)
+            drafts = self._drafts_on_disk(who)
             outcome = laptop.sync()
+            if not outcome.failures:
+                self.unsent.pop(who, None)
             changes, problems = outcome.changes, {p.path: p.why for p in outcome.failures}
             self._log(f"{who} syncs: {changes} changes {problems or ''}")
             expected = {ProblemReason.WITHHELD, *[ProblemReason.UNHEARD] * self.is_partitioned}
             reasons = {p.why for p in outcome.failures if "not reached this node" not in p.message}
             if who != "cy" and reasons - expected:
                 raise InvariantError("convergence", "a problem", f"{who}: {outcome.failures}")
+            self._check_sent(who, drafts)
         if changes or who == "old":
             self._check_audiences()
         return changes
+
+    def _check_sent(self, who: str, drafts: dict[str, set[str]]) -> None:
+        """Check that a sync has shown unsent work only to those who could read its place."""
+        if not drafts:
+            return
+        node = self.laptops[who].node
+        for audience in self.secrets:
+            for text in drafts.keys() & self._visit(node, audience):
+                self.model.check_sent(audience, text, drafts[text])
+        self.drafts[who] -= {text for _, text in self._list(node, node.key)}
+
+    def _release_moves(self, who: str) -> int:
+        """Agree to the moves that give a laptop's work more readers, and return how many."""
+        laptop = self.laptops[who]
+        paths = [p.path for p in laptop.status().problems if "more people" in p.message]
+        if paths and not self.secrets:
+            raise InvariantError("convergence", "a needless wait", f"{who}: {paths}")
+        files = self._files(who)
+        for path in paths:
+            self._log(f"{who} releases {path}", "release")
+            self.drafts[who] -= {files[at] for at in files if Path(at).is_relative_to(path)}
+            with Ledger(laptop.ledger) as ledger:
+                release_withheld(ledger, path)
+        return len(paths)
 
     def _sync_released(self) -> None:
         node, home = self.nodes[-1], self.base / "old"
@@ -382,9 +524,10 @@ class _Run:
         """Let everybody sync until nothing changes, and compare the result with the model."""
         if self.is_partitioned:
             self._separate_nodes()
-        for _ in range(5):
+        for _ in range(7):
             self._await_nodes()
-            if not sum(map(self._sync, (*self.laptops, "cy"))):
+            changes = sum(map(self._sync, (*self.laptops, "cy")))
+            if not changes + sum(map(self._release_moves, self.laptops)):
                 break
         else:
             raise InvariantError("convergence", "no end", "the laptops keep changing")
@@ -404,10 +547,37 @@ class _Run:
             deselection.allowed |= {files[path] for path in files if not path.startswith(inside)}
         if deselection.item not in self.model.deleted and not self.was_partitioned:
             self.model.check_seen(deselection, self._files("cy").values(), "on its disk")
+            self._check_selected(files, deselection.item)
+        self.was_disrupted |= self.model.is_disrupted
         self.model.settle(files, withheld)
+        self._check_histories(files)
         self._count_suspensions(files)
         self.result.pairs |= set(itertools.combinations(sorted(self.features), 2))
         self.features.clear()
+
+    def _check_selected(self, files: dict[str, str], deselected: str) -> None:
+        """Check that a deselection covers only its item and the configured path."""
+        places = [path for path, items in directory_items(files).items() if deselected in items]
+        omitted = tuple(f"{path}/" for path in ("a/b", *places))
+        wanted = {text for path, text in files.items() if not path.startswith(omitted)}
+        if missing := wanted - set(self._files("cy").values()):
+            raise InvariantError("convergence", "too much is deselected", str(missing))
+
+    def _check_histories(self, files: dict[str, str]) -> None:
+        """Check that each file has its past, and that no key reads more of it than it may."""
+        # Separated, restored and older nodes keep copies, which have no past.
+        has_all_moves = not (self.was_disrupted or self.has_released_node_moved)
+        used = {path for path, _ in self.stored}
+        for audience, key in self.secrets.items():
+            if audience.kind != "link" and (audience.is_share or has_all_moves):
+                self.model.check_past(audience, list(self._history(key, used)))
+        for path, text in files.items():
+            item = item_of(text)
+            if has_all_moves and self.model.is_original(item):
+                past = {earlier for _, earlier in self.stored if item_of(earlier) == item}
+                kept = self._history(self.nodes[0].key, {f"{self.top}/{path}"})
+                if missing := past - {text, *kept}:
+                    raise InvariantError("no loss", "a history has a gap", f"{path}: {missing}")
 
     def _check_laptops(self, on_server: set[str]) -> set[str]:
         """Check that the laptops have the server's contents, and return the withheld ones."""
@@ -458,7 +628,9 @@ class _Run:
             self.excused[audience] = "after a partition"
         self._check_audiences()
         if kind in {"guest", "person"}:
-            self.model.check_seen(audience, list(self._history(secret)), "in the history")
+            deleted = self._console("GET", f"/files/deleted?path={self.top}").json()["items"]
+            used = {path for path, _ in self.stored} | {entry["path"] for entry in deleted}
+            self.model.check_seen(audience, list(self._history(secret, used)), "in the history")
 
     def _unshare(self) -> None:
         """End a person's share, which must then show nothing on any connected node."""
@@ -486,17 +658,16 @@ class _Run:
         archive = zipfile.ZipFile(io.BytesIO(reply.content))
         return [archive.read(name).decode() for name in archive.namelist() if name[-1] != "/"]
 
-    def _history(self, key: str) -> Iterator[str]:
-        node = self.nodes[0]
-        deleted = self._console("GET", f"/files/deleted?path={self.top}").json()["items"]
-        for path in {path for path, _ in self._list(node, key)} | {e["path"] for e in deleted}:
-            reply = self._request(node, key, "GET", f"/versions/history{path}")
+    def _history(self, key: str, paths: set[str]) -> Iterator[str]:
+        for path in paths:
+            reply = self._request(self.nodes[0], key, "GET", f"/versions/history{path}")
             for version in reply.json().get("kept", ()) if reply.is_success else ():
                 yield self.texts[version["content_hash"]]
 
     def _check_audiences(self) -> None:
         if len(self.nodes) > 1 and not self.is_partitioned:
             self._await_nodes()
+        self.stored.update(self._list(self.nodes[0], self.nodes[0].key))
         for audience, (number, node) in itertools.product(self.secrets, enumerate(self.nodes, 1)):
             if node not in self.current:
                 if self._is_beyond_released_node(audience):
@@ -535,6 +706,27 @@ class _Run:
             self._console("PATCH", f"/files{self.top}", json={"to": to})
             self.top, self.moment, self.backup = to, None, None
             self._check_audiences()
+
+    def _refill_root(self) -> None:
+        """Archive the synced folder itself. Each laptop must ask, and is told to follow."""
+        if self.released is not None:
+            return
+        self._settle()
+        self._change("ada", "edit")
+        former = self.top
+        self._rename_root()
+        self._sync("bob")
+        self._log(f"the console makes a new {former}", "refill")
+        self.texts[content_hash(_REFILL.encode()).hex()] = _REFILL
+        self._console("PUT", f"/files{former}/next", content=_REFILL)
+        self._await_nodes()
+        for laptop in (*self.laptops.values(), self.cy):
+            with suppress(PathMovedError):
+                laptop.sync()
+                raise InvariantError("truth", "a refilled path was not noticed", str(laptop.path))
+            with Ledger(laptop.ledger) as ledger:
+                ledger.journal.path_choice = replace(ledger.journal.path_choice, chosen=self.top)
+        self._settle()
 
     def _restore_to_time(self) -> None:
         self._settle()
