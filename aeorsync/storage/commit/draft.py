@@ -7,7 +7,7 @@ the edits of the earlier successful operations. A draft never writes to the stor
 
 from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable, Iterator
-from itertools import chain, islice
+from itertools import islice
 
 import msgspec
 
@@ -126,6 +126,7 @@ class Draft:
         self._open_free: list[Dot] = []
         self._leading_tombstones: list[bytes] = []
         self._adopted: DetachedEdits | None = None  # edits adopted by the current operation
+        self._after_adoption: list[bytes] = []  # the keys that it has written since
         self._ready: dict[bytes, Edit] = {}
         self._live_leaves: dict[bytes, merkle.Leaf] = {}
         self._dead_leaves: dict[bytes, merkle.Leaf] = {}
@@ -288,12 +289,11 @@ class Draft:
         ``taken`` limits the edits adopted from another draft to the last ``taken``. None yields
         all.
         """
-        items: Iterable[tuple[bytes, Entry]] = self._open.items()
+        entries = self._open
         if taken is not None and self._adopted is not None:
-            entries, rest = self._adopted.entries, iter(items)
-            first = islice(rest, max(0, len(entries) - taken))
-            items = chain([one for one in first if entries.get(one[0]) is not one[1]], rest)
-        for key, entry in tuple(items):
+            last = list(islice(reversed(self._adopted.entries), taken))
+            entries = {key: self._open[key] for key in (*reversed(last), *self._after_adoption)}
+        for key, entry in tuple(entries.items()):
             yield key, self._kept.get(key) or self._original_entry(key), entry
 
     @property
@@ -448,6 +448,8 @@ class Draft:
             self._replaced[key] = self._original_entry(key)
         self._open[key] = entry
         self._open_via[key] = via
+        if self._adopted is not None:
+            self._after_adoption.append(key)
 
     def _detect_copied_database(self, seen: Vector) -> None:
         """Begin a new incarnation if a vector has dots that this node has not issued yet.
@@ -538,6 +540,7 @@ class Draft:
         self._open, self._open_via = dict(detached.entries), dict(detached.via)
         self._leading_tombstones, self._adopted = list(detached.leading_tombstones), detached
         self._read_keys, self._read_subtrees = set(detached.read_keys), set(detached.read_subtrees)
+        self._after_adoption = []
         self._merged |= detached.merged
         self._stamp = max(self._stamp, detached.stamp)
         self.ended_dots += detached.ended
