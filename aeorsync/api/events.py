@@ -346,6 +346,17 @@ class _EventProducer:
 
         Each event is serialized only when it is sent, so a slow client uses no extra memory.
         """
+        if await self._skip_unwanted_rows():
+            if not self.is_behind:
+                return ()
+            page = await self._feed.page(self._position)
+            if page is not None:
+                self._position = page.end
+                return filter(None, map(self._filter.filter_event, page.events))
+        return (self.reset_event(),)
+
+    async def _skip_unwanted_rows(self) -> bool:
+        """Pass over rows without events for the client. Return False if it needs a ``reset``."""
         head_seq = self._node.repository.head.seq
         uncounted = head_seq - max(self._position, self._counted_seq)
         if not self._filter.needs_feed:
@@ -353,16 +364,10 @@ class _EventProducer:
         elif self._omits_backlog and uncounted > MAX_BACKLOG:
             backlog = await blocking.run(self._read_backlog, head_seq)
             if backlog is None:
-                return (self.reset_event(),)
+                return False
             self._counted_seq = head_seq
             self._position = backlog[0].seq - 1 if backlog else head_seq
-        if not self.is_behind:
-            return ()
-        page = await self._feed.page(self._position)
-        if page is None:
-            return (self.reset_event(),)
-        self._position = page.end
-        return filter(None, map(self._filter.filter_event, page.events))
+        return True
 
     def _read_backlog(self, head_seq: int) -> list[Change] | None:
         """Return the client's unread rows; None if some are lost or there are too many. Blocking.

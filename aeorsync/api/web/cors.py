@@ -65,6 +65,7 @@ _ALLOWED_HEADERS: Final = (
     "X-AeorSync-Content-Hash",
     "X-AeorSync-Mode",
     "X-AeorSync-Mtime",
+    "X-AeorSync-Omit",
     REMAINING_BYTES_HEADER,
     CONFIRMED,
     MERGED,
