@@ -439,7 +439,7 @@ class FolderSync:
         if run.paths is not None:
             run.paths = None if scan_scope.paths is None else run.paths | scan_scope.paths
         async with nullcontext() if self._on_demand is None else self._on_demand.pass_lock:
-            await synced_path.settle(self._open_pair, report)
+            await synced_path.select_path(self._open_pair, report)
             return await SyncPass(
                 self._open_pair, scan_scope, report, run.stats, run.urgent_changes
             ).run()

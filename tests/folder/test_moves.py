@@ -12,6 +12,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.moves import follower, on_disk
+from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.folder.plan.withheld import release_withheld
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
@@ -378,6 +379,10 @@ def test_a_folder_follows_its_path_and_not_the_successor(a, b, is_guest):
     a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{a.remote}-2025"})
     a.root_request("PUT", f"/files{a.remote}/next", content=b"for the next customer")
     b.write("d/g", "edited")
+    if not is_guest:  # it is no share, so each user has to name the new path
+        with pytest.raises(PathMovedError):
+            b.sync()
+        a.options = b.options = Options(configured_path=f"{a.remote}-2025")
     assert b.sync().failures == a.sync().failures == ()
     assert a.texts == b.texts == {"f": "f", "d/g": "edited"}
     assert a.root_request("GET", f"/files{a.remote}-2025/d/g").text == "edited"

@@ -56,7 +56,7 @@ async def follow(pair: SyncPair, context: PassContext, location: ItemLocation | 
     return True
 
 
-async def settle(pair: SyncPair, report: Report) -> None:
+async def select_path(pair: SyncPair, report: Report) -> None:
     """Before a pass, go to the path that the user has chosen, or raise `PathMovedError`."""
     journal = pair.ledger.journal
     fixed_path = pair.options.configured_path if pair.options.keep_path else None
