@@ -189,6 +189,18 @@ def test_edits_and_links_follow_a_swap(a, b, inner, is_edit_first):
     assert visit(inner[1:]) == f"paris{inner}"
 
 
+@pytest.mark.parametrize("parent", ["rome", "paris"])
+def test_a_directory_moves_into_one_that_was_swapped(a, b, parent):
+    create_and_sync(a, b, "rome/list", "paris/list", "maps/city")
+    visit = create_public_link(a, "maps")
+    swap(a, "rome", "paris")
+    a.move("maps", f"{parent}/maps")
+    expected = a.texts
+    sync(a, b)
+    assert a.texts == b.texts == expected
+    assert visit("city") == "maps/city"
+
+
 @pytest.mark.parametrize(("error", "step"), [(LockedError, 2), (KilledError, 2), (KilledError, 3)])
 def test_an_interrupted_swap_leaves_no_third_name(a, b, monkeypatch, error, step):
     create_and_sync(a, b, "rome/list", "paris/list")
@@ -305,8 +317,9 @@ class TestRestoredNode:
         with NodeProcess(tmp_path / "node") as process:
             yield process
 
+    @pytest.mark.parametrize("other", ["menu", "pay"])
     @pytest.mark.parametrize("inner", ["", "/list"])
-    def test_a_link_does_not_serve_what_was_swapped_with_its_item(self, node, a, b, inner):
+    def test_a_link_does_not_serve_what_was_swapped_with_its_item(self, node, a, b, inner, other):
         create_and_sync(a, b, f"flyer{inner}", f"pay{inner}", f"menu{inner}")
         visit = create_public_link(a, "flyer")
         backup = node.data.with_name("backup")
@@ -319,7 +332,7 @@ class TestRestoredNode:
         shutil.rmtree(node.data)
         backup.rename(node.data)
         node.start()
-        swap(a, "flyer", "menu")
+        swap(a, "flyer", other)
         for who in (a, b):
             who.sync()
             assert visit(inner[1:]) in {f"flyer{inner}", None}

@@ -93,6 +93,9 @@ async def send_renames(
     """
     sent = set[str]()
     renames = await blocking.run(lambda: list(_possible_renames(context, moved, attempted)))
+    # A move into a renamed directory would take its new name, so it waits for the next round.
+    targets = {rename.target for rename in renames}
+    renames = [r for r in renames if targets.isdisjoint(local.ancestor_folders([r.target]))]
     waiting: defaultdict[str | None, list[_Rename]] = defaultdict(list)
     for rename in renames:
         waiting[rename.after].append(rename)

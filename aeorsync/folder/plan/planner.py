@@ -130,6 +130,10 @@ class Planner:
         if not self._has_execute_bits and remote_state is not None:
             remote_state = remote_state._replace(executable=False)
         if is_unseen:
+            # Without a version of its own, another client's lost one would replace this file.
+            is_moved_back = local_state == remote_state and _is_other_file(synced, change)
+            if is_moved_back and self._policy.direction is not Direction.PULL:
+                remote_state = None
             decision = reconcile_after_rollback(local_state, remote_state, self._policy)
         else:
             decision = reconcile(before, local_state, remote_state, self._policy)
@@ -257,6 +261,14 @@ class Planner:
             case Action.KEEP:
                 assert decision.reason is not None, "a KEEP decision must have a reason"  # noqa: S101
                 plan.problems.append(Problem(path, *_PROBLEM_MESSAGES[decision.reason]))
+
+
+def _is_other_file(synced: SyncedState | None, change: LocalChange | None) -> bool:
+    """Whether a file with another inode and content has replaced the synced one."""
+    if synced is None or change is None or change.fingerprint is None or change.content is None:
+        return False
+    is_other_inode = change.fingerprint.inode != synced.fingerprint.inode
+    return is_other_inode and change.content.hash != synced.content
 
 
 def _was_deleted(
