@@ -19,7 +19,9 @@ def deleted_together(
     if current is not None:
         # As on a node, select the entries deleted with the previous folder at this path.
         deleted = [
-            one for one in deleted if current.is_folder and one.deleted_at < current.created_at
+            one
+            for one in deleted
+            if current.is_folder and one.deleted_at < current.created_at and not one.moved_to
         ]
     last = next((one.deleted_at for one in (*at_path, *deleted)), 0)
     first = series_start(last, (one.deleted_at for one in deleted))

@@ -54,7 +54,9 @@ from aeorsync.core.versions import Kind, Version
 from aeorsync.errors import BadRequestError, ConflictError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes.operations import DeletedPath, nothing_deleted_error
-from aeorsync.storage.snapshots.history import history, readable_move_target
+from aeorsync.storage.snapshots.history import history
+from aeorsync.storage.snapshots.trash import Trash
+from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.dates import format_date
@@ -138,14 +140,13 @@ def _deleted_path(call: Call) -> tuple[str, TreePath]:
 
 def _shown_deletions(call: Call, view: View, path: TreePath) -> Iterator[DeletedPath]:
     """Yield the deletion of a path and those below it, without the contents of other folders."""
-    access, last_folder = call.caller.access, None
-    for at, version in trash.readable_deletions(view, path, access):
-        blocking.raise_if_cancelled()
+    last_folder = None
+    listing = Trash(Whereabouts(view, call.caller.access), check=blocking.raise_if_cancelled)
+    for at, version, source, *_ in listing.readable(path, with_moves=False):
         if (
             (last_folder is None or not paths.is_inside(at, last_folder))
             and version.kind != Kind.SYMLINK
-            and not is_private_part(view, at, version)
-            and readable_move_target(view, at, access) is None
+            and not is_private_part(view, source, version)
         ):
             last_folder = at if version.kind == Kind.DIRECTORY and at != path else None
             yield at, version

@@ -12,7 +12,6 @@ import heapq
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import chain
 
 from starlette.responses import Response
 
@@ -38,10 +37,9 @@ from aeorsync.api.web.replies import DeletedItem, DeletedListing, RestoredReply,
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
-from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
+from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.private.layout import is_marker_type
-from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
+from aeorsync.core.versions import Content, Kind, Version
 from aeorsync.errors import (
     ConflictError,
     CorruptError,
@@ -51,16 +49,15 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
-from aeorsync.storage.changes.operations import DeletedPath, list_deleted_together
 from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.snapshots.history import readable_move_target
+from aeorsync.storage.snapshots.trash import Deletion, Trash, is_current, restore_deletion
+from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree.private_folders import (
     paths_to_skip,
     private_root,
     reject_private_restore,
 )
-from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_PAGE
 
 _PATH_WITH_SAME_URL = paths.parse("/deleted")
@@ -76,6 +73,11 @@ routes = Routes()
         Parameter("path", {"type": "string"}, "A folder or a single path."),
         Parameter(
             "name", {"type": "string"}, "List only names that contain this text, ignoring case."
+        ),
+        Parameter(
+            "skip_moved",
+            {"type": "boolean", "default": False},
+            "Omit the old paths of moved entries.",
         ),
         AFTER,
         Parameter(
@@ -101,13 +103,18 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
     ):
         return await downloads.read_path(call, _PATH_WITH_SAME_URL)
     path = paths.parse(text or "/")
-    if paging is not None:
-        return await walk_response(
-            call, partial(_deleted_page, call.node, path, name, paging, access)
-        )
-    return await walk_response(
-        call, partial(_list_deleted, call.node, path, name, limit or 0, access)
-    )
+    with_moves = not query.flag("skip_moved")
+
+    def list_trash() -> DeletedListing:
+        with call.node.repository.view() as view:
+            trash = Trash(Whereabouts(view, access), name, blocking.raise_if_cancelled)
+            if paging is None:
+                return _newest(trash.readable(path, with_moves=with_moves), limit or 0)
+            deletions = trash.readable(path, paging.key, with_moves=with_moves)
+            page, last = paging.take_page(deletions, lambda deletion: deletion.path)
+            return DeletedListing(items=list(map(_deleted_item, page)), next=last)
+
+    return await walk_response(call, list_trash)
 
 
 @routes.add(
@@ -131,8 +138,8 @@ async def restore_deleted(
     """Restore a deleted entry, and optionally the entries that were deleted with a folder."""
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted_error(path).message)
     if is_recursive:
-        last = await blocking.run(_last_deleted, call.node, path)
-        if last is None or last.kind == Kind.DIRECTORY:
+        last = await blocking.run(_last_deleted, call, path)
+        if last is None or last.version.kind == Kind.DIRECTORY:
             return await restore_folder(call, path)
     operation = await prepare_restore(call, path)
     return await call.commit(
@@ -144,15 +151,21 @@ async def restore_deleted(
 async def prepare_restore(call: Call, path: TreePath) -> Callable[[Draft], Version]:
     """Fetch the data of a deleted entry, and return the operation that restores it."""
     permissions.require(call, path, Op.CREATE, operations.nothing_deleted_error(path).message)
-    last = await blocking.run(_last_deleted, call.node, path)
-    if last is not None and last.kind == Kind.FILE:
-        with suppress(UnavailableError):
-            await call.node.member.snapshot_trees.fetch_contents([last.content])
-    held = await with_recovery(call.node, _verify_restorable, call.node, path)
+    last = await blocking.run(_last_deleted, call, path)
+    held = None
+    if last is not None:
+        held = last.version.content
+        if last.version.kind == Kind.FILE:
+            with suppress(UnavailableError):
+                await call.node.member.snapshot_trees.fetch_contents([held])
+        await with_recovery(call.node, _verify_restorable, call.node, path, last.version)
 
     def operation(draft: Draft) -> Version:
         require_create(draft, path, call.caller.access)
-        version = operations.undelete(draft, path, call.caller.access)
+        if last is None:
+            version = operations.undelete(draft, path, call.caller.access)
+        else:
+            version = restore_deletion(draft, last, call.caller.access)
         if not (is_marker_type(version.media_type) and private_root(draft.view, path) == path):
             reject_private_restore(draft.view, path)  # a marker file may follow its store
         if version.content != held:
@@ -170,130 +183,74 @@ def _is_visible_path(node: Node, path: TreePath, access: rules.Access) -> bool:
     return False
 
 
-def _list_deleted(
-    node: Node, path: TreePath, name: str, limit: int, access: rules.Access
-) -> DeletedListing:
+def _newest(deletions: Iterator[Deletion], limit: int) -> DeletedListing:
     total = 0
 
-    def count_and_yield(view: View) -> Iterator[tuple[int, TreePath, Version]]:
+    def count_and_yield() -> Iterator[Deletion]:
         nonlocal total
-        for at, version in _tombstones(view, path, name):
-            if not _is_readable(access, at, version):
-                continue
+        for deletion in deletions:
             total += 1
-            yield version.updated, at, version
+            yield deletion
 
-    with node.repository.view() as view:
-        # With 0, `nlargest` would read nothing, and so count nothing.
-        latest = heapq.nlargest(max(1, limit), count_and_yield(view), key=lambda found: found[:2])
-        items = [_deleted_item(view, access, at, version) for _, at, version in latest[:limit]]
-    return DeletedListing(items=items, total=total)
-
-
-def _is_readable(access: rules.Access, path: TreePath, deletion: Version) -> bool:
-    return access.may(path, Op.READ) and access.history_includes(path, deletion.updated)
-
-
-def readable_deletions(view: View, path: TreePath, access: rules.Access) -> Iterator[DeletedPath]:
-    """Yield the deletions at and below a path that a caller may see, in tree order."""
-    return (
-        deletion for deletion in _tombstones(view, path, "") if _is_readable(access, *deletion)
+    # With 0, `nlargest` would read nothing, and so count nothing.
+    latest = heapq.nlargest(
+        max(1, limit), count_and_yield(), key=lambda row: (row.version.updated, row.path)
     )
+    return DeletedListing(items=list(map(_deleted_item, latest[:limit])), total=total)
 
 
-def _deleted_page(
-    node: Node, path: TreePath, name: str, paging: Paging, access: rules.Access
-) -> DeletedListing:
-    with node.repository.view() as view:
-        found = _tombstones(view, path, name, paging.key)
-        rows = (row for row in found if _is_readable(access, *row))
-        page, last = paging.take_page(rows, lambda row: row[0])
-        return DeletedListing(items=[_deleted_item(view, access, *row) for row in page], next=last)
-
-
-def _tombstones(
-    view: View, path: TreePath, name: str, after: bytes = b""
-) -> Iterator[tuple[TreePath, Version]]:
-    """Yield the deleted paths after a key, each with the version that would be restored.
-
-    Only paths whose folded names contain ``name`` are included.
-    """
-    own = None if view.live_entry(path) is not None else view.entry(to_key(path))
-    found: list[tuple[TreePath, Entry]] = []
-    is_next = path != paths.ROOT and after < to_key(path)
-    if own is not None and is_next and name in paths.fold_case(paths.name(path)):
-        found.append((path, own))
-    inside = (
-        (from_key(at), decode_entry(data))
-        for at, data in view.tombstones(path, after=after)
-        if not name or name in paths.fold_case(at.rpartition(b"\0")[2].decode())
-    )
-    for at, entry in chain(found, inside):
-        version = visible_versions(entry).winner
-        if not version.is_purge:
-            yield at, version
-
-
-def _deleted_item(
-    view: View, access: rules.Access, path: TreePath, version: Version
-) -> DeletedItem:
-    moved_to = readable_move_target(view, path, access)
+def _deleted_item(deletion: Deletion) -> DeletedItem:
     return DeletedItem(
-        path=path,
-        name=paths.name(path),
-        deleted_at=version.updated,
-        reason="deleted" if moved_to is None else "moved",
-        entry_type=version.kind,
-        size=version.content.size,
-        moved_to=moved_to,
+        path=deletion.path,
+        name=paths.name(deletion.path),
+        deleted_at=deletion.version.updated,
+        reason="deleted" if deletion.moved_to is None else "moved",
+        entry_type=deletion.version.kind,
+        size=deletion.version.content.size,
+        moved_to=deletion.moved_to,
     )
 
 
-def _last_deleted(node: Node, path: TreePath) -> Version | None:
-    """Return the version that a restore would recover at a path."""
-    with node.repository.view() as view:
-        entry = view.entry(to_key(path))
-    return None if entry is None else operations.last_deleted_version(entry)
+def _last_deleted(call: Call, path: TreePath) -> Deletion | None:
+    """Return the deletion that a restore would undo at a path."""
+    with call.node.repository.view() as view:
+        return Trash(Whereabouts(view, call.caller.access)).restorable_at(path)
 
 
-def _verify_restorable(node: Node, path: TreePath) -> Content | None:
-    """Verify that the data for a restore is stored locally. Return its content, or None.
+def _verify_restorable(node: Node, path: TreePath, last: Version) -> None:
+    """Verify that the data for a restore is stored locally.
 
     Raises:
         NotFoundError: Some data is no longer stored.
         CorruptError: The data does not match its hash.
     """
-    last = _last_deleted(node, path)
-    if last is None:
-        return None
     if node.repository.touch_file_chunks([last.content])[0]:
         raise NotFoundError(f"the content of {path} is no longer on any reachable node")
     if last.kind == Kind.FILE:
         # If the deletion came from a peer, this node has not checked the deleted file yet.
         node.repository.check_content(last.content)
-    return last.content
 
 
 async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     """Restore the entry last deleted at a path, and everything that was deleted with it."""
     node, access = call.node, call.caller.access
     found, exists = await blocking.run(_find_deleted, node, path, access)
-    wanted = [one for one in found if access.may(one[0], Op.CREATE)]
+    wanted = [deletion for deletion in found if access.may(deletion.path, Op.CREATE)]
     if not wanted:
         if exists:
             raise ConflictError(f"{path} is not deleted on the server; nothing was changed")
         raise operations.nothing_deleted_error(path)
-    contents = {version.content for _, version in wanted if version.kind == Kind.FILE}
+    contents = {version.content for _, version, *_ in wanted if version.kind == Kind.FILE}
     with suppress(UnavailableError):
         await node.member.snapshot_trees.fetch_contents(list(contents))
     intact = {content for content in contents if await _is_intact(node, content)}
     missing: list[str] = []
-    restorable: list[DeletedPath] = []
-    for at, version in wanted:
-        if version.kind == Kind.FILE and version.content not in intact:
-            missing.append(at)
+    restorable: list[Deletion] = []
+    for deletion in wanted:
+        if deletion.version.kind == Kind.FILE and deletion.version.content not in intact:
+            missing.append(deletion.path)
         else:
-            restorable.append((at, version))
+            restorable.append(deletion)
 
     def reply(result: tuple[list[str], list[str], list[str]]) -> Json[RestoredReply]:
         done, taken, private = result
@@ -313,18 +270,15 @@ async def restore_folder(call: Call, path: TreePath) -> Json[RestoredReply]:
     return await call.commit(lambda by: node.repository.commit(operation, by), reply)
 
 
-def _find_deleted(
-    node: Node, path: TreePath, access: rules.Access
-) -> tuple[list[DeletedPath], bool]:
+def _find_deleted(node: Node, path: TreePath, access: rules.Access) -> tuple[list[Deletion], bool]:
     """Return the entries deleted together, and whether the caller sees a folder there."""
     with node.repository.view() as view:
         visible = view.visible_at(path)
         if path == ROOT or (visible is not None and visible.winner.kind != Kind.DIRECTORY):
             raise _path_exists_error(path)
         reject_private_restore(view, path)
-        deleted = list_deleted_together(view, path)
-        recent = [(at, last) for at, last in deleted if access.history_includes(at, last.updated)]
-        return recent, visible is not None and access.may_list(path)
+        deleted = Trash(Whereabouts(view, access)).deleted_together(path)
+        return deleted, visible is not None and access.may_list(path)
 
 
 def _path_exists_error(path: TreePath) -> ConflictError:
@@ -341,7 +295,7 @@ async def _is_intact(node: Node, content: Content) -> bool:
 
 
 def _restore_all(
-    draft: Draft, deleted: Sequence[DeletedPath], access: rules.Access
+    draft: Draft, deleted: Sequence[Deletion], access: rules.Access
 ) -> tuple[list[str], list[str], list[str]]:
     """Restore deleted paths.
 
@@ -349,7 +303,7 @@ def _restore_all(
     skipped.
     """
     skipped, private = paths_to_skip(
-        draft.view, {at: one.kind == Kind.DIRECTORY for at, one in deleted}
+        draft.view, {at: version.kind == Kind.DIRECTORY for at, version, *_ in deleted}
     )
     done: list[str] = []
     taken: list[str] = []
@@ -364,16 +318,10 @@ def _restore_all(
     return done, taken, [*private]
 
 
-def _restore_entry(draft: Draft, deleted: DeletedPath, access: rules.Access) -> bool:
-    path, version = deleted
-    entry = draft.entry(to_key(path))
-    if (
-        entry is None
-        or draft.live(path) is not None
-        or operations.last_deleted_version(entry) != version
-    ):
+def _restore_entry(draft: Draft, deletion: Deletion, access: rules.Access) -> bool:
+    if draft.live(deletion.path) is not None or not is_current(draft, deletion):
         return False  # another client changed it meanwhile
     with suppress(ConflictError):  # a file has replaced its parent folder, or the reverse
-        operations.undelete(draft, path, access)
+        restore_deletion(draft, deletion, access)
         return True
     return False

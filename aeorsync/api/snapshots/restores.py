@@ -25,6 +25,7 @@ from aeorsync.api.web.endpoint import Call, Json, json_response
 from aeorsync.core import hlc
 from aeorsync.core.auth.access import EVERYTHING, Op
 from aeorsync.core.auth.access import Access as KeyAccess
+from aeorsync.core.auth.former_paths import access_for_restore
 from aeorsync.core.paths import TreePath, is_inside, to_key
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.core.thinning import HOUR_MS
@@ -187,7 +188,7 @@ def _find_version(call: Call, path: TreePath, version_id: str) -> Version | None
 
 def _access_at_time(access: KeyAccess, path: TreePath, when_ms: int) -> KeyAccess:
     """Return the caller's access to the tree of a past time, which must include a path."""
-    earlier = access.as_of(when_ms)
+    earlier = access_for_restore(access, path, when_ms)
     if not (earlier.may_list(path) or earlier.may(path, Op.READ)):
         raise NotFoundError(
             f"your history of {path} begins later, when it was shared with you or got that path;"

@@ -14,7 +14,8 @@ from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange
 from aeorsync.core.timeline.details import common_folder_key, split_entry
 from aeorsync.core.timeline.grouping import ChangeGroup
 from aeorsync.runtime.blocking import raise_if_cancelled
-from aeorsync.storage.tree.move_records import later_paths
+from aeorsync.storage.snapshots.whereabouts import Whereabouts
+from aeorsync.storage.tree.move_records import later_moves
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.timeline import TimelineDetail, TimelineFile
 
@@ -59,6 +60,8 @@ def _describe_file(view: View, access: Access, change: FileChange) -> TimelineFi
     elif target is None:  # it was moved out of the directory
         target = later[0] if later else None
         current = current if later else None
+    if current is not None and not access.may(current, Op.READ):
+        current = None
     if change.action == "deleted" or (current and view.live_data(to_key(current)) is None):
         current = None
     return TimelineFile(path=path, renamed_to=target, current_path=current)
@@ -72,4 +75,5 @@ def _has_newer_file(view: View, change: FileChange) -> bool:
 
 
 def _readable_later_paths(view: View, access: Access, path: TreePath) -> list[TreePath]:
-    return list(takewhile(lambda one: access.may(one, Op.READ), later_paths(view, path)))
+    whereabouts = Whereabouts(view, access)
+    return [move.target for move in takewhile(whereabouts.may_follow, later_moves(view, path))]

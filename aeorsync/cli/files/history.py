@@ -1,7 +1,6 @@
 """``aeorsync history``: lists the versions of a file, or the timeline of a directory."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
@@ -31,7 +30,6 @@ from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit
-from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import command_lines
@@ -201,9 +199,8 @@ def _show_timeline(
         return
     print_lines(*timeline_lines(where, timeline, all_commands=all_commands))
     for move in found.reply.get("earlier_paths", ())[:1]:
-        earlier = replace(where, path=TreePath(move["path"]), local=None)
-        text = f"It was moved here {format_moment(move['moved_at'])}. For the time before:"
-        print_lines(Text(text), Text(f"    {path_command('history', earlier)}", "cyan"))
+        earlier = escape_unprintable(move["path"])
+        print_lines(Text(f"Moved from {earlier} {format_moment(move['moved_at'])}"))
 
 
 async def _fetch_history(

@@ -1,9 +1,8 @@
 """Finds the previous path of a renamed or moved file or directory in a private folder.
 
-A node detects a move by equal content (`storage.snapshots.point_in_time`). It cannot do so in a
-private folder, because each file's authenticated header includes its path. The client therefore
-applies the same rule to the decrypted data: a file was moved if the same content was deleted
-elsewhere at about the same time.
+These moves leave no records, and the client could not trust one: a node could use it to swap two
+files. The client therefore applies the fallback (`core.timeline.changes.likely_sources`) to the
+authenticated contents.
 """
 
 import math
@@ -12,13 +11,18 @@ from itertools import islice
 from typing import Final
 
 from aeorsync.client.model import DIRECTORY, Entry, TrashEntry, Version
+from aeorsync.core.dots import NO_AUTHOR
+from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.timeline.changes import Action, FileChange, likely_sources
 
 MAX_MOVES: Final = 8
 """How many consecutive moves are followed."""
-_MOVE_WINDOW_MS: Final = 3_600_000
-"""Maximum time between the deletion and the creation that form a move."""
 _MAX_FILES: Final = 100
 """Maximum number of a directory's files that are searched for at its old path."""
+
+
+def _change(path: str, when_ms: int, action: Action) -> FileChange:
+    return FileChange(when_ms, to_key(TreePath(path)), action, NO_AUTHOR)
 
 
 class MoveFinder:
@@ -65,15 +69,14 @@ class MoveFinder:
         first = await self._first_version(file) if candidates else None
         if first is None:
             return None
-        earliest = first.written_at - _MOVE_WINDOW_MS
-        latest = max(first.written_at, first.ended_at) + _MOVE_WINDOW_MS
-        near = (one for one in candidates if earliest <= one.deleted_at <= latest)
-        for one in sorted(near, key=lambda one: abs(one.deleted_at - first.written_at)):
-            if one.path not in self._entries:
-                self._entries[one.path] = await self._last_deleted(one.path)
-            old = self._entries[one.path]
+        arrival = _change(file, first.written_at, "added")
+        deletions = (_change(entry.path, entry.deleted_at, "deleted") for entry in candidates)
+        for source in map(from_key, likely_sources(arrival, first.ended_at, deletions)):
+            if source not in self._entries:
+                self._entries[source] = await self._last_deleted(source)
+            old = self._entries[source]
             if old is not None and old.content_hash == first.content_hash:
-                return one.path
+                return source
         return None
 
     async def _first_version(self, file: str) -> Version | None:

@@ -321,6 +321,10 @@ class PrivateServer:
         """See `Server.move_item`. A private folder has no identities, so no item is found."""
         raise NotFoundError(f"not found: {path}")
 
+    async def find_exposing_moves(self, moves: Mapping[str, str]) -> set[str]:  # noqa: ARG002
+        """See `Server.find_exposing_moves`. All of a private folder has the same readers."""
+        return set()
+
     async def announce_copies(self, copies: Sequence[ItemCopy]) -> None:
         """See `Server.announce_copies`. Nothing inside a private folder is denied."""
 

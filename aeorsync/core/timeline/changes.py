@@ -1,16 +1,10 @@
 """Defines one change of one file, and recognizes renames among such changes.
 
-The tree stores a rename as a deletion and a new path. The two are paired if they are at most
-`MAX_GAP_MS` apart and have one of these in common, tried in this order:
+The tree stores a rename as a deletion and a new path, which its move record connects. Without a
+record, they are paired if they have the same content (`_is_likely_move`).
 
-    in common                         the file was
-    ---------                         ------------
-    the content                       renamed
-    the name, plus an extension       renamed and changed
-    the identity (`Version.created`)  renamed and changed
-    the name, up to its extension     renamed and changed
-
-If their authors differ, they must also have the identity or the modification time in common.
+Ransomware moves nothing: it writes ``a.txt.locked`` or ``a.locked``, and deletes ``a.txt``. Such a
+pair is shown as renamed and changed, so that it counts as damage.
 """
 
 from bisect import bisect_left
@@ -20,11 +14,14 @@ from operator import attrgetter
 from typing import Final, Literal, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.dots import NO_AUTHOR
 
 MAX_GAP_MS: Final = 120_000
 """Changes that are further apart than this do not belong together."""
+_SLOW_MOVE_MS: Final = 3_600_000
+"""Maximum time between the two halves of a move. Moving a large folder is slow."""
 
 Action: TypeAlias = Literal["added", "changed", "renamed", "deleted", "restored"]
 DamageKind: TypeAlias = Literal["overwritten", "backdated", "renamed", "deleted", "duplicated"]
@@ -50,17 +47,27 @@ class FileChange(msgspec.Struct, frozen=True, gc=False):
     is_merge: bool = False  # whether the new content is the result of an automatic merge
 
 
-def pair_renames(changes: list[FileChange]) -> list[FileChange]:
-    """Return the changes, with one rename in place of each pair of a deletion and a new path."""
+def pair_renames(
+    changes: list[FileChange], recorded_target: Callable[[FileChange], bytes | None]
+) -> list[FileChange]:
+    """Return the changes, with one rename in place of each pair of a deletion and a new path.
+
+    ``recorded_target`` returns the key to which a deleted file was moved, if that is recorded.
+    """
     deletions = [one for one in changes if one.action == "deleted"]
     if not deletions:
         return changes
     arrivals = [one for one in changes if one.action in {"added", "restored"}]
     result = [one for one in changes if one.action in {"changed", "renamed"}]
+    if arrivals:
+        pairs, deletions, arrivals = _pair_by_criterion(
+            deletions, arrivals, recorded_target, attrgetter("key"), _is_arrival_of_move
+        )
+        result += _rename_changes(pairs)
     for of_deletion, of_arrival in _CRITERIA:
         if deletions and arrivals:
             pairs, deletions, arrivals = _pair_by_criterion(
-                deletions, arrivals, of_deletion, of_arrival
+                deletions, arrivals, of_deletion, of_arrival, _is_likely_move
             )
             result += _rename_changes(pairs)
         # A restore deletes damaged files and brings back good ones: that is no rename.
@@ -80,11 +87,11 @@ def _key_without_extension(change: FileChange) -> bytes:
 
 
 _Criterion: TypeAlias = Callable[[FileChange], Hashable]
+_PairTest: TypeAlias = Callable[[FileChange, FileChange], bool]
 _Pair: TypeAlias = tuple[FileChange, FileChange]
 _CRITERIA: Final[tuple[tuple[_Criterion, _Criterion], ...]] = (
     (attrgetter("content"), attrgetter("content")),
     (attrgetter("key"), _key_without_extension),  # a.txt became a.txt.locked
-    (attrgetter("created"), attrgetter("created")),
     (_key_without_extension, _key_without_extension),  # a.txt became a.locked
 )
 
@@ -94,6 +101,7 @@ def _pair_by_criterion(
     arrivals: list[FileChange],
     of_deletion: _Criterion,
     of_arrival: _Criterion,
+    accepts: _PairTest,
 ) -> tuple[list[_Pair], list[FileChange], list[FileChange]]:
     """Return the pairs that agree in a criterion, and the remaining deletions and arrivals."""
     candidates: defaultdict[Hashable, list[FileChange]] = defaultdict(list)
@@ -103,27 +111,36 @@ def _pair_by_criterion(
     # The latest first: a file may be deleted, restored, and only then renamed.
     for deletion in sorted(deletions, key=time_of, reverse=True):
         alike = candidates.get(of_deletion(deletion))
-        if alike and (found := _take_nearest(alike, deletion)):
+        if alike and (found := _take_nearest(alike, deletion, accepts)):
             pairs.append((deletion, found))
         else:
             unpaired.append(deletion)
     return pairs, unpaired, [one for alike in candidates.values() for one in alike]
 
 
-def _take_nearest(alike: list[FileChange], deletion: FileChange) -> FileChange | None:
+def _take_nearest(
+    alike: list[FileChange], deletion: FileChange, accepts: _PairTest
+) -> FileChange | None:
     """Remove and return the arrival closest in time that can form a rename with a deletion."""
     after = len(alike)
     if alike[-1].when > deletion.when:
         after = bisect_left(alike, deletion.when + 1, key=time_of)
     for at in (after - 1, after):
-        if 0 <= at < len(alike) and _can_be_rename(deletion, alike[at]):
+        if 0 <= at < len(alike) and accepts(deletion, alike[at]):
             return alike.pop(at)
     return None
 
 
-def _can_be_rename(deletion: FileChange, arrival: FileChange) -> bool:
+def _is_arrival_of_move(deletion: FileChange, arrival: FileChange) -> bool:
+    return arrival.action == "added" and abs(deletion.when - arrival.when) <= MAX_GAP_MS
+
+
+def _is_likely_move(
+    deletion: FileChange, arrival: FileChange, max_gap_ms: int = MAX_GAP_MS
+) -> bool:
+    """Whether the deletion and the arrival of matching files are a move that left no record."""
     distance, age = abs(deletion.when - arrival.when), arrival.when - deletion.since
-    if distance > MAX_GAP_MS or age <= 0 or arrival.key == deletion.key:
+    if distance > max_gap_ms or age <= 0 or arrival.key == deletion.key:
         return False
     # A moved file keeps the author of its content, but also its identity or its date.
     is_unrelated = arrival.created != deletion.created and arrival.mtime != deletion.mtime
@@ -132,6 +149,23 @@ def _can_be_rename(deletion: FileChange, arrival: FileChange) -> bool:
     # Equal files that were uploaded one after the other are not renames of each other.
     is_duplicate = arrival.content == deletion.content and arrival.mtime != deletion.mtime
     return not is_duplicate or distance < age
+
+
+def likely_sources(
+    arrival: FileChange, until_ms: int, deletions: Iterable[FileChange]
+) -> list[bytes]:
+    """Return the keys from which a file may have come without a record, the most likely first.
+
+    The caller compares the contents. An older node only estimates the time of an arrival, which
+    may be as late as ``until_ms``, the end of that version.
+    """
+    ranked = []
+    for deletion in deletions:
+        nearest = replace(arrival, when=max(arrival.when, min(deletion.when, until_ms)))
+        if _is_likely_move(deletion, nearest, _SLOW_MOVE_MS):
+            is_renamed = deletion.key.rpartition(b"\0")[2] != arrival.key.rpartition(b"\0")[2]
+            ranked.append((is_renamed, abs(deletion.when - arrival.when), deletion.key))
+    return [key for *_, key in sorted(ranked)]
 
 
 def _rename_changes(pairs: Iterable[_Pair]) -> Iterator[FileChange]:

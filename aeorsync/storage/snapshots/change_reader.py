@@ -220,7 +220,10 @@ class ChangeReader:
                 self._add_tombstone(key, version)
             elif base not in _SPECIAL_BASES and base != version.content.hash and version.vector:
                 # A plain edit, the most common case, is handled here without further calls.
-                last.append(FileChange(when, key, "changed", author_of(version.n), "overwritten"))
+                author = author_of(version.n)
+                last.append(
+                    FileChange(when, key, "changed", author, "overwritten", b"", version.created)
+                )
                 for incarnation, n in version.vector:
                     by_dot[incarnation].append(_ReplacedVersion(n, key))
             else:

@@ -7,7 +7,8 @@ read are included or counted as work.
 
 import sys
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from itertools import islice, takewhile
 from typing import Final, NamedTuple
 
@@ -21,6 +22,8 @@ from aeorsync.core.timeline.changes import MAX_GAP_MS, FileChange, pair_renames
 from aeorsync.core.timeline.grouping import ChangeGroup, group_changes
 from aeorsync.core.versions import Kind
 from aeorsync.storage.snapshots.change_reader import VERSION_WORK, ChangeReader
+from aeorsync.storage.snapshots.trash import Trash
+from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree.move_records import moved_from, moved_to
 from aeorsync.storage.tree.views import View
 
@@ -30,6 +33,7 @@ PAGE_WORK: Final = 15_000
 """The `ChangeReader.work` after which a partial page is returned."""
 _SKIP_DIVISOR: Final = 4
 """An old page may add this part of the work that it took to skip the later changes."""
+_MAX_EARLIER_PATHS: Final = 8
 _SAMPLES: Final = 50
 _SAMPLED_MS: Final = 10_000
 
@@ -39,6 +43,81 @@ class TimelinePage(NamedTuple):
 
     groups: list[ChangeGroup]
     has_more: bool  # whether older entries may exist
+
+
+class _ReaderAcrossMoves:
+    """A `ChangeReader` of a directory, and of each earlier path for the time that it was there."""
+
+    def __init__(
+        self,
+        whereabouts: Whereabouts,
+        directory: TreePath,
+        before_ms: int,
+        check: Callable[[], object],
+    ) -> None:
+        view = whereabouts.view
+        self._whereabouts = whereabouts
+        own = ChangeReader(view, directory, whereabouts.access, before_ms, check)
+        self._starts = {own: 0}
+        for path, start_ms, end_ms in islice(
+            _earlier_stays(whereabouts, directory), _MAX_EARLIER_PATHS
+        ):
+            access = whereabouts.access_at(end_ms)
+            reader = ChangeReader(view, path, access, min(before_ms, end_ms + 1), check)
+            self._starts[reader] = start_ms
+        self.file_count = own.file_count
+        self.path_count = sum(reader.path_count for reader in self._starts)
+
+    @property
+    def work(self) -> int:
+        return sum(reader.work for reader in self._starts)
+
+    @property
+    def horizon(self) -> int:
+        return self._latest().horizon
+
+    @property
+    def is_finished(self) -> bool:
+        return self._latest().is_finished
+
+    def read_more(self, versions: int) -> None:
+        self._latest().read_more(versions)
+
+    def changes(self, since_ms: int) -> list[FileChange]:
+        changes = []
+        for reader, start_ms in self._starts.items():
+            changes += reader.changes(max(since_ms, start_ms))
+        if len(self._starts) > 1:  # one path may be inside another
+            changes = list(dict.fromkeys(changes))
+        if self._whereabouts.access.is_unrestricted:
+            return changes
+        return [
+            change
+            for change in changes
+            if self._whereabouts.could_read(from_key(change.key), change.when, change.created)
+        ]
+
+    def _latest(self) -> ChangeReader:
+        unread = (reader for reader, start in self._starts.items() if reader.horizon >= start)
+        return max(unread, key=lambda reader: reader.horizon)
+
+
+def _earlier_stays(
+    whereabouts: Whereabouts, directory: TreePath
+) -> Iterator[tuple[TreePath, int, int]]:
+    """Yield the earlier paths of a directory and of the shares in it, with their start and end."""
+    access = whereabouts.access
+    if not access.may_list(directory):
+        return
+    for move in whereabouts.readable(Trash(whereabouts).moves_to(directory)):
+        if not is_inside(move.source, directory):
+            yield move.source, move.source_created, whereabouts.left_ms(move)
+    shares = {share for part in access.alternatives for share in part.former_shares}
+    for share, stays in sorted(shares):
+        if share != directory and is_inside(TreePath(share), directory):
+            for path, start_ms, end_ms in reversed(stays):
+                if is_inside(TreePath(path), directory) and not access.may(path, Op.READ):
+                    yield TreePath(path), start_ms, end_ms
 
 
 def timeline_page(
@@ -55,8 +134,10 @@ def timeline_page(
     ``check`` is called periodically and may raise an exception to cancel the work. Blocking.
     """
     before_ms = sys.maxsize if before_ms is None else before_ms
+    whereabouts = Whereabouts(view, access)
+    recorded_target = partial(_recorded_target, whereabouts)
     # The second half of a rename may lie after that time.
-    reader = ChangeReader(view, directory, access, before_ms + MAX_GAP_MS, check)
+    reader = _ReaderAcrossMoves(whereabouts, directory, before_ms + MAX_GAP_MS, check)
     if not reader.path_count and not _is_directory(view, directory, access):
         return None
     reader.read_more(FIRST_VERSIONS)
@@ -66,13 +147,11 @@ def timeline_page(
         skipped = reader.work
     while True:
         horizon = reader.horizon
-        paired = pair_renames(reader.changes(horizon - MAX_GAP_MS))
+        paired = pair_renames(reader.changes(horizon - MAX_GAP_MS), recorded_target)
         changes = [one for one in paired if one.when < before_ms]
-        if not access.is_unrestricted:
-            changes = [c for c in changes if access.history_includes(from_key(c.key), c.when)]
         _attribute_moves_in(view, changes)
         groups = group_changes(
-            _mark_moves_out_as_renames(view, directory, access, changes), reader.file_count
+            _mark_moves_out_as_renames(whereabouts, directory, changes), reader.file_count
         )
         found = list(islice(groups, limit + 1))
         complete = _complete_groups(found, horizon)
@@ -83,6 +162,11 @@ def timeline_page(
             return TimelinePage(page, bool(page) and (horizon > 0 or len(found) > len(page)))
         # Growing steps keep the cost of the repeated grouping in proportion.
         reader.read_more(max(FIRST_VERSIONS, max(work, len(changes)) // VERSION_WORK))
+
+
+def _recorded_target(whereabouts: Whereabouts, deletion: FileChange) -> bytes | None:
+    move = whereabouts.departure(from_key(deletion.key), deletion.created)
+    return None if move is None else to_key(move.target)
 
 
 def _complete_groups(groups: list[ChangeGroup], horizon: int) -> list[ChangeGroup]:
@@ -127,7 +211,7 @@ def _attribute_moves_in(view: View, changes: list[FileChange]) -> None:
 
 
 def _mark_moves_out_as_renames(
-    view: View, directory: TreePath, access: Access, changes: list[FileChange]
+    whereabouts: Whereabouts, directory: TreePath, changes: list[FileChange]
 ) -> list[FileChange]:
     """Return the changes, with a rename in place of each deletion caused by a move out.
 
@@ -138,13 +222,14 @@ def _mark_moves_out_as_renames(
         return changes
 
     def is_moved(deletion: FileChange) -> bool:
-        move = moved_to(view, from_key(deletion.key))
+        path = from_key(deletion.key)
+        move = whereabouts.departure(path, deletion.created) or moved_to(whereabouts, path)
         return (
             move is not None
             and abs(move.when_ms - deletion.when) <= MAX_GAP_MS
             and not is_inside(move.target, directory)
             and not temporary_names.is_in_trash(move.target)
-            and access.may(move.target, Op.READ)
+            and whereabouts.may_follow(move)
         )
 
     result = [one for one in changes if one.action != "deleted"]

@@ -1,16 +1,16 @@
 """Lists the states of a path in each snapshot and in the current tree, and its past versions.
 
-The past versions include those that the file had under earlier names (`earlier_versions`).
+The past versions include those that the file had under earlier names (`whereabouts`).
 """
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import chain
 from typing import TypeAlias
 
 from msgspec.structs import replace
 
-from aeorsync.core.auth.access import EVERYTHING, Access, Op
+from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import Entry, Kind, Version
@@ -18,7 +18,8 @@ from aeorsync.storage.commit.arrivals import ArrivalTime
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.commit.resolved_conflicts import EndReason, PastVersion
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.tree import move_records
+from aeorsync.storage.snapshots.trash import Trash
+from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
@@ -63,7 +64,9 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
                 continue
             if repository.has_trees(snapshot.trees):
                 entry = view.for_trees(*snapshot.trees).live_entry(path)
-                points.append((snapshot, snapshot.created_at, entry))
+                created = None if entry is None else visible_versions(entry).winner.created
+                if access.history_includes(path, snapshot.created_at, created):
+                    points.append((snapshot, snapshot.created_at, entry))
             else:
                 unseen.append(snapshot)
         last = view.entry(to_key(path))
@@ -71,78 +74,93 @@ def history(repository: Repository, path: TreePath, access: Access = EVERYTHING)
         points.append((None, when, view.live_entry(path)))
         head = view.head.root
         kept = [*losing_versions(repository, view, path), *readable_past(view, path, access)]
-        kept += _without_duplicates(earlier_versions(view, path, access), kept, last)
+        whereabouts = Whereabouts(view, access)
+        moves = _readable_moves(whereabouts, path)
+        earlier = [*_carried_versions(whereabouts, path), *_earlier_versions(whereabouts, moves)]
+        deletion = Trash(whereabouts).at(path)
+        if deletion is not None and deletion.source != path:
+            kept += [past for past in earlier if past.version.id == deletion.version.id][:1]
+        kept += _without_duplicates(earlier, kept, last)
         past = sorted(kept, key=lambda one: (one.until, one.version.id), reverse=True)
-        moves, moved_to = (
-            _readable_moves(view, path, access),
-            readable_move_target(view, path, access),
-        )
+    moved_to = None if deletion is None else deletion.moved_to
     return History(list(_build_history_steps(points))[::-1], unseen, head, past, moves, moved_to)
 
 
 def readable_past(view: View, path: TreePath, access: Access) -> Iterator[PastVersion]:
     """Yield the past versions of a path that are part of the caller's history."""
     return (
-        past for past in past_versions(view, path) if access.history_includes(path, past.until)
+        past
+        for past in past_versions(view, path)
+        if access.history_includes(path, past.until, past.version.created)
     )
 
 
 def is_version_hidden(
     repository: Repository, path: TreePath, version_id: str, access: Access
 ) -> bool:
-    """Whether a past version of a path ended before the caller's history began. Blocking."""
-    if access.history_includes(path, 1):
+    """Whether a past version of a path is outside the caller's history. Blocking."""
+    if access.history_includes(path, 1) and not access.has_denials:
         return False
     known = history(repository, path, access)
     versions = [past.version for past in known.past] + [step.version for step in known.steps]
-    return all(version.id != version_id for version in versions)
+    if any(version.id == version_id for version in versions):
+        return False
+    with repository.view() as view:  # the history omits the duplicates that a move leaves
+        return find_earlier_version(view, path, version_id, access) is None
 
 
-def readable_move_target(view: View, path: TreePath, access: Access) -> TreePath | None:
-    """Return the destination of a moved path; None if it was not moved or is unreadable."""
-    move = move_records.moved_to(view, path)
-    if move is None or not access.history_includes(path, move.when_ms):
-        return None
-    return move.target if access.may(move.target, Op.READ) else None
-
-
-def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[PastVersion]:
-    """Yield the retained versions that the file at a path had under earlier names.
+def _earlier_versions(whereabouts: Whereabouts, moves: list[Move]) -> Iterator[PastVersion]:
+    """Yield the retained versions that a file had before its moves.
 
     The versions carry the file's current identity, so that restoring one counts as an edit.
     """
-    moves = _readable_moves(view, path, access)
     for move in moves:
-        for one in readable_past(view, move.source, access):
-            if one.version.created == move.source_created and one.arrived_ms <= move.when_ms:
-                yield replace(one, version=replace(one.version, created=moves[0].target_created))
+        for past in past_versions(whereabouts.view, move.source):
+            created = past.version.created
+            is_own = created == move.source_created and past.arrived_ms <= move.when_ms
+            if is_own and whereabouts.could_read(move.source, past.until, created):
+                yield replace(past, version=replace(past.version, created=moves[0].target_created))
+
+
+def _versions_at_sources(
+    whereabouts: Whereabouts, path: TreePath
+) -> Iterator[tuple[TreePath, PastVersion]]:
+    """Yield the readable versions at the paths from which directories were moved above a path."""
+    for source in sorted(whereabouts.directories.sources(path, inside=False)):
+        for past in past_versions(whereabouts.view, source):
+            if whereabouts.could_read(source, past.until, past.version.created):
+                yield source, past
+
+
+def _carried_versions(whereabouts: Whereabouts, path: TreePath) -> Iterator[PastVersion]:
+    """Yield the versions of all files that had a name before its directory was moved."""
+    for source, past in _versions_at_sources(whereabouts, path):
+        moves = list(whereabouts.directories.carry(source, past.version))
+        if moves and moves[-1].target == path:
+            yield past
+
+
+def earlier_versions(view: View, path: TreePath, access: Access) -> Iterator[PastVersion]:
+    """Yield the retained versions that the file at a path had under earlier names."""
+    whereabouts = Whereabouts(view, access)
+    return _earlier_versions(whereabouts, _readable_moves(whereabouts, path))
 
 
 def find_earlier_version(
     view: View, path: TreePath, version_id: str, access: Access
 ) -> Version | None:
-    """Return one of the `earlier_versions` by its id."""
-    found = (one.version for one in earlier_versions(view, path, access))
-    return next((version for version in found if version.id == version_id), None)
+    """Return a version from an earlier path of a file, or of one of its directories."""
+    at_sources = _versions_at_sources(Whereabouts(view, access), path)
+    earlier = chain(earlier_versions(view, path, access), (past for _, past in at_sources))
+    return next((past.version for past in earlier if past.version.id == version_id), None)
 
 
-def _readable_moves(view: View, path: TreePath, access: Access) -> list[Move]:
-    """Return the moves that brought a file to a path, up to the first unreadable source."""
-    entry = view.entry(to_key(path))
-    last = None if entry is None else visible_versions(entry).winner
-    if last is None or last.is_purge:
-        return []
-    moves = move_records.earlier_moves(view, path, last.created)
-
-    def is_readable(move: Move) -> bool:
-        is_recent = access.history_includes(move.source, move.when_ms)
-        return is_recent and access.may(move.source, Op.READ)
-
-    return list(takewhile(is_readable, moves))
+def _readable_moves(whereabouts: Whereabouts, path: TreePath) -> list[Move]:
+    return whereabouts.readable(Trash(whereabouts).moves_to(path))
 
 
 def _without_duplicates(
-    earlier: Iterator[PastVersion], kept: list[PastVersion], entry: Entry | None
+    earlier: list[PastVersion], kept: list[PastVersion], entry: Entry | None
 ) -> list[PastVersion]:
     """Return the earlier versions, omitting duplicates that a move left behind."""
     found = {one.version.id: one for one in earlier}

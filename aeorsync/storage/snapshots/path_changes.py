@@ -191,7 +191,7 @@ def arrival_change(
 
 def merge_change(key: bytes, version: Version, when: int) -> FileChange:
     """Return the change by which a merged version arrived. It keeps all edits, so is harmless."""
-    return FileChange(when, key, "changed", version.author, is_merge=True)
+    return FileChange(when, key, "changed", version.author, created=version.created, is_merge=True)
 
 
 def deletion_change(key: bytes, version: Version, since: int) -> FileChange | None:
@@ -220,7 +220,14 @@ def _changes_before(key: bytes, versions: list[PastVersion], before_ms: int) -> 
             and _has_thinned_version_between(previous, past)
         ):
             changes.append(
-                FileChange(previous.until, key, "changed", dots.NO_AUTHOR, "overwritten")
+                FileChange(
+                    previous.until,
+                    key,
+                    "changed",
+                    dots.NO_AUTHOR,
+                    "overwritten",
+                    created=previous.version.created,
+                )
             )
         if when < before_ms and past.version.is_merge:
             changes.append(merge_change(key, past.version, when))

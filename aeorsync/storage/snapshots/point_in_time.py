@@ -13,7 +13,7 @@ Past versions are thinned after an hour. From then on the result may be a slight
 unless a snapshot from about that time contains the exact version.
 
 If a path did not exist at that time because it was moved there later, its state is taken from its
-previous path (`candidate_source_keys`).
+previous path (`storage.snapshots.whereabouts`).
 
 The versions that a restore replaces are retained, so a restore can be undone like any other
 change.
@@ -24,12 +24,12 @@ from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
-from aeorsync.core import dots
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
+from aeorsync.core.auth.former_paths import is_in_moved_share
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, parent, to_key
 from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
@@ -44,6 +44,13 @@ from aeorsync.storage.commit.resolved_conflicts import PastVersion
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.restore import restored_state
 from aeorsync.storage.snapshots.timeline import Timeline, timelines
+from aeorsync.storage.snapshots.trash import Trash
+from aeorsync.storage.snapshots.unrecorded_moves import (
+    infer_move_times,
+    likely_moves,
+    likely_source,
+)
+from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Fate, Reference
 from aeorsync.storage.tree.private_folders import paths_to_skip, reject_private_restore
@@ -51,13 +58,7 @@ from aeorsync.storage.tree.snapshot_records import Snapshot, read_snapshots
 from aeorsync.storage.tree.views import View
 
 _MAX_MOVES: Final = 8
-"""Maximum number of consecutive moves that are traced back."""
-_SAMPLE: Final = 100
-"""Number of a folder's files that are used to find its previous path."""
-MOVE_WINDOW_MS: Final = 3_600_000
-"""Maximum time between the two halves of a move. Moving a large folder is slow."""
-_MAX_DELETIONS: Final = 1000
-"""Maximum number of deletions that are tracked for the same content."""
+"""Maximum number of consecutive unrecorded moves that are traced back."""
 
 
 class PathDifference(msgspec.Struct, frozen=True):
@@ -70,6 +71,7 @@ class PathDifference(msgspec.Struct, frozen=True):
     is_known: bool = True  # whether the past state could be determined
     was_at: TreePath | None = None  # the path at that time; None if it has not moved
     others: tuple[Version, ...] = ()  # the versions that were in conflict with `was`, best first
+    source: TreePath | None = None  # the path at that time, even if the caller has lost it
 
     @property
     def versions(self) -> tuple[Version, ...]:
@@ -102,40 +104,33 @@ def differences_since(
 
     For ``around``, see `snapshots_around`.
     """
-    local_state = _read_subtree_state(view, path, when_ms, around)
-    source_path, source_state = path, local_state
-    for _ in range(_MAX_MOVES):
-        if source_path == ROOT or not source_state.was_empty:
-            break
-        origin = _find_previous_path(view, source_path, source_state)
-        if origin is None:
-            source_path, source_state = path, local_state  # the path was created later
-            break
-        source_path, source_state = origin, _read_subtree_state(view, origin, when_ms, around)
-    states = (
-        source_state.states
-        if source_path == path
-        else _map_moved_states(view, source_path, source_state, path, local_state, access)
-    )
-    found = []
-    for key, past in sorted(states.items()):
-        state = _within_history(past, when_ms, access)
+    whereabouts = Whereabouts(view, access)
+    differences = []
+    for key, past in sorted(_states_across_moves(whereabouts, path, when_ms, around).items()):
+        state = past
+        if not _is_within_history(whereabouts, past, when_ms):
+            state = _PastAndCurrentVersions(key, (), past.now, is_known=not past.now)
         is_different = not state.is_known or not _is_unchanged(view, key, state)
         if is_different and access.may(from_key(key), Op.READ):
-            was_at = None if state.key == key else from_key(state.key)
+            # A caller that has lost the old path reads the version at the new one.
+            source = from_key(state.key)
+            has_source = access.may(source, Op.READ) and access.history_includes(source, when_ms)
+            was_at = source if has_source and state.key != key else None
             was, now = (next(iter(versions), None) for versions in (state.was, state.now))
-            details = state.written, state.is_known, was_at, state.was[1:]
-            found.append(PathDifference(from_key(key), was, now, *details))
-    return found
+            details = state.written, state.is_known, was_at, state.was[1:], source
+            differences.append(PathDifference(from_key(key), was, now, *details))
+    return differences
 
 
-def _within_history(
-    state: "_PastAndCurrentVersions", when_ms: int, access: Access
-) -> "_PastAndCurrentVersions":
-    """Return a state, or an unknown one if it may have ended before the caller's history began."""
-    if access.history_includes(from_key(state.key), when_ms if state.is_exact else state.written):
-        return state
-    return state._replace(was=(), is_known=False) if state.was else state
+def _is_within_history(
+    whereabouts: Whereabouts, state: "_PastAndCurrentVersions", when_ms: int
+) -> bool:
+    """Whether a past state has certainly lasted into the caller's history."""
+    until_ms = when_ms if state.is_exact else state.written
+    return all(
+        whereabouts.could_read(from_key(state.key), until_ms, version.created)
+        for version in state.was
+    )
 
 
 def _is_unchanged(view: View, key: bytes, state: "_PastAndCurrentVersions") -> bool:
@@ -279,43 +274,46 @@ def _detect_unrecorded_moves(
     unsure = {
         key: first for key, first in subtree.firsts.items() if not subtree.states[key].is_known
     }
-    deletions = _find_deletions_by_content(view, unsure.values())
-    for key, first in unsure.items():
-        if any(candidate_source_keys(key, first, deletions)):
-            subtree.states[key] = subtree.states[key]._replace(is_known=True)
+    for key, _ in likely_moves(view, unsure):
+        subtree.states[key] = subtree.states[key]._replace(is_known=True)
 
 
-def _find_previous_path(view: View, path: TreePath, subtree: _SubtreeState) -> TreePath | None:
-    """Return the previous path of a moved folder or file, or None if there is none."""
-    some = dict(islice(subtree.firsts.items(), _SAMPLE))
-    deletions = _find_deletions_by_content(view, some.values())
-    for key, first in some.items():
-        inside = key[len(to_key(path)) :]
-        for origin in candidate_source_keys(key, first, deletions):
-            before = origin[: len(origin) - len(inside)]
-            if origin.endswith(inside) and before != to_key(path):
-                return from_key(before)
-    return None
-
-
-def _map_moved_states(
-    view: View,
-    source_path: TreePath,
-    source_state: _SubtreeState,
-    path: TreePath,
-    local_state: _SubtreeState,
-    access: Access,
+def _states_across_moves(
+    whereabouts: Whereabouts, path: TreePath, when_ms: int, around: Sequence[Snapshot]
 ) -> dict[bytes, _PastAndCurrentVersions]:
-    """Return the past states of a move's source, mapped to its destination ``path``."""
-    old, new = to_key(source_path), to_key(path)
-    states = dict(local_state.states)
-    is_gone = not view.is_folder(source_path)
-    for key, state in source_state.states.items():
-        target = new + key[len(old) :]
-        now = states.get(target)
-        # If the old folder still exists, an unrelated file may have been deleted from it.
-        if (is_gone or now is not None) and access.may(from_key(key), Op.READ):
-            states[target] = state._replace(now=() if now is None else now.now)
+    """Return the past states at a path or, if it was vacant, those of the item that came later."""
+    view = whereabouts.view
+    local = _read_subtree_state(view, path, when_ms, around)
+    is_foreign = is_in_moved_share(whereabouts.access, path, when_ms)
+    if path == ROOT or not (local.was_empty or is_foreign):
+        return local.states
+    states = {key: _PastAndCurrentVersions(key, (), old.now) for key, old in local.states.items()}
+    source = path
+    subtree = local
+    is_recorded = True
+    for _ in range(_MAX_MOVES):
+        moves = [move for move in Trash(whereabouts).moves_to(source) if move.when_ms > when_ms]
+        origin = moves[-1].source if moves else likely_source(view, source, subtree.firsts)
+        if origin is None:
+            break
+        source = origin
+        is_recorded &= bool(moves)
+        subtree = _read_subtree_state(view, source, when_ms, around)
+        if subtree.was_empty:
+            continue
+        if moves and not moves[-1].source_created <= when_ms <= whereabouts.left_ms(moves[-1]):
+            break  # another item had that path then
+        # If only some files came from that folder, its other deletions are unrelated.
+        is_whole = is_recorded or not view.is_folder(source)
+        for key, state in subtree.states.items():
+            target = to_key(path) + key[len(to_key(source)) :]
+            if not whereabouts.could_read(from_key(key), when_ms, None):
+                continue  # what came from a hidden path looks new
+            if target in states:
+                states[target] = state._replace(now=states[target].now)
+            elif is_whole and state.was:
+                states[target] = state._replace(now=())
+        break
     return states
 
 
@@ -416,7 +414,7 @@ def restore_to_time(
     for difference in found:
         if difference.versions:
             _write_past_versions(draft, difference, access, is_top=difference.path == path)
-    forward_restored(draft, ((one.path, one.was_at or one.path) for one in found if one.was))
+    forward_restored(draft, ((one.path, one.source or one.path) for one in found if one.was))
     confirmations.confirm_deletions(draft)
     return found
 
@@ -442,6 +440,11 @@ def _write_past_versions(
         replaced_versions.retain_version(draft, key, version)
     for version in reversed(difference.versions):
         state = restored_state(entry, version, is_side=len(difference.versions) > 1)
+        if difference.now is not None and difference.source not in {None, path}:
+            # A move may have given the item a new identity, which its records name.
+            then = Reference(difference.source or path, version.created)
+            if items.locate(draft.view, then).reference == (path, difference.now.created):
+                state = msgspec.structs.replace(state, created=difference.now.created)
         draft.write(path, state, () if entry is None else entry.context)
     draft.mark_possible_collision(path)
 
@@ -464,72 +467,3 @@ def _remove(draft: Draft, difference: PathDifference, access: Access, when_ms: i
             return
     if kind:
         delete_entry(draft, path, None)
-
-
-class Deletion(NamedTuple):
-    """A deleted file's tree key and deletion time, in milliseconds since the Unix epoch."""
-
-    key: bytes
-    when_ms: int
-
-
-Deletions: TypeAlias = Mapping[bytes, list[Deletion]]
-"""Deletions, indexed by content hash."""
-
-
-def _find_deletions_by_content(view: View, versions: Iterable[PastVersion]) -> Deletions:
-    """Find where the contents of ``versions`` were deleted. Blocking; reads all tombstones."""
-    found: dict[bytes, list[Deletion]] = {one.version.content.hash: [] for one in versions}
-    for key, data in view.tombstones(ROOT) if found else ():
-        last = visible_versions(decode_entry(data)).winner
-        deletions = found.get(last.content.hash)
-        if last.kind == Kind.FILE and deletions is not None and len(deletions) < _MAX_DELETIONS:
-            deletions.append(Deletion(key, last.updated))
-    return found
-
-
-def infer_move_times(view: View, deleted: Mapping[bytes, Version]) -> dict[bytes, int]:
-    """Return the times at which the server moved deleted files to their last paths.
-
-    ``deleted`` maps each file's key to its last version, which is a deletion. Times are in
-    milliseconds since the Unix epoch. Files that the server did not move are omitted. This
-    function reads all file tombstones and is needed only for moves by older nodes.
-    """
-    came = {
-        (incarnation, dots.write_count(n) + 1): key
-        for key, last in deleted.items()
-        for incarnation, n in last.vector
-    }
-    found: dict[bytes, int] = {}
-    for source, data in view.tombstones(ROOT) if came else ():
-        last = visible_versions(decode_entry(data)).winner
-        key = came.get((last.incarnation, dots.write_count(last.n)), source)
-        if key != source and _file_identity(last) == _file_identity(deleted[key]):
-            found[key] = last.updated
-    return found
-
-
-def _file_identity(version: Version) -> tuple[Content, int, int]:
-    return version.content, version.created, version.mtime
-
-
-def candidate_source_keys(key: bytes, first: PastVersion, deletions: Deletions) -> Iterator[bytes]:
-    """Yield the keys that a file may have had before ``key``, the most likely first.
-
-    Older nodes and clients record a move only as a deletion and a new file. A file is therefore
-    treated as moved if the same content was deleted elsewhere at about the same time.
-
-    ``first`` is the first version at the key. ``deletions`` lists where its content was deleted.
-    """
-    name = key.rpartition(b"\0")[2]
-    near = [
-        one
-        for one in deletions.get(first.version.content.hash, ())
-        if one.key != key
-        and first.arrived_ms - MOVE_WINDOW_MS <= one.when_ms <= first.until + MOVE_WINDOW_MS
-    ]
-
-    def rank(one: Deletion) -> tuple[bool, int]:
-        return one.key.rpartition(b"\0")[2] != name, abs(one.when_ms - first.arrived_ms)
-
-    yield from (one.key for one in sorted(near, key=rank))

@@ -7,6 +7,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from aeorsync.core.auth.access import EVERYTHING
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, is_inside, to_key
 from aeorsync.core.replication.knowledge import Knowledge
@@ -28,6 +29,8 @@ from aeorsync.storage.changes.purge import (
 )
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import commit, not_replicated_error, replace_trees
+from aeorsync.storage.snapshots.trash import Trash
+from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree.snapshot_records import (
     FORKS,
     Fork,
@@ -112,6 +115,11 @@ def preview_purge(
             ):
                 names.append(record.name)
         if not (is_there or names):
+            if deletion := Trash(Whereabouts(view, EVERYTHING)).at(path):
+                raise NotFoundError(
+                    f"{path} was deleted before its folder was moved; nothing was changed. "
+                    f"Its versions are stored at {deletion.source}"
+                )
             raise NotFoundError(f"there is no record of {path}")
         known = findings.known
         copies = _find_duplicate_paths(view, path, {content for _, content in known})

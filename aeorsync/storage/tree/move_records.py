@@ -20,6 +20,7 @@ from typing import Final, Protocol
 import msgspec
 
 from aeorsync.core.dots import NO_AUTHOR
+from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import MAX_PATH, ROOT, TreePath, from_key, parent, to_key
 from aeorsync.core.versions import Entry, Kind, Version, decode_entry
@@ -56,7 +57,7 @@ class Move(msgspec.Struct, frozen=True, gc=False):
     content: bytes = b""  # the hash of a file; set only by `storage.changes.file_identity`
     when_ms: int = 0  # milliseconds since the Unix epoch; 0 until it is stored
     stamp: int = 0  # orders the stored moves
-    author: int = NO_AUTHOR  # who moved it; set only by `moved_from`
+    author: int = NO_AUTHOR  # who moved it; set only by `moved_from` and `parse_forwarding`
 
 
 def record_key(path: TreePath, name: bytes) -> bytes | None:
@@ -74,6 +75,37 @@ def named_paths(key: bytes, record: Version) -> tuple[TreePath, TreePath]:
     """Return the path that a record belongs to, and the other path that it names."""
     owner = history_owner_key(key).removesuffix(b"\0%x" % record.created)  # see `items`
     return from_key(owner), TreePath(record.target)
+
+
+def parse_forwarding(key: bytes, data: bytes) -> Move | None:
+    """Return the move in a forwarding record (`items`); None for a copy or any other record."""
+    if not key.endswith(TO):
+        return None
+    record = visible_versions(decode_entry(data)).winner
+    suffix = b"\0%x\0%s" % (record.created, TO)
+    if record.executable or not key.endswith(suffix) or not record.target.startswith("/"):
+        return None
+    return Move(
+        from_key(key[len(RESOLVED) : -len(suffix)]),
+        TreePath(record.target),
+        record.created,
+        record.mtime // NS_PER_MS,
+        is_file=bool(record.base),
+        when_ms=record.updated,
+        stamp=record.stamp,
+        author=record.author,
+    )
+
+
+def has_departure(entries: EntryReader, path: TreePath) -> bool:
+    """Whether anything was moved away from a path or from one of its ancestors."""
+    return bool(_list_move_records(entries, path, TO))
+
+
+def has_arrival_since(entries: EntryReader, path: TreePath, stamp: int) -> bool:
+    """Whether anything was moved to a path or to one of its ancestors in or after a commit."""
+    records = _list_move_records(entries, path, FROM)
+    return any(record.updated >= wall_ms(stamp) for record, _, _ in records)
 
 
 def moves_into(view: View, path: TreePath) -> Iterator[Move]:
@@ -115,14 +147,14 @@ def moved_to(entries: EntryReader, path: TreePath) -> Move | None:
     return None
 
 
-def later_paths(entries: EntryReader, path: TreePath) -> Iterator[TreePath]:
-    """Yield, in order, the later paths of the entry that was moved away from a path."""
+def later_moves(entries: EntryReader, path: TreePath) -> Iterator[Move]:
+    """Yield, in order, the moves of the entry that was moved away from a path."""
     for _ in range(_MAX_MOVES):
         move = moved_to(entries, path)
         if move is None:
             return
         path = move.target
-        yield path
+        yield move
 
 
 def moved_from(

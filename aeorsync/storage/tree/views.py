@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from itertools import chain
-from typing import Final, Self
+from typing import Any, Final, Self
 
 import msgspec
 from blake3 import blake3
@@ -57,6 +57,10 @@ class NodeCache:
         self._lock = threading.Lock()
         self.latest_ms: dict[bytes, int] = {}
         """The time of the newest entry below a node. Kept by `storage.tree.recent_entries`."""
+        self.directory_moves: dict[bytes, tuple[Any, ...]] = {}
+        """The moves that are recorded below a node. Kept by `storage.tree.directory_moves`."""
+        self.move_folders: dict[bytes, tuple[TreePath, int]] = {}
+        """Where and when all entries below a node went. Kept by `storage.snapshots.trash`."""
 
     def read(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:
         """Return a node by id.

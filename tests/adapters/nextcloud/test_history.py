@@ -230,3 +230,14 @@ def test_bad_requests_are_refused_with_a_message_and_change_nothing(call, app):
     assert [reply.status_code for reply in replies] == [400] * 5 + [404] * 6
     assert all("<s:message>" in reply.text for reply in replies)
     assert (call.read("/ada/a"), list(trash(app))) == (b"two", ["ada/gone"])
+
+
+def test_the_trash_and_the_versions_follow_a_renamed_folder(call):
+    app = App(call)
+    write(call, "/inbox/receipt", "draft", "final")
+    delete(call, "/inbox/receipt")
+    call.json("PATCH", "/files/inbox", json={"to": "/taxes"})
+    assert list(trash(app)) == ["taxes/receipt"]
+    assert restore(app, trash(app)["taxes/receipt"]).status_code == 201
+    urls = members(app, versions_url(app, "/taxes/receipt"))
+    assert ([app("GET", url).text for url in urls], trash(app)) == (["draft"], {})

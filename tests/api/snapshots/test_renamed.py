@@ -58,12 +58,12 @@ def test_trash_distinguishes_moves_from_deletions(call: NodeClient) -> None:
         write(call, f"/d/{name}", b"x")
     call("DELETE", "/files/d/deleted")
     move(call, "/d", "/e")
-    assert trash(call) == {"/d": "/e", "/d/kept": "/e/kept", "/d/deleted": None}
+    assert trash(call) == {"/d": "/e", "/d/kept": "/e/kept", "/e/deleted": None}
     assert call.json("GET", "/versions/history/d/kept")["moved_to"] == "/e/kept"
     move(call, "/e", "/d")
     call("DELETE", "/files/d/kept")
     move(call, "/d", "/e")
-    assert trash(call)["/d/kept"] is None
+    assert trash(call)["/e/kept"] is None
 
 
 def test_a_move_to_a_hidden_path_looks_like_a_deletion(call: NodeClient) -> None:

@@ -59,7 +59,7 @@ export async function showLostFileSearch(main, query, signal) {
   const draw = async () => {
     /** @type {[{items: DeletedEntry[], total: number}, {items: Entry[], next: string | null}]} */
     const [deleted, existing] = await Promise.all([
-      getJson(`/files/deleted?${new URLSearchParams({ path: "/", name, limit: String(MAX_RESULTS) })}`, signal),
+      getJson(`/files/deleted?${new URLSearchParams({ path: "/", name, skip_moved: "true", limit: String(MAX_RESULTS) })}`, signal),
       getJson(`/files?${new URLSearchParams({ name, after: "", limit: String(MAX_RESULTS) })}`, signal),
     ]);
     const all = [...deleted.items, ...existing.items];

@@ -1,0 +1,311 @@
+"""Lists the deleted entries of a folder. The trash moves with its folder.
+
+A tombstone stays where it was written, and is listed at the path that its directory has now. The
+caller must be able to read both paths. If a new folder has reused the old path, the deletion is
+among the replaced versions there.
+"""
+
+import heapq
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, groupby, starmap, zip_longest
+from posixpath import commonpath
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.auth.former_paths import may_read_subtree
+from aeorsync.core.deletion_series import series_start
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.paths import (
+    TreePath,
+    ancestors,
+    fold_case,
+    from_key,
+    is_inside,
+    parent,
+    to_key,
+)
+from aeorsync.core.tree.nodes import child_id
+from aeorsync.core.versions import Kind, Version, decode_entry
+from aeorsync.errors import ConflictError, NotFoundError
+from aeorsync.storage.changes import file_identity, operations
+from aeorsync.storage.changes.permissions import is_path_occupied
+from aeorsync.storage.commit import replaced_versions
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.path_state import state_of
+from aeorsync.storage.snapshots.whereabouts import Whereabouts
+from aeorsync.storage.tree.directory_moves import MAX_CACHED_NODES
+from aeorsync.storage.tree.move_records import Move, winning_version
+from aeorsync.storage.tree.snapshot_records import REPLACED
+from aeorsync.storage.tree.views import key_ranges_in_folder
+
+
+class Deletion(NamedTuple):
+    """An entry of the trash."""
+
+    path: TreePath  # where it is listed and restored
+    version: Version
+    source: TreePath  # where it was deleted
+    moved_to: TreePath | None = None  # its new path, if it was only moved
+    moves: tuple[Move, ...] = ()  # the moves from `source` to `path`
+
+
+class Trash:
+    """The deletions in one caller's history. Blocking and not thread-safe.
+
+    Only `readable` checks that the caller may read their paths, since a restore needs less.
+    """
+
+    def __init__(
+        self, whereabouts: Whereabouts, name: str = "", check: Callable[[], object] = lambda: None
+    ) -> None:
+        """Include only the entries whose folded names contain ``name``.
+
+        ``check`` is called periodically and may raise an exception to cancel the work.
+        """
+        self._check = check
+        self._whereabouts = whereabouts
+        self._view = whereabouts.view
+        self._access = whereabouts.access
+        self._name = name
+
+    def readable(
+        self, path: TreePath, after: bytes = b"", *, with_moves: bool
+    ) -> Iterator[Deletion]:
+        """Yield the readable deletions at and below a path, in tree order, after a key."""
+        deletions = self._list(path, after, with_moves=with_moves)
+        return (deletion for deletion in deletions if self._access.may(deletion.path, Op.READ))
+
+    def at(self, path: TreePath) -> Deletion | None:
+        """Return the deletion that is listed at a path."""
+        candidates = list(self._place_all(self._tombstone_at(path)))
+        for source in self._whereabouts.directories.sources(path, inside=False):
+            candidates += self._carried(self._tombstone_at(source))
+            replaced = replaced_versions.list_replaced_versions(self._view, source)
+            candidates += self._carried(
+                self._deletion(source, version) for version, _ in replaced if version.deleted
+            )
+        here = (deletion for deletion in candidates if deletion.path == path)
+        return max(here, key=_recency, default=None)
+
+    def restorable_at(self, path: TreePath) -> Deletion | None:
+        """Like `at`, but also accept the old path of a file whose old directory is vacant.
+
+        Raises `NotFoundError`, with the path at which it is listed, for any other old path.
+        """
+        deletion = self.at(path) or next(self._place_all(self._tombstone_at(path)), None)
+        if deletion is None or deletion.path == path:
+            return deletion
+        if deletion.version.kind == Kind.DIRECTORY or self._view.is_folder(parent(path)):
+            raise NotFoundError(
+                f"{path} was deleted before its folder was moved; nothing was changed. "
+                f"Restore {deletion.path} instead"
+            )
+        return Deletion(path, deletion.version, path)
+
+    def moves_to(self, path: TreePath) -> list[Move]:
+        """Return the moves of the live or deleted item at a path, newest first."""
+        last = winning_version(self._view, to_key(path))
+        deletion = self.at(path) if last is None or last.deleted else None
+        if deletion is not None:
+            earlier = self._whereabouts.earlier_moves(deletion.source, deletion.version.created)
+            return [*reversed(deletion.moves), *earlier]
+        if last is None or last.is_purge:
+            return []
+        return list(self._whereabouts.earlier_moves(path, last.created))
+
+    def deleted_together(self, path: TreePath) -> list[Deletion]:
+        """Return the latest series of deletions at and below a path (`core.deletion_series`).
+
+        For an existing folder, these are the entries that were deleted with its predecessor. A
+        restored folder has none, because it keeps its original creation time.
+        """
+        visible = self._view.visible_at(path)
+        deletions = list(self._list(path, b"", with_moves=visible is None))
+        if visible is not None:
+            deletions = [
+                deletion
+                for deletion in deletions
+                if deletion.version.updated < visible.winner.created and not deletion.moves
+            ]
+        times = [deletion.version.updated for deletion in deletions]
+        last = times[0] if deletions and deletions[0].path == path else max(times, default=0)
+        first = series_start(last, times)
+        return [deletion for deletion in deletions if first <= deletion.version.updated <= last]
+
+    def carried_into(self, path: TreePath) -> Iterator[Deletion]:
+        """Yield the deletions that moves of directories have brought to or below a path."""
+        sources = self._whereabouts.directories.sources(path)
+        for source in sources:
+            if not sources.isdisjoint(ancestors(source)):
+                continue
+            for key in (to_key(source), REPLACED + to_key(source)):
+                for deletion in self._carried(self._scan(key, key + b"\1", with_moves=False)):
+                    if is_inside(deletion.path, path):
+                        yield deletion
+
+    def _list(self, path: TreePath, after: bytes, *, with_moves: bool) -> Iterator[Deletion]:
+        carried = (deletion for deletion in self.carried_into(path) if _key(deletion) > after)
+        ranges = key_ranges_in_folder(path, after, system=False)
+        if to_key(path) > after:
+            ranges.insert(0, (to_key(path), to_key(path) + b"\0"))
+        written = chain.from_iterable(self._scan(*part, with_moves=with_moves) for part in ranges)
+        in_place = (deletion for deletion in self._place_all(written) if not deletion.moves)
+        for _, same_path in groupby(
+            heapq.merge(in_place, sorted(carried, key=_key), key=_key), _key
+        ):
+            deletion = max(same_path, key=_recency)
+            if with_moves or deletion.moved_to is None:
+                yield deletion
+
+    def _carried(self, deletions: Iterable[Deletion]) -> Iterator[Deletion]:
+        unmoved = (deletion for deletion in deletions if deletion.moved_to is None)
+        return (deletion for deletion in self._place_all(unmoved) if deletion.moves)
+
+    def _place_all(self, deletions: Iterable[Deletion]) -> Iterator[Deletion]:
+        """Yield the deletions in the caller's history, at the paths where they belong now."""
+        for deletion in deletions:
+            source, version, *_ = deletion
+            if version.is_purge:
+                continue
+            moves = [] if deletion.moved_to else self._readable_carries(source, version)
+            if not moves:
+                if self._access.history_includes(source, version.updated, version.created):
+                    yield deletion
+            elif not any(starmap(self._is_superseded, zip_longest(moves, moves[1:]))):
+                yield Deletion(moves[-1].target, version, source, moves=tuple(moves))
+
+    def _readable_carries(self, source: TreePath, version: Version) -> list[Move]:
+        moves = list(self._whereabouts.directories.carry(source, version))
+        while moves and not self._access.may(moves[-1].target, Op.READ):
+            moves.pop()
+        if moves and self._whereabouts.could_read(source, version.updated, version.created):
+            return moves
+        return []
+
+    def _is_superseded(self, move: Move, following: Move | None) -> bool:
+        """Whether another entry has had the name of a deleted one since a move."""
+        other = winning_version(self._view, to_key(move.target))
+        if other is None:
+            return False
+        if following is None:
+            return not other.deleted or other.stamp > move.stamp
+        return move.stamp < other.stamp < following.stamp
+
+    def _tombstone_at(self, path: TreePath) -> Iterator[Deletion]:
+        return self._scan(to_key(path), to_key(path) + b"\0", with_moves=True)
+
+    def _deletion(self, path: TreePath, version: Version) -> Deletion:
+        move = self._whereabouts.move_of(path, version)
+        if move is None or not self._whereabouts.may_follow(move):
+            return Deletion(path, version, path)
+        return Deletion(path, version, path, move.target)
+
+    def _scan(
+        self, start: bytes, stop: bytes | None, node_id: bytes = b"", *, with_moves: bool
+    ) -> Iterator[Deletion]:
+        """Yield the tombstones in a key range. Unless ``with_moves``, skip runs of moves."""
+        self._check()
+        node = self._view.cache.read(node_id or self._view.head.tombstone_root)
+        first = bisect_left(node.keys, start)
+        last = len(node.keys) if stop is None else bisect_left(node.keys, stop)
+        if not node.level:
+            for key, data in zip(node.keys[first:last], node.values[first:last], strict=True):
+                tombstone = _parse(key, data, self._name)
+                if tombstone is not None and self._concerns_caller(*tombstone):
+                    yield self._deletion(*tombstone)
+            return
+        for index, ref in enumerate(node.values[first : last + 1], first):
+            may_skip = not with_moves and first < index < last
+            if not (may_skip and self._has_only_readable_moves(child_id(ref))):
+                yield from self._scan(start, stop, child_id(ref), with_moves=with_moves)
+
+    def _concerns_caller(self, path: TreePath, tombstone: Version) -> bool:
+        access = self._whereabouts.access_at(tombstone.updated)
+        is_allowed = self._access.may(path, Op.READ) or self._access.may(path, Op.CREATE)
+        return is_allowed or access.may(path, Op.READ)
+
+    def _has_only_readable_moves(self, node_id: bytes) -> bool:
+        destination = self._destination(node_id)
+        if destination is None:
+            return False
+        folder, when_ms = destination
+        return may_read_subtree(self._whereabouts.access_at(when_ms), folder)
+
+    def _destination(self, node_id: bytes) -> tuple[TreePath, int] | None:
+        """Return into which folder and by when all entries below a tree node were moved."""
+        cache = self._view.cache.move_folders
+        if (known := cache.get(node_id)) is not None:
+            return known
+        self._check()
+        node = self._view.cache.read(node_id)
+        destinations = set()
+        for key, value in zip(node.keys, node.values, strict=True):
+            if node.level:
+                destination = self._destination(child_id(value))
+            else:
+                tombstone = _parse(key, value)
+                move = None if tombstone is None else self._whereabouts.move_of(*tombstone)
+                destination = None if move is None else (parent(move.target), move.when_ms)
+            if destination is None:
+                return None
+            destinations.add(destination)
+        if len(cache) >= MAX_CACHED_NODES:
+            cache.clear()
+        folders, times = zip(*destinations, strict=True)
+        cache[node_id] = common = TreePath(commonpath(folders)), max(times)
+        return common
+
+
+def is_current(draft: Draft, deletion: Deletion) -> bool:
+    """Whether a deletion is still stored, and was not purged or superseded since it was listed."""
+    key = to_key(deletion.source)
+    if winning_version(draft, key) == deletion.version:
+        return True
+    record = winning_version(draft, replaced_versions.replaced_version_key(key, deletion.version))
+    return bool(deletion.moves) and record is not None and not record.is_purge
+
+
+def restore_deletion(draft: Draft, deletion: Deletion, access: Access) -> Version:
+    """Restore an entry at the path where the trash lists it."""
+    path, version, source, *_ = deletion
+    if not deletion.moves:
+        return operations.undelete(draft, path, access)
+    if is_path_occupied(draft, path, access, version.kind):
+        raise ConflictError(f"{path} exists; rename or delete it first")
+    if not is_current(draft, deletion):
+        raise operations.nothing_deleted_error(path)
+    operations.make_folder(draft, parent(path))
+    if path == source:  # its directory has returned
+        return draft.write(path, state_of(version, deleted=False, base=b""))
+    move = file_identity.plan_move(draft, source, version, path, may_save=False)
+    state = state_of(version, deleted=False, base=b"", created=move.target_created)
+    restored = draft.write(path, state)
+    file_identity.record_moves(draft, [move])
+    return restored
+
+
+def _parse(key: bytes, data: bytes, name: str = "") -> tuple[TreePath, Version] | None:
+    """Return the path and version of a tombstone or a replaced one, if its name matches."""
+    is_replaced = key.startswith(REPLACED)
+    if is_replaced and not key.endswith(replaced_versions.DELETED_MARK):
+        return None
+    path = from_key(key[len(REPLACED) :].rpartition(b"\0")[0] if is_replaced else key)
+    if name and name not in fold_case(path.rpartition("/")[2]):
+        return None
+    if not is_replaced:
+        return path, visible_versions(decode_entry(data)).winner
+    past = replaced_versions.parse(key, data)
+    return None if past is None else (path, replace(past.version, deleted=True))
+
+
+def _key(deletion: Deletion) -> bytes:
+    return to_key(deletion.path)
+
+
+def _recency(deletion: Deletion) -> tuple[int, int]:
+    """Rank the deletions at one path: the last to get there is listed."""
+    stamp = deletion.version.stamp
+    return (deletion.moves[-1].stamp if deletion.moves else stamp), stamp
