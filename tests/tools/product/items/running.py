@@ -547,7 +547,7 @@ class _Run:
             deselection.allowed |= {files[path] for path in files if not path.startswith(inside)}
         if deselection.item not in self.model.deleted and not self.was_partitioned:
             self.model.check_seen(deselection, self._files("cy").values(), "on its disk")
-            self._check_selected(files, deselection.item)
+            self._check_selected(files)
         self.was_disrupted |= self.model.is_disrupted
         self.model.settle(files, withheld)
         self._check_histories(files)
@@ -555,9 +555,10 @@ class _Run:
         self.result.pairs |= set(itertools.combinations(sorted(self.features), 2))
         self.features.clear()
 
-    def _check_selected(self, files: dict[str, str], deselected: str) -> None:
-        """Check that a deselection covers only its item and the configured path."""
-        places = [path for path, items in directory_items(files).items() if deselected in items]
+    def _check_selected(self, files: dict[str, str]) -> None:
+        """Check that a deselection covers only the configured path and the items that had it."""
+        deselected = {text for path, text in self.stored if Path(path).parts[2:-1] == ("a", "b")}
+        places = [path for path, items in directory_items(files).items() if deselected & {*items}]
         omitted = tuple(f"{path}/" for path in ("a/b", *places))
         wanted = {text for path, text in files.items() if not path.startswith(omitted)}
         if missing := wanted - set(self._files("cy").values()):
