@@ -63,12 +63,12 @@ def _is_new_reader(view: View, grants: list[_Grant], source: TreePath, target: T
         if may_read(grant, source) and not is_of_successor:
             return False
     return any(
-        may_read(grant, target) and not _has_moved_along(view, grant, source, target)
+        may_read(grant, target) and not _has_moved_with_item(view, grant, source, target)
         for grant in grants
     )
 
 
-def _has_moved_along(view: View, grant: _Grant, source: TreePath, target: TreePath) -> bool:
+def _has_moved_with_item(view: View, grant: _Grant, source: TreePath, target: TreePath) -> bool:
     if any(is_inside(share, target) for share in grant.shares):
         return True
     left_at = next((move.stamp for move in moves_to(view, target) if move.source == source), None)
