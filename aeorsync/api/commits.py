@@ -450,7 +450,7 @@ def _file_state(file: CommitFile, content: Content, kind: str) -> FileState:
         mtime,
         has_exact_mode=file.exact_mode,
         is_merge=file.merged,
-        edited_from=bytes.fromhex(file.edited_from),
+        edited_from=parse_hash(file.edited_from) if file.edited_from else b"",
     )
 
 

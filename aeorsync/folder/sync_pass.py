@@ -202,7 +202,7 @@ class SyncPass:
     async def _may_have_moves(self, changes: Changes) -> bool:
         if changes.may_have_moves:
             return True
-        return same_file.has_complex_moves(changes.local.changes) and await blocking.run(
+        return same_file.has_moved_inode(changes.local.changes) and await blocking.run(
             lambda: bool(self._ledger.journal.knows_items)
         )
 

@@ -189,6 +189,15 @@ def test_edits_and_links_follow_a_swap(a, b, inner, is_edit_first):
     assert visit(inner[1:]) == f"paris{inner}"
 
 
+def test_a_link_follows_a_swap_of_directories_with_different_file_names(a):
+    a.create_files("rome/forum", "paris/louvre")
+    a.sync()
+    visit = create_public_link(a, "rome")
+    swap(a, "rome", "paris")
+    a.sync()
+    assert (visit("forum"), visit("louvre")) == ("rome/forum", None)
+
+
 @pytest.mark.parametrize("parent", ["rome", "paris"])
 def test_a_directory_moves_into_one_that_was_swapped(a, b, parent):
     create_and_sync(a, b, "rome/list", "paris/list", "maps/city")

@@ -29,7 +29,6 @@ from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.moves import detection
 from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.plan.withheld import withheld_predicate
-from aeorsync.folder.scan.same_file import is_complex_move
 from aeorsync.folder.transfers import MIN_REQUEST_BYTES
 from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import CommitFolder, CommitRequest
@@ -72,13 +71,15 @@ def find_outdated_renames(
     wanted = set(ledger.pending_among(renames))
     for source, target in renames.items():
         now = changes[target].fingerprint
-        if now is None or is_temporary(source):
+        synced = changes[source].synced
+        if now is None or synced is None or is_temporary(source):
             continue
-        successor = changes[source].fingerprint or now
-        is_large = max(now.size, successor.size) > MIN_REQUEST_BYTES
+        successor = changes[source].fingerprint
+        is_edited = synced.fingerprint[:3] != now[:3]
+        is_large = max(now.size, (successor or now).size) > MIN_REQUEST_BYTES
         if target in renames:
             wanted.update((source, target))
-        elif is_large and is_complex_move(changes[source], now):
+        elif is_large and (is_edited or successor is not None):
             wanted.add(source)
     return {source: target for source, target in renames.items() if source in wanted}
 

@@ -17,6 +17,7 @@ from aeorsync.core.reconcile import (
     Decision,
     Direction,
     KeepReason,
+    State,
     SyncPolicy,
     has_same_content,
     reconcile,
@@ -121,10 +122,7 @@ class Planner:
         ):
             reported = self._discard_losing_versions(path, reported)
         before = None if synced is None else synced.state
-        local_state = before if change is None else change.state
-        if change and change.is_duplicate_moved_in and local_state and local_state == before:
-            # It counts as touched, so that no deletion of the replaced file applies to it.
-            local_state = local_state._replace(mtime_ns=local_state.mtime_ns + 1)
+        local_state = before if change is None else _changed_state(change, before)
         known = None if isinstance(reported, _Unchanged) else reported
         remote_state = known.state if known else before if reported is UNCHANGED else None
         if not self._has_execute_bits and remote_state is not None:
@@ -261,6 +259,14 @@ class Planner:
             case Action.KEEP:
                 assert decision.reason is not None, "a KEEP decision must have a reason"  # noqa: S101
                 plan.problems.append(Problem(path, *_PROBLEM_MESSAGES[decision.reason]))
+
+
+def _changed_state(change: LocalChange, before: State | None) -> State | None:
+    state = change.state
+    if change.is_duplicate_moved_in and state is not None and state == before:
+        # It counts as touched, so that no deletion of the replaced file applies to it.
+        return state._replace(mtime_ns=state.mtime_ns + 1)
+    return state
 
 
 def _is_other_file(synced: SyncedState | None, change: LocalChange | None) -> bool:

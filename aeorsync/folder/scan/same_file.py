@@ -121,22 +121,14 @@ def find_file_moves(root: SafeRoot, changes: Mapping[str, LocalChange]) -> dict[
     return moves
 
 
-def has_complex_moves(changes: Mapping[str, LocalChange]) -> bool:
-    """Whether a file may have been renamed and then edited, or its name refilled. Never blocks."""
-    synced = {c.synced.fingerprint.inode: c for c in changes.values() if c.synced is not None}
-    for change in changes.values():
-        now = change.fingerprint
-        if now is not None and now.inode > 0:
-            source = synced.get(now.inode, change)
-            if source is not change and is_complex_move(source, now):
-                return True
-    return False
-
-
-def is_complex_move(source: LocalChange, now: Fingerprint) -> bool:
-    """Whether a moved file was also edited, or its old name refilled."""
-    is_edited = source.synced is not None and source.synced.fingerprint[:3] != now[:3]
-    return is_edited or source.fingerprint is not None
+def has_moved_inode(changes: Mapping[str, LocalChange]) -> bool:
+    """Whether a file has the inode number of another synced path. Never blocks."""
+    synced_paths = {c.synced.fingerprint.inode: path for path, c in changes.items() if c.synced}
+    return any(
+        synced_paths.get(change.fingerprint.inode, path) != path
+        for path, change in changes.items()
+        if change.fingerprint is not None and change.fingerprint.inode > 0
+    )
 
 
 def find_begun_saves(root: SafeRoot, changes: Mapping[str, LocalChange], now_ns: int) -> list[str]:
