@@ -179,7 +179,8 @@ def _follow_grant(item: BoundItem, tree: TreeReader) -> BoundItem:
     if location.fate is Fate.UNKNOWN or location.reference == reference:
         return item
     path, created = location.reference
-    since = max(item.history_since, location.arrived_ms - 1)
+    # What ended in the commit of the arrival belongs to the item that had the path before.
+    since = max(item.history_since, location.arrived_ms)
     former = item.former
     departure = items.forwarding_record(tree, reference)
     last = winning_version(tree, to_key(reference.path))

@@ -239,3 +239,17 @@ def test_a_file_that_was_renamed_and_edited_at_once_is_restored_and_not_deleted(
     call.json("POST", "/blobs/commit", json=commit)
     call.json("POST", "/versions/restore/final", json={"at": then})
     assert read(call, "/final") == "first"
+
+
+def test_a_restored_share_shows_nothing_of_the_folder_that_had_its_name_meanwhile(call):
+    put(call, "/top/a/plan")
+    guest = {"headers": Holder(call, {"/top/a": WRITE}, ["/top/a"]).headers}
+    then = now(call)
+    move(call, "/top/a", "/top/archived")
+    now(call)
+    put(call, "/top/a/plan", "/top/a/other", text="secret")
+    now(call)
+    call.json("POST", "/versions/restore/top", json={"at": then})
+    assert read(call, "/top/a/plan", **guest) == "/top/a/plan"
+    assert "secret" not in versions(call, "/top/a/plan", **guest)
+    assert trash(call, **guest) == versions(call, "/top/a/other", **guest) == []
