@@ -171,6 +171,7 @@ class _Run:
         self.vacated: dict[tuple[str, str], float] = {}  # when a laptop moved a file of a name
         self.stored: set[tuple[str, str]] = set()  # each path and content that the console saw
         self.was_disrupted = False
+        self.was_restored = False
 
     def run(self, length: int) -> None:
         self._write("ada", f"{MARKER}{ROOT}", ROOT)
@@ -576,7 +577,10 @@ class _Run:
             item = item_of(text)
             if has_all_moves and self.model.is_original(item):
                 past = {earlier for _, earlier in self.stored if item_of(earlier) == item}
-                kept = self._history(self.nodes[0].key, {f"{self.top}/{path}"})
+                names = {f"{self.top}/{path}"}
+                if self.was_restored:  # see "Renamed files" in docs/reference/history.md
+                    names |= {name for name, earlier in self.stored if earlier in past}
+                kept = self._history(self.nodes[0].key, names)
                 if missing := past - {text, *kept}:
                     raise InvariantError("no loss", "a history has a gap", f"{path}: {missing}")
 
@@ -741,6 +745,7 @@ class _Run:
         (when_ms, tree), self.moment = self.moment, None
         self._console("POST", f"/versions/restore{self.top}", json={"at": when_ms})
         self.model.bring_back(tree, replaces=True)
+        self.was_restored = True
         self._check_audiences()
 
     def _back_up_or_lose_node(self) -> None:
