@@ -55,7 +55,9 @@ def preload_modules() -> None:
     """Import all modules that run on this system."""
     for module in pkgutil.walk_packages(aeorsync.__path__, "aeorsync."):
         if not module.name.endswith("__main__") and not module.name.startswith(_OTHER_SYSTEMS):
-            importlib.import_module(module.name)
+            # The libraries of the desktop app are installed only for its own tests.
+            with contextlib.suppress(ModuleNotFoundError):
+                importlib.import_module(module.name)
     for name in _LAZY_IMPORTS:
         importlib.import_module(name)
     system_trust()  # takes a third of a node's startup time
