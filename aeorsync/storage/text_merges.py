@@ -120,11 +120,7 @@ def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = Fals
             raise refusal_error(path, Refusal.NO_POLICY)
         if reason := _reason_to_refuse(view, path, sides):
             raise refusal_error(path, reason)
-        lineage = read_lineage(view, path, entry)
-        earlier = {
-            past.version.dot: past.version for past in earlier_versions(view, path, EVERYTHING)
-        }
-        lineage = replace(lineage, undated={**earlier, **lineage.undated})
+        lineage = _with_earlier_paths(view, path, read_lineage(view, path, entry))
         # Edits that met after a move share no version at this path, but are not new files.
         has_moved = any(moved_from(view, path, side.created) for side in sides)
         is_one_file = len({side.created for side in sides}) == 1
@@ -140,6 +136,12 @@ def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = Fals
     if any(one.content.size > MAX_MERGE_SIZE for one in order.ancestors):
         raise refusal_error(path, Refusal.TOO_LARGE)
     return MergePlan(path, entry, *order, lineage.branch_points(sides))
+
+
+def _with_earlier_paths(view: View, path: TreePath, lineage: Lineage) -> Lineage:
+    """Add the versions from before a file was moved, which may be the base of a side."""
+    earlier = {past.version.dot: past.version for past in earlier_versions(view, path, EVERYTHING)}
+    return replace(lineage, undated={**earlier, **lineage.undated})
 
 
 def _reason_to_refuse(view: View, path: TreePath, sides: list[Version]) -> Refusal | None:

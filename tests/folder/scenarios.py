@@ -276,3 +276,16 @@ def refuse_move_requests(monkeypatch: pytest.MonkeyPatch) -> None:
         raise NotFoundError("not found")
 
     monkeypatch.setattr(SyncCalls, "move_item", refuse)
+
+
+def move_on_server(who: Person, path: str, to: str) -> None:
+    old, new = (f"{who.remote}/{inner}".rstrip("/") for inner in (path, to))
+    who.root_request("PATCH", f"/files{old}", json={"to": new})
+
+
+def deny(who: Person, path: str) -> None:
+    """Give a person a key for all of the folder except one path."""
+    denied = f"{who.remote}/{path}"
+    rules = [{denied: "--------"}, {f"{denied}/**": "--------"}, {"**": "crudl---"}]
+    made = who.root_request("POST", "/auth/keys", json={"rules": rules, "follow": [denied]})
+    who.token = made.json()["key"]

@@ -18,13 +18,14 @@ from tests.folder.scenarios import (
     Person,
     create_and_sync,
     create_public_link,
+    deny,
     has_event,
     idle,
+    move_on_server,
     paths_and_reasons,
     sync,
     watching_all,
 )
-from tests.folder.test_moves import deny, move_on_server
 from tests.support.loops import until
 
 

@@ -20,7 +20,9 @@ from tests.folder.scenarios import (
     create_and_sync,
     create_conflict,
     create_public_link,
+    deny,
     idle,
+    move_on_server,
     names_on_server,
     paths_and_reasons,
     record_calls,
@@ -30,19 +32,6 @@ from tests.folder.scenarios import (
 from tests.support.commands.machines import accept
 from tests.support.hosts import KilledError
 from tests.support.nodes import NodeProcess
-
-
-def move_on_server(who: Person, path: str, to: str) -> None:
-    old, new = (f"{who.remote}/{inner}".rstrip("/") for inner in (path, to))
-    who.root_request("PATCH", f"/files{old}", json={"to": new})
-
-
-def deny(who: Person, path: str) -> None:
-    """Give a person a key for all of the folder except one path."""
-    denied = f"{who.remote}/{path}"
-    rules = [{denied: "--------"}, {f"{denied}/**": "--------"}, {"**": "crudl---"}]
-    made = who.root_request("POST", "/auth/keys", json={"rules": rules, "follow": [denied]})
-    who.token = made.json()["key"]
 
 
 def test_a_renamed_directory_is_one_request_and_no_content_is_transferred(a, b, monkeypatch):

@@ -14,6 +14,7 @@ moved directory, it gets a number, so that the two are not mixed. Some renames w
 """
 
 from collections.abc import Collection, Mapping
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -34,6 +35,8 @@ from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan.open_files import is_in_use
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime import blocking
+
+_SET_ASIDE_MESSAGE: Final = "the server has another directory of this name; yours is now {}"
 
 
 class Follower:
@@ -157,41 +160,46 @@ class Follower:
         self, renames: list[Rename], moved: Mapping[str, str | None]
     ) -> list[Rename]:
         """Rename what can be renamed, and return the entries that have the server's names."""
-        context = self._context
         to_do = [rename for rename in renames if rename.disk_path != rename.target]
-        deselected = self._items.deselected_targets
-        if (to_do or deselected) and self._may_rename and self._may_move:
-            arrived = PathMap(
-                {r.synced_path: r.target for r in renames if r.disk_path == r.target}
-            )
-            selected = PathFilter(context.root, self._rules)
-            needed = {
-                target
-                for path, target in deselected.items()
-                if arrived.get(path) != target and selected.includes(target, is_folder=True)
-            }
-            obsolete = self._find_obsolete(to_do, moved) | (needed & self._items.rows.keys())
-            needed.update(
-                r.target for r in to_do if is_folder(self._items.rows.get(r.synced_path))
-            )
-            aside = on_disk.plan_making_room(context, to_do, sorted(needed), obsolete)
-            new_paths = PathMap({r.disk_path: r.target for r in (*renames, *aside)})
-            ignored = self._find_ignored(
-                [r for r in to_do if r.synced_path not in deselected] + aside
-            )
-            exposed = set(map(new_paths.apply, ignored)).difference(deselected.values())
-            self._withheld = unsent.withhold(context, exposed)
-            on_disk.rename_all(context, [*renames, *aside])
-            renames += (rename for rename in aside if rename.synced_path in obsolete)
-            for rename in (r for r in aside if r.disk_path == r.target and r not in renames):
-                self._set_aside.add(rename.target)
-                text = (
-                    f"the server has another directory of this name; yours is now {rename.target}"
-                )
-                context.report(Noted(rename.synced_path, local.printable(text)))
+        if (to_do or self._items.deselected_targets) and self._may_rename and self._may_move:
+            aside = self._plan_making_room(renames, moved)
+            self._withhold_ignored([*renames, *aside])
+            on_disk.rename_all(self._context, [*renames, *aside])
+            for rename in aside:
+                if rename.synced_path in self._items.rows:
+                    renames.append(rename)
+                elif rename.disk_path == rename.target:
+                    self._set_aside.add(rename.target)
+                    text = local.printable(_SET_ASIDE_MESSAGE.format(rename.target))
+                    self._context.report(Noted(rename.synced_path, text))
         done = [rename for rename in renames if rename.disk_path == rename.target]
         paths = PathMap({r.synced_path: r.target for r in done if r.synced_path != r.target})
         return [rename for rename in done if paths.get(rename.synced_path) is not None]
+
+    def _plan_making_room(
+        self, renames: list[Rename], moved: Mapping[str, str | None]
+    ) -> list[Rename]:
+        """Return other names for the entries that have the new names of directories."""
+        rows = self._items.rows
+        to_do = [rename for rename in renames if rename.disk_path != rename.target]
+        arrived = PathMap({r.synced_path: r.target for r in renames if r.disk_path == r.target})
+        selected = PathFilter(self._context.root, self._rules)
+        needed = {
+            target
+            for path, target in self._items.deselected_targets.items()
+            if arrived.get(path) != target and selected.includes(target, is_folder=True)
+        }
+        obsolete = self._find_obsolete(to_do, moved) | (needed & rows.keys())
+        needed.update(r.target for r in to_do if is_folder(rows.get(r.synced_path)))
+        return on_disk.plan_making_room(self._context, to_do, sorted(needed), obsolete)
+
+    def _withhold_ignored(self, renames: list[Rename]) -> None:
+        """Withhold the new paths of ignored entries, whose rules may name only the old ones."""
+        deselected = self._items.deselected_targets
+        new_paths = PathMap({r.disk_path: r.target for r in renames})
+        to_do = [r for r in renames if r.disk_path != r.target and r.synced_path not in deselected]
+        exposed = set(map(new_paths.apply, self._find_ignored(to_do)))
+        self._withheld = unsent.withhold(self._context, exposed.difference(deselected.values()))
 
     def _find_obsolete(self, renames: list[Rename], moved: Mapping[str, str | None]) -> set[str]:
         """Return the deleted, unchanged directories whose names are needed to avoid a copy."""
