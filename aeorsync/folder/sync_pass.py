@@ -186,8 +186,10 @@ class SyncPass:
                 changes = await collector.run()
             if changes is None or not await self._may_have_moves(changes):
                 return collector, changes
+            from aeorsync.folder.moves.detection import remember_backups  # noqa: PLC0415
             from aeorsync.folder.stages.follow import follow_moves  # noqa: PLC0415  # slow to load
 
+            await blocking.run(remember_backups, context, changes.local.changes)
             result = await follow_moves(
                 pair, self._scan_scope, context, changes, collector.read_remote, attempted
             )

@@ -70,6 +70,22 @@ class TestBackups:
         assert visit() in {"by a", "by b"}
         assert c.all_contents == ["old/other"]
 
+    @pytest.mark.parametrize("is_edited", [False, True])
+    def test_a_backup_stays_one_when_its_file_follows_a_rename(self, a, b, c, is_edited):
+        create_and_sync(a, b, "plan")
+        visit = create_public_link(a, "plan")
+        deny(c, "plan")
+        b.move("plan", "final")
+        if is_edited:
+            b.write("final", "by b")
+        a.move("plan", "plan.old")
+        a.write("plan", "by a")
+        sync(b, a, c)
+        assert a.texts["plan.old"] == "plan"
+        assert ("by b" in a.all_contents) == is_edited
+        assert visit() == "by a"
+        assert c.all_contents == []
+
     def test_a_backup_may_have_any_name_if_the_new_content_was_written_first(self, a):
         a.create_files("plan")
         a.sync()

@@ -11,6 +11,7 @@ server. The synced path itself is the empty path. Older clients ignore both tabl
 row outdated, the server refuses the commit that relies on it. Blocking and thread-safe.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
@@ -21,6 +22,7 @@ IN_DOUBT: Final = -1
 """The reported identity of a path at which the server has refused the expected one."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _MOVE_RETENTION_DAYS: Final = 60
+_MAX_EARLIER_PATHS: Final = 32
 
 
 class Identities(NamedTuple):
@@ -134,3 +136,38 @@ class ItemRecords:
         """Return the remembered moves."""
         rows = self._file.select("SELECT target, source, created, arrived_as FROM moves")
         return [RememberedMove(*row) for row in rows]
+
+    def find_server_paths(self, paths: Iterable[str]) -> dict[str, str]:
+        """Return where the server still has the items whose moves to ``paths`` it lacks."""
+        by_target: defaultdict[str, list[RememberedMove]] = defaultdict(list)
+        for move in self.remembered_moves():
+            by_target[move.target].append(move)
+        displaced = self.displaced() if by_target else {}
+        repeated: dict[str, str] = {}
+        for path in filter(displaced.__contains__, paths):
+            earlier = _earlier_references(path, displaced[path][0], by_target)
+            on_server = self.at(source for source, _ in earlier)
+            for source, created in earlier:
+                if source != path and on_server.get(source, Identities()).reported == created:
+                    repeated[path] = source
+                    break
+        return repeated
+
+
+def _earlier_references(
+    path: str, created: int, by_target: Mapping[str, list[RememberedMove]]
+) -> list[tuple[str, int]]:
+    """Return the paths that an item may have had, each with its identity there, latest first."""
+    references = [(path, created)]
+    for later, identity in references:  # the list grows
+        own = by_target.get(later, ())
+        earlier = [(move.source, move.created) for move in own if move.arrived_as == identity]
+        # An entry that moves with its directory keeps its identity, or has a move of its own.
+        earlier = earlier or [
+            (move.source + later[len(directory) :], identity)
+            for directory in local.path_and_ancestors(local.parent(later))
+            for move in by_target.get(directory, ())
+        ]
+        if len(references) < _MAX_EARLIER_PATHS:
+            references += [reference for reference in earlier if reference not in references]
+    return references[1:]

@@ -4,6 +4,8 @@ from collections.abc import Collection, Iterator, Mapping
 from itertools import islice
 from typing import Final
 
+from msgspec.structs import replace
+
 from aeorsync.core.versions import Kind
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
@@ -11,7 +13,13 @@ from aeorsync.folder.disk.directory_ids import is_comparable, stored_directory_i
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
-from aeorsync.folder.scan.same_file import Match, birth_time_ns, find_file_moves, match_file
+from aeorsync.folder.scan.same_file import (
+    BACKED_UP,
+    Match,
+    birth_time_ns,
+    find_file_moves,
+    match_file,
+)
 
 _SAMPLE_SIZE: Final = 100
 
@@ -84,3 +92,15 @@ def find_likely_targets(
     """Return the new paths to which the denials of synced files must extend, by synced path."""
     moves = find_file_moves(context.root, changes)
     return {source: move.target for source, move in moves.items()}
+
+
+def remember_backups(context: PassContext, changes: Mapping[str, LocalChange]) -> None:
+    """Record which files were saved with a backup. Once they follow a move, nothing shows that."""
+    ledger = context.ledger
+    if not ledger.items.has_displaced():
+        return
+    moves = find_file_moves(context.root, changes)
+    saved = [path for path, move in moves.items() if move.match is Match.BACKUP]
+    for path, synced in ledger.synced_states(saved).items():
+        fingerprint = synced.fingerprint._replace(ctime_ns=BACKED_UP)
+        ledger.record_synced([(path, replace(synced, fingerprint=fingerprint))])

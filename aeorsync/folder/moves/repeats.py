@@ -10,7 +10,6 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.ledger.items import Identities, RememberedMove
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChange
@@ -18,7 +17,6 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.moves import detection
 
-_MAX_EARLIER_PATHS: Final = 32
 _UNSEEN_MESSAGE: Final = (
     "it was renamed from {source}, which this server has not yet received from its cluster; it is "
     "kept here, and will be checked again"
@@ -67,40 +65,4 @@ def find_moves_of_deleted(
 
 def find_repeated_moves(ledger: Ledger, plan: Plan) -> dict[str, str]:
     """Return the old path of each upload whose move the server lacks, by new path. Blocking."""
-    return find_server_paths(ledger, (upload.path for upload in plan.uploads))
-
-
-def find_server_paths(ledger: Ledger, paths: Iterable[str]) -> dict[str, str]:
-    """Return where the server still has the items whose moves to ``paths`` it lacks. Blocking."""
-    by_target: defaultdict[str, list[RememberedMove]] = defaultdict(list)
-    for move in ledger.items.remembered_moves():
-        by_target[move.target].append(move)
-    displaced = ledger.items.displaced() if by_target else {}
-    repeated: dict[str, str] = {}
-    for path in filter(displaced.__contains__, paths):
-        earlier = _earlier_references(path, displaced[path][0], by_target)
-        on_server = ledger.items.at(source for source, _ in earlier)
-        for source, created in earlier:
-            if source != path and on_server.get(source, Identities()).reported == created:
-                repeated[path] = source
-                break
-    return repeated
-
-
-def _earlier_references(
-    path: str, created: int, by_target: Mapping[str, list[RememberedMove]]
-) -> list[tuple[str, int]]:
-    """Return the paths that an item may have had, each with its identity there, latest first."""
-    references = [(path, created)]
-    for later, identity in references:  # the list grows
-        own = by_target.get(later, ())
-        earlier = [(move.source, move.created) for move in own if move.arrived_as == identity]
-        # An entry that moves with its directory keeps its identity, or has a move of its own.
-        earlier = earlier or [
-            (move.source + later[len(directory) :], identity)
-            for directory in local.path_and_ancestors(local.parent(later))
-            for move in by_target.get(directory, ())
-        ]
-        if len(references) < _MAX_EARLIER_PATHS:
-            references += [reference for reference in earlier if reference not in references]
-    return references[1:]
+    return ledger.items.find_server_paths(upload.path for upload in plan.uploads)

@@ -27,6 +27,8 @@ _MAX_WRITING_NS: Final = 60_000_000_000
 """Longest time for which a save writes its temporary file."""
 MAX_DUPLICATES: Final = 100
 """Maximum number of files with equal content that are searched for a renamed file."""
+BACKED_UP: Final = -1
+"""The ctime in the synced state of a file whose inode is known to be a backup now."""
 
 FileAtPath: TypeAlias = tuple[str, Fingerprint]
 
@@ -52,6 +54,8 @@ def match_file(root: SafeRoot, *, old: FileAtPath, new: FileAtPath) -> Match | N
     path, now = new
     if (before.kind, before.inode) != (now.kind, now.inode) or now.inode <= 0:
         return None
+    if before.ctime_ns == BACKED_UP:
+        return Match.BACKUP
     volume = root.volume
     # A file in a renamed directory even keeps its ctime, which no later file can have.
     if volume.has_unique_inodes or (volume.has_stable_inodes and before == now):

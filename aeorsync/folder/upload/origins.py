@@ -28,7 +28,6 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.model.steps import DeleteRemote, Plan, Upload
-from aeorsync.folder.moves import repeats
 from aeorsync.folder.scan import same_file
 from aeorsync.folder.scan.same_file import Match
 from aeorsync.wire.blobs import CommitOrigin, CommitReply
@@ -134,7 +133,7 @@ def _correct_for_lost_moves(
     """
     known = ledger.items.at(source.path for source in moved.values())
     doubtful = {path for path, both in known.items() if both.reported not in {None, both.created}}
-    on_server = repeats.find_server_paths(ledger, known) if ledger.items.has_displaced() else {}
+    on_server = ledger.items.find_server_paths(known) if ledger.items.has_displaced() else {}
     # What the server lacks of a replaced file does not apply to its successor.
     repeated = {
         path: source
@@ -200,7 +199,9 @@ def _was_renamed_earlier(
     successor = (upload.path, upload.fingerprint)
     for path, duplicate in ledger.find_by_content(before.content, same_file.MAX_DUPLICATES):
         moved = (path, duplicate.fingerprint)
-        if path != upload.path and same_file.is_same_file(root, old=old, new=moved):
+        if path != upload.path and (match := same_file.match_file(root, old=old, new=moved)):
+            if match is Match.BACKUP:
+                return False
             return not same_file.is_backup(root, moved=moved, successor=successor)
     return False
 
