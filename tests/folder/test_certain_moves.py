@@ -226,6 +226,17 @@ def test_a_directory_moves_into_one_that_was_swapped(a, b, parent):
     assert visit("city") == "maps/city"
 
 
+def test_a_directory_takes_the_name_of_one_that_was_moved_into_it(a, b):
+    create_and_sync(a, b, "site/page", "next/page")
+    visit_old = create_public_link(a, "site")
+    visit_new = create_public_link(a, "next")
+    a.move("site", "next/old")
+    a.move("next", "site")
+    sync(a, b)
+    assert a.texts == b.texts == {"site/page": "next/page", "site/old/page": "site/page"}
+    assert (visit_old("page"), visit_new("page")) == ("site/page", "next/page")
+
+
 @pytest.mark.parametrize(("error", "step"), [(LockedError, 2), (KilledError, 2), (KilledError, 3)])
 def test_an_interrupted_swap_leaves_no_third_name(a, b, monkeypatch, error, step):
     create_and_sync(a, b, "rome/list", "paris/list")

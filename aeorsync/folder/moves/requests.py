@@ -95,8 +95,12 @@ async def send_renames(
     sent = set[str]()
     renames = await blocking.run(lambda: list(_possible_renames(context, moved, attempted)))
     # A move into a renamed directory would take its new name, so it waits for the next round.
-    targets = {rename.target for rename in renames}
-    renames = [r for r in renames if targets.isdisjoint(local.ancestor_folders([r.target]))]
+    # It cannot wait if that directory needs its old name.
+    arriving = {rename.target: rename.source for rename in renames}
+    renames = [
+        r for r in renames if arriving.keys() & local.ancestor_folders([r.target]) <= {r.source}
+    ]
+    enclosed = [r for r in renames if r.after == r.source and r.source in arriving]
     waiting: defaultdict[str | None, list[_Rename]] = defaultdict(list)
     for rename in renames:
         waiting[rename.after].append(rename)
@@ -118,7 +122,7 @@ async def send_renames(
         if (aside, target) not in attempted and not await send(aside, created, target):
             await send(aside, created, source)
     await send_all_after(None)
-    for rename in _first_of_each_cycle(renames):
+    for rename in (*_first_of_each_cycle(renames), *enclosed):
         source, created, target, after = rename
         attempted.add((source, target))
         waiting[after].remove(rename)
@@ -126,7 +130,8 @@ async def send_renames(
         if await send(source, created, aside):
             sent.add(source)
             await send_all_after(source)
-            if target not in sent or not await send(aside, created, target):
+            awaited = arriving[source] if after == source else target
+            if awaited not in sent or not await send(aside, created, target):
                 sent.remove(source)
                 await send(aside, created, source)
     return sent
