@@ -157,6 +157,28 @@ class TestMoreReaders:
         assert b.texts == {"shared/v2/draft": "shared/offer/draft"}
         assert a.texts["own/margin"] == "secret"
 
+    @pytest.fixture
+    def withheld_edit(self, a, b):
+        create_and_sync(a, b, "own/d/f", "public/readme")
+        create_public_link(a, "public")
+        b.write("own/d/f", "by b")
+        move_on_server(a, "own/d", "public/d")
+        b.sync()
+
+    @pytest.mark.usefixtures("withheld_edit")
+    def test_taking_an_edit_out_leaves_the_shared_version(self, a, b):
+        b.move("own/d/f", "mine")
+        sync(b, a)
+        assert a.texts == b.texts
+        assert (a.texts["public/d/f"], a.texts["mine"]) == ("own/d/f", "by b")
+
+    @pytest.mark.usefixtures("withheld_edit")
+    def test_other_directories_keep_syncing_or_say_that_they_wait(self, a, b):
+        move_on_server(a, "public", "web")
+        move_on_server(a, "own", "private")
+        assert [problem.path for problem in b.sync().problems] == ["own", "own/d"]
+        assert b.texts == {"own/d/f": "by b", "web/readme": "public/readme"}
+
     def test_work_follows_renames_of_a_share_and_inside_it(self, a, b):
         create_and_sync(a, b, "public/d/f")
         visit = create_public_link(a, "public")
@@ -221,6 +243,16 @@ class TestOpenFiles:
         sync(a, b)
         assert b.all_contents == ["by a", "by b", "new", "successor"]
         assert {name for name in b.texts if name.startswith("d/")} == {"d/doc"}
+
+    def test_a_crashed_database_is_not_separated_from_its_log(self, a, b):
+        create_and_sync(a, b, "db", "db-wal")
+        move_on_server(b, "db", "renamed")
+        with (a.path / "db").open("r+b"):
+            a.sync()
+        assert paths_and_reasons(a.sync().problems) == [("db", ProblemReason.CHANGING)]
+        a.delete("db-wal")
+        sync(a)
+        assert a.texts == {"renamed": "db"}
 
     async def test_a_database_keeps_working_and_moves_when_it_is_closed(self, a):
         a.create_files("d/readme")
@@ -307,3 +339,58 @@ class TestDeselection:
         assert {problem.why for problem in b.sync().problems} == {ProblemReason.WITHHELD}
         assert (visit("1"), visit("2")) == ("films/1", None)
         assert b.texts["films/1"] == "next customer"
+
+    def test_a_denied_directory_stays_denied_when_it_has_to_make_room(self, a, b, c):
+        deny(c, "work")
+        move_on_server(a, "work", "hr")
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        b.write("hr/new", "secret")
+        for path, to in (("hr", "aside"), ("films", "hr"), ("aside", "films")):
+            move_on_server(a, path, to)
+        sync(b, a, c)
+        assert "secret" in a.all_contents
+        assert "secret" not in c.all_contents
+
+
+def test_an_offline_rename_applies_after_someone_has_undone_another(a, b):
+    create_and_sync(a, b, "d/f", "d/g")
+    b.move("d", "mine")
+    b.write("mine/f", "by b")
+    move_on_server(a, "d", "e")
+    move_on_server(a, "e", "d")
+    sync(b, a)
+    assert a.texts == b.texts == {"mine/f": "by b", "mine/g": "d/g"}
+
+
+def test_an_offline_swap_makes_no_copies_if_one_directory_was_moved_into_the_other(a, b):
+    create_and_sync(a, b, "x/f", "y/g")
+    for path, to in (("x", "t"), ("y", "x"), ("t", "y")):
+        b.move(path, to)
+    move_on_server(a, "y", "x/inner")
+    sync(b, a)
+    assert a.texts == b.texts == {"y/f": "x/f", "y/inner/g": "y/g"}
+
+
+def test_an_edit_follows_a_directory_into_its_former_subdirectory(a, b):
+    create_and_sync(a, b, "outer/f", "outer/inner/g")
+    b.write("outer/f", "by b")
+    move_on_server(a, "outer/inner", "top")
+    move_on_server(a, "outer", "top/below")
+    sync(b, a)
+    assert a.texts == b.texts == {"top/below/f": "by b", "top/g": "outer/inner/g"}
+
+
+def test_an_offline_archiving_survives_renames_of_its_parent_and_of_the_synced_path(a, b):
+    create_and_sync(a, b, "a/b/f", "a/g")
+    b.move("a/b", "a/old")
+    b.write("a/b/f", "successor")
+    a.move("a", "d")
+    a.write("a/g", "new g")
+    a.sync()
+    a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{a.remote}-moved"})
+    a.move("d", "e")
+    a.write("d/g", "newer g")
+    sync(a, b, a)
+    expected = {"e/old/f": "a/b/f", "e/b/f": "successor", "e/g": "a/g"}
+    assert a.texts == b.texts == expected | {"a/g": "new g", "d/g": "newer g"}

@@ -349,6 +349,19 @@ class PathChoice(msgspec.Struct, frozen=True):
     chosen: str | None = None
 
 
+class ExposingMove(msgspec.Struct, frozen=True):
+    """A move that waits for the user's release.
+
+    Attributes:
+        target: The item's path on the server.
+        unsent: The synced paths of its new and edited files, by their paths on the disk.
+    """
+
+    target: str
+    unsent: dict[str, str]
+    is_released: bool = False
+
+
 _RELEASE_CODEC: Final[TextCodec[Release]] = TextCodec(
     attrgetter("value"), lambda text: Release.RELEASED if text == "released" else Release.WAITING
 )
@@ -466,8 +479,8 @@ class Journal:
         """Paths that used to be ignored, with the id of the directory they are in (likewise)."""
         self.left_behind = PathRecords(texts, "left-behind", FLAG_CODEC)
         """The `withheld` paths whose directory was replaced by a shared one (`moves.unsent`)."""
-        self.exposing_moves = PathRecords(texts, "exposing", json_codec(tuple[str, Release]))
-        """Items whose unsent work would get more readers, with their targets (`moves.waiting`)."""
+        self.exposing_moves = PathRecords(texts, "exposing", json_codec(ExposingMove))
+        """Items whose unsent work would get more readers (`moves.waiting`)."""
         self.moves_in_use = PathRecords(texts, "in-use", TEXT_CODEC)
         """Items whose rename has waited for a program, each with its file (`plan.open_files`)."""
         self.deselected = PathRecords(texts, "deselected", TEXT_CODEC)

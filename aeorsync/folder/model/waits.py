@@ -89,6 +89,7 @@ RENAME_FAILED: Final = WaitReason(
 # Moves on the server. Nothing at or below the paths that they cover is planned.
 MOVE_IN_USE: Final = WaitReason(Step.CHANGE, Until.RETRY, ProblemReason.CHANGING)
 MOVE_JUST_USED: Final = WaitReason(Step.CHANGE, Until.TIME, ProblemReason.CHANGING)
+MOVE_DEPENDS: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.CHANGING)
 MOVE_EXPOSES: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.WITHHELD)
 
 # Deletions beyond the limit

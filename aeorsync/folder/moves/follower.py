@@ -16,8 +16,6 @@ moved directory, it gets a number, so that the two are not mixed. Some renames w
 from collections.abc import Collection, Mapping
 from typing import Final
 
-from msgspec.structs import replace
-
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import ParentDirectoryCache
@@ -27,7 +25,7 @@ from aeorsync.folder.model.events import Moved, Noted, Side
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.model.waits import Wait, subtree_test
-from aeorsync.folder.moves import detection, on_disk, selection, unsent, waiting
+from aeorsync.folder.moves import detection, on_disk, selection, stranded, unsent, waiting
 from aeorsync.folder.moves.displaced import DisplacedItems
 from aeorsync.folder.moves.on_disk import Rename
 from aeorsync.folder.moves.records import PathMap, move_records
@@ -76,7 +74,11 @@ class Follower:
         """
         renames = await blocking.run(self._plan_renames, moved) if self._may_move else []
         renames = await self._postpone(renames, moved)
-        renames = await blocking.run(self._rename_on_disk, renames, moved)
+        if self._may_rename and self._may_move:
+            aside = await blocking.run(self._plan_making_room, renames, moved)
+            await stranded.announce_set_aside(self._pair, self._context, self._items, aside)
+            renames += await blocking.run(self._rename_on_disk, renames, aside)
+        renames = _completed(renames)
         moves = {rename.synced_path: rename.target for rename in renames}
         deselected = await blocking.run(self._prepare_deselections, PathMap(moves))
         moves |= deselected
@@ -119,9 +121,7 @@ class Follower:
         moves += (
             (path, self._items.targets.get(path, path)) for path in self._items.identities if path
         )
-        moves += ((rename.disk_path, rename.target) for rename in renames)
-        paths = waiting.with_dependent_paths((p for wait in waits for p in wait.paths), moves)
-        self.waits = [replace(waits[0], covers=paths), *waits[1:]]
+        self.waits = waiting.add_dependent_moves(waits, renames, moves)
         is_waiting = subtree_test(self.waits)
         self._items.leave_out(is_waiting)
         return [rename for rename in renames if not is_waiting(rename.synced_path)]
@@ -156,25 +156,19 @@ class Follower:
         stats.downloaded += len(files) - remote
         stats.deleted_local += len(files) - remote
 
-    def _rename_on_disk(
-        self, renames: list[Rename], moved: Mapping[str, str | None]
-    ) -> list[Rename]:
-        """Rename what can be renamed, and return the entries that have the server's names."""
-        to_do = [rename for rename in renames if rename.disk_path != rename.target]
-        if (to_do or self._items.deselected_targets) and self._may_rename and self._may_move:
-            aside = self._plan_making_room(renames, moved)
-            self._withhold_ignored([*renames, *aside])
-            on_disk.rename_all(self._context, [*renames, *aside])
-            for rename in aside:
-                if rename.synced_path in self._items.rows:
-                    renames.append(rename)
-                elif rename.disk_path == rename.target:
-                    self._set_aside.add(rename.target)
-                    text = local.printable(_SET_ASIDE_MESSAGE.format(rename.target))
-                    self._context.report(Noted(rename.synced_path, text))
-        done = [rename for rename in renames if rename.disk_path == rename.target]
-        paths = PathMap({r.synced_path: r.target for r in done if r.synced_path != r.target})
-        return [rename for rename in done if paths.get(rename.synced_path) is not None]
+    def _rename_on_disk(self, renames: list[Rename], aside: list[Rename]) -> list[Rename]:
+        """Rename what can be renamed. Return the entries set ``aside`` that have records."""
+        self._withhold_ignored([*renames, *aside])
+        on_disk.rename_all(self._context, [*renames, *aside])
+        synced = []
+        for rename in aside:
+            if rename.synced_path in self._items.rows:
+                synced.append(rename)
+            elif rename.disk_path == rename.target:
+                self._set_aside.add(rename.target)
+                text = local.printable(_SET_ASIDE_MESSAGE.format(rename.target))
+                self._context.report(Noted(rename.synced_path, text))
+        return synced
 
     def _plan_making_room(
         self, renames: list[Rename], moved: Mapping[str, str | None]
@@ -326,3 +320,10 @@ class Follower:
         return [
             path for top in outermost for path in unsent.find_ignored(self._context, selected, top)
         ]
+
+
+def _completed(renames: list[Rename]) -> list[Rename]:
+    """Return the entries that have their new names, or have stayed in a directory that has."""
+    done = [rename for rename in renames if rename.disk_path == rename.target]
+    paths = PathMap({r.synced_path: r.target for r in done if r.synced_path != r.target})
+    return [rename for rename in done if paths.get(rename.synced_path) is not None]

@@ -72,7 +72,9 @@ def rename_all(context: PassContext, renames: list[Rename]) -> None:
             elif rename in next_in_line:
                 ready.append(next_in_line[rename])
         if not ready:
-            blocker = blockers[0] if blockers else waiting[0]
+            # Without a blocker, a directory is to move into one that it contains.
+            deepest = max(waiting, key=lambda rename: rename.disk_path.count("/"))
+            blocker = blockers[0] if blockers else deepest
             parked.append((blocker, blocker.disk_path))
             aside = blocker.disk_path.partition("/")[0] + _PARKING_SUFFIX * len(parked)
             if len(parked) > len(renames) or not _rename(context, blocker, aside, renames):

@@ -12,8 +12,9 @@ from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import is_folder
-from aeorsync.folder.moves import detection, selection, unsent
+from aeorsync.folder.moves import detection, requests, selection, unsent
 from aeorsync.folder.moves.displaced import DisplacedItems
+from aeorsync.folder.moves.on_disk import Rename
 from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.pair import SyncPair
 from aeorsync.runtime import blocking
@@ -33,6 +34,46 @@ async def give_up(
         with suppress(NotFoundError):  # an older node has responded
             await context.server.announce_copies(copies)
     return await blocking.run(_forget_identities, context, items, changes, moved)
+
+
+async def announce_set_aside(
+    pair: SyncPair, context: PassContext, items: DisplacedItems, aside: list[Rename]
+) -> None:
+    """Extend the denials of directories that make room to the names that they get here."""
+    if aside and pair.may_upload:
+        absolute = context.scope.absolute
+        new_paths = PathMap({rename.synced_path: rename.target for rename in aside})
+        copies = [
+            ItemCopy(absolute(path), created, absolute(new))
+            for path, (created, _) in items.identities.items()
+            if (new := new_paths.get(path))
+        ]
+        with suppress(NotFoundError):  # an older node has responded
+            await context.server.announce_copies(copies)
+
+
+async def send_crossed_rename(
+    context: PassContext,
+    items: DisplacedItems,
+    moved: Mapping[str, str | None],
+    attempted: set[tuple[str, str]],
+) -> set[str]:
+    """Send a rename to a name that both sides have vacated, and return its paths if it was made.
+
+    The item that had that name may be unable to follow the server before.
+    """
+    for source, target in moved.items():
+        if target is None or target not in items.targets or not moved.get(target):
+            continue
+        above = local.ancestor_folders([source, target])
+        is_in_place = items.identities.keys().isdisjoint({"", source, *above})
+        if is_in_place and above.isdisjoint(moved) and (source, target) not in attempted:
+            attempted.add((source, target))
+            known = await blocking.run(context.ledger.items.at, [source])
+            created = known.get(source, Identities()).created
+            if created and await requests.send_rename(context, source, created, target):
+                return {source, target}
+    return set()
 
 
 def _find_copies(
@@ -92,4 +133,5 @@ def _forget_identities(
         ledger.items.adopt(adopted)
         ledger.items.disown(disowned)
         selection.forget_unused_paths(context)
-    return withheld
+    # The user's rename of an item that is back at its path can be sent now.
+    return withheld | (here.keys() & moved.keys())

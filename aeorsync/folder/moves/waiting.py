@@ -9,13 +9,15 @@ Meanwhile nothing is planned at its old or its new path, except that `moves.save
 saves of an item in use.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from itertools import filterfalse
 from typing import Final
 
 from aeorsync.errors import NotFoundError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.ledger.journal import Release
+from aeorsync.folder.ledger.journal import ExposingMove
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.remote import RemoteScope, is_folder
@@ -27,10 +29,12 @@ from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.runtime import blocking, command_lines
 
+_MAX_NAMED_FILES: Final = 3
+_DEPENDS_MESSAGE: Final = "it was moved on the server, and is not synced while {} waits"
 _EXPOSES_MESSAGE: Final = (
-    "it was moved to {target} on the server, where more people can read it. Your changes to {file}"
-    " were not sent, and it is not synced until you decide. To keep them from these people, copy"
-    " them elsewhere and remove them here. To send them: {command}"
+    "{name} was moved to {target} on the server, where more people can read it, so it is not"
+    " synced until you decide. Not sent: {files}. To keep these changes to yourself, move the"
+    " files elsewhere; the server keeps its versions. To send them: {command}"
 )
 
 
@@ -68,22 +72,47 @@ async def find_waits(
     return exposing + in_use
 
 
-def with_dependent_paths(paths: Iterable[str], moves: Iterable[tuple[str, str]]) -> set[str]:
-    """Add both paths of each move into, out of or around a path that waits."""
-    waiting = set(paths)
-    remaining = set(moves)
+def add_dependent_moves(
+    own_waits: list[Wait], renames: list[Rename], moves: Iterable[tuple[str, str]]
+) -> list[Wait]:
+    """Extend some waits to each move into, out of or around their paths."""
+    on_disk = {path for wait in own_waits for path in wait.paths}
+    covered = set(on_disk)
+    remaining = {*moves, *((rename.disk_path, rename.target) for rename in renames)}
     while True:
-        above = local.ancestor_folders(waiting)
+        above = local.ancestor_folders(on_disk)
         dependent = {
             move
             for move in remaining
             for path in move
-            if path in above or not waiting.isdisjoint(local.path_and_ancestors(path))
+            if path in above or not covered.isdisjoint(local.path_and_ancestors(path))
         }
         if not dependent:
-            return waiting
-        waiting.update(*dependent)
+            break
+        on_disk.update(source for source, _ in dependent)
+        covered.update(*dependent)
         remaining -= dependent
+    first = own_waits[0]
+    text = local.printable(_DEPENDS_MESSAGE.format(first.path)) if first.message else ""
+    others = filterfalse(waits.subtree_test(own_waits), on_disk & {r.disk_path for r in renames})
+    reported = [Wait(waits.MOVE_DEPENDS, path, text) for path in sorted(others)]
+    return [*own_waits, *reported, Wait(waits.MOVE_DEPENDS, covers=covered)]
+
+
+def forget_withdrawn_work(context: PassContext) -> bool:
+    """Keep the removal of a withheld edit from deleting the server's version. Blocking.
+
+    Return whether any synced state was dropped.
+    """
+    ledger = context.ledger
+    withdrawn = ledger.synced_states(
+        synced_path
+        for move in ledger.journal.exposing_moves.all().values()
+        for path, synced_path in move.unsent.items()
+        if not move.is_released and not context.root.exists(path)
+    )
+    ledger.forget(withdrawn)
+    return bool(withdrawn)
 
 
 async def _find_exposing(
@@ -93,7 +122,7 @@ async def _find_exposing(
     former_scope: RemoteScope | None,
 ) -> list[Wait]:
     absolute = context.scope.absolute
-    unsent = await blocking.run(lambda: dict(_find_unsent_work(context, renames, changes)))
+    unsent = await blocking.run(_find_unsent_work, context, renames, changes)
     server_paths = PathMap({rename.disk_path: rename.target for rename in renames})
     sources: dict[str, str] = {}
     disk_paths: dict[str, str] = {}
@@ -116,8 +145,9 @@ async def _find_exposing(
 
 def _find_unsent_work(
     context: PassContext, renames: list[Rename], changes: Mapping[str, LocalChange]
-) -> Iterator[tuple[str, str]]:
-    """Yield the paths on the disk that are or contain a new or edited file, with that file."""
+) -> Mapping[str, dict[str, str]]:
+    """Return the `ExposingMove.unsent` files at or below each path on the disk that has any."""
+    unsent = defaultdict[str, dict[str, str]](dict)
     synced_paths = PathMap({rename.disk_path: rename.synced_path for rename in renames})
     states = context.ledger.synced_states(map(synced_paths.apply, changes))
     is_withheld = withheld_predicate(context.ledger)
@@ -133,11 +163,12 @@ def _find_unsent_work(
             is_unsent = not change.fingerprint.equals_ignoring_ctime(synced.fingerprint)
         if is_unsent:
             for above in ("", *local.path_and_ancestors(path)):
-                yield above, path
+                unsent[above][path] = synced_paths.apply(path)
+    return unsent
 
 
 def _record_exposing(
-    context: PassContext, targets: Mapping[str, str], unsent: Mapping[str, str]
+    context: PassContext, targets: Mapping[str, str], unsent: Mapping[str, dict[str, str]]
 ) -> list[Wait]:
     """Store the exposing moves for ``sync release``, and return those that are not released."""
     records = context.ledger.journal.exposing_moves
@@ -146,9 +177,22 @@ def _record_exposing(
         context.ledger.detect_external_writes()
         records.remove(records.all().keys() - targets.keys())
         for path, target in targets.items():
-            if records.get(path) != (target, Release.RELEASED):
-                records.update({path: (target, Release.WAITING)})
-                command = command_lines.release_withheld_command(context.root.path, path)
-                text = _EXPOSES_MESSAGE.format(target=target, file=unsent[path], command=command)
-                unreleased.append(Wait(waits.MOVE_EXPOSES, path, local.printable(text)))
+            known = records.get(path)
+            if known is None or known.target != target or not known.is_released:
+                move = ExposingMove(target, unsent[path])
+                records.update({path: move})
+                unreleased.append(Wait(waits.MOVE_EXPOSES, path, _describe(context, path, move)))
     return unreleased
+
+
+def _describe(context: PassContext, path: str, move: ExposingMove) -> str:
+    files = ", ".join(sorted(move.unsent, key=len)[:_MAX_NAMED_FILES])
+    if len(move.unsent) > _MAX_NAMED_FILES:
+        files += f" and {len(move.unsent) - _MAX_NAMED_FILES} more"
+    text = _EXPOSES_MESSAGE.format(
+        name="it" if path else "the synced folder",
+        target=move.target,
+        files=files,
+        command=command_lines.release_withheld_command(context.root.path, path),
+    )
+    return local.printable(text)

@@ -39,7 +39,7 @@ _MAX_SAVE_NS: Final = 30 * 1_000_000_000
 _MAX_SILENT_WAIT_S: Final = 10.0
 _MOVE_MESSAGE: Final = (
     "it was moved to {target} on the server, and will be moved here when {condition}. Until"
-    " then, only saves of its existing files are synced"
+    " then, only saves of files that nobody else has edited are synced"
 )
 
 
@@ -115,6 +115,8 @@ def _find_use(context: PassContext, path: str) -> tuple[str | None, float]:
     now_ns = context.began_ns
     written_ns = 0
     last_used = context.ledger.journal.moves_in_use.get(path)
+    if last_used == path and context.root.file_size(f"{path}-wal"):
+        return path, 0.0  # SQLite was killed, and finds its last changes only under this name
     with ParentDirectoryCache(context.root) as parents:
         for file, ctime_ns in _list_files(context.root, path, last_used):
             if is_in_use(parents, file, now_ns):

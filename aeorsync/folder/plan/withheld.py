@@ -22,9 +22,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from typing import Final, TypeAlias
 
+from msgspec.structs import replace
+
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
-from aeorsync.folder.ledger.journal import Release
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChange
@@ -266,9 +267,9 @@ def release_withheld(ledger: Ledger, path: str) -> list[str]:
         paths = [one for one in ledger.journal.withheld.all() if local.is_inside(one, path)]
         ledger.journal.withheld.remove(paths)
         ledger.journal.left_behind.remove(paths)
-        for moved, (target, _) in ledger.journal.exposing_moves.all().items():
+        for moved, move in ledger.journal.exposing_moves.all().items():
             if local.is_inside(moved, path):
-                ledger.journal.exposing_moves.update({moved: (target, Release.RELEASED)})
+                ledger.journal.exposing_moves.update({moved: replace(move, is_released=True)})
                 paths.append(moved)
         if paths:
             ledger.journal.needs_rescan = True

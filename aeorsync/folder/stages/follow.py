@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local
-from aeorsync.folder.moves import detection, requests, stranded, synced_path
+from aeorsync.folder.moves import detection, requests, stranded, synced_path, waiting
 from aeorsync.folder.moves.displaced import DisplacedItems
 from aeorsync.folder.moves.follower import Follower
 from aeorsync.folder.pair import ScanScope, SyncPair
@@ -37,16 +37,19 @@ async def follow_moves(
     `requests.send_renames`.
     """
     options, local_changes = pair.options, changes.local.changes
+    again = replace(scan_scope, remote=True, all_pending=True, announced=())
+    if await blocking.run(waiting.forget_withdrawn_work, context):
+        return again
     moved = await blocking.run(detection.find_moved_directories, context, local_changes)
     may_send = pair.may_upload and options.delete_remote and not options.dry_run
+    may_send = may_send and options.restore is None
     sent, count = set[str](), len(attempted)
-    if may_send and options.restore is None:
+    if may_send:
         files = await blocking.run(requests.find_outdated_renames, context, local_changes)
         if moved or files:
             sent = await requests.send_renames(context, {**moved, **files}, attempted)
     if len(attempted) > count:  # a refusal may be due to a move on the server
         await read_remote()
-    again = replace(scan_scope, remote=True, all_pending=True, announced=())
     items = DisplacedItems(context, options.exclude, local_changes)
     if not await items.locate():
         await blocking.run(pair.ledger.journal.exposing_moves.clear)
@@ -64,6 +67,8 @@ async def follow_moves(
             return replace(again, paths=None if needs_all else scanned | wanted)
     follower = Follower(pair, context, items, changes.rules, local_changes)
     changed = await follower.follow(moved, sent)
+    if not changed and may_send:
+        changed = await stranded.send_crossed_rename(context, items, moved, attempted)
     if not changed:
         changed = await stranded.give_up(pair, context, items, local_changes, moved)
     if not changed and len(attempted) == count:
