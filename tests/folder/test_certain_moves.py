@@ -353,6 +353,24 @@ class TestRestoredNode:
         with NodeProcess(tmp_path / "node") as process:
             yield process
 
+    def test_a_denial_covers_a_lost_backup_of_its_file(self, node, a, b, c):
+        create_and_sync(a, b, "pay", "menu")
+        deny(c, "pay")
+        backup = node.data.with_name("backup")
+        node.stop()
+        shutil.copytree(node.data, backup)
+        node.start()
+        a.move("pay", "pay.old")
+        a.write("pay", "raised")
+        sync(a, b)
+        node.stop()
+        shutil.rmtree(node.data)
+        backup.rename(node.data)
+        node.start()
+        sync(b, a, c)
+        assert a.read("pay.old") == "pay"
+        assert c.names == ["menu"]
+
     @pytest.mark.parametrize("other", ["menu", "pay"])
     @pytest.mark.parametrize("inner", ["", "/list"])
     def test_a_link_does_not_serve_what_was_swapped_with_its_item(self, node, a, b, inner, other):

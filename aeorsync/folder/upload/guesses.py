@@ -15,7 +15,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import DeniedError, DiskFullError, InvalidFieldError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
-from aeorsync.folder.model import local
+from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.scan.same_file import find_file_moves
@@ -30,9 +30,16 @@ async def announce_likely_moves(
     context: PassContext, changes: Mapping[str, LocalChange], plan: Plan
 ) -> None:
     """Tell the server of the guesses, before any of their content arrives."""
+    may_have_moves = len(changes) > 1 and any(change.synced for change in changes.values())
+    repeated: defaultdict[bytes, list[str]] = defaultdict(list)
+    for upload in plan.uploads:
+        if upload.synced and upload.fingerprint.size and upload.path not in changes:
+            repeated[upload.synced.content].append(upload.path)
 
     def find_copies() -> list[ItemCopy]:
-        pairs = list(_guess_moves(context, changes, plan))
+        pairs = list(_guess_lost_copies(context, repeated)) if repeated else []
+        if may_have_moves:
+            pairs += _guess_moves(context, changes, plan)
         if not (pairs and context.ledger.journal.knows_items):
             return []
         known = context.ledger.items.at(source for source, _ in pairs)
@@ -43,10 +50,21 @@ async def announce_likely_moves(
             copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
         return copies
 
-    if len(changes) > 1 and any(change.synced for change in changes.values()):
+    if may_have_moves or repeated:
         # An older node knows no guesses. One that takes no writes refuses the uploads too.
         with suppress(DeniedError, DiskFullError, InvalidFieldError, NotFoundError):
             await context.server.announce_copies(await blocking.run(find_copies))
+
+
+def _guess_lost_copies(
+    context: PassContext, repeated: Mapping[bytes, list[str]]
+) -> Iterator[tuple[str, str]]:
+    """Yield where a restored server has the contents of the files that it has lost, with those."""
+    for source, change in context.ledger.pending():
+        state = remote.decode(change)
+        targets = repeated.get(state.content, []) if state else []
+        if len(targets) <= _MAX_CANDIDATES:
+            yield from ((source, target) for target in targets if target != source)
 
 
 def _guess_moves(
