@@ -471,7 +471,12 @@ class _Run:
             changes, problems = outcome.changes, {p.path: p.why for p in outcome.failures}
             self._log(f"{who} syncs: {changes} changes {problems or ''}")
             expected = {ProblemReason.WITHHELD, *[ProblemReason.UNHEARD] * self.is_partitioned}
-            reasons = {p.why for p in outcome.failures if "not reached this node" not in p.message}
+            harmless = ["not reached this node"]
+            if ProblemReason.WITHHELD in problems.values():
+                harmless.append("is not synced while")  # it depends on the withheld move
+            reasons = {
+                p.why for p in outcome.failures if not any(text in p.message for text in harmless)
+            }
             if who != "cy" and reasons - expected:
                 raise InvariantError("convergence", "a problem", f"{who}: {outcome.failures}")
             self._check_sent(who, drafts)
