@@ -181,9 +181,9 @@ def _find_exposing(node: Node, caller: Caller, moves: Mapping[str, str]) -> Expo
 
 def _locate_all(node: Node, caller: Caller, wanted: Mapping[str, int]) -> LocateReply:
     located = dict[str, ItemLocation]()
-    shared_with_others = cache(partial(_shared_with_others, node, caller))
     access = caller.access
     with node.repository.view() as view:
+        shared_with_others = cache(partial(_shared_with_others, node, caller, view))
         for text, created in wanted.items():
             old_path = paths.parse(text)
             location = _locate(view, access, Reference(old_path, created))
@@ -240,10 +240,11 @@ def _keys_of_others(node: Node, caller: Caller) -> list[KeyRecord]:
     return [key for key in keys if (key.device or key.key_id) not in own]
 
 
-def _shared_with_others(node: Node, caller: Caller) -> set[TreePath]:
-    """Return the shared paths that the caller may see."""
+def _shared_with_others(node: Node, caller: Caller, view: View) -> set[TreePath]:
+    """Return the shared paths that the caller may see, without those of deleted items."""
     users = [node.accounts.bindings.current(user) for user in node.accounts.users.all()]
     shared = set[TreePath]().union(
         *map(shared_paths, _keys_of_others(node, caller)), *map(shared_paths, users)
     )
-    return {path for path in shared if _may_see(caller.access, path)}
+    deleted = {path for path in shared if view.entry(to_key(path)) and not view.live_entry(path)}
+    return {path for path in shared - deleted if _may_see(caller.access, path)}

@@ -394,3 +394,14 @@ def test_an_offline_archiving_survives_renames_of_its_parent_and_of_the_synced_p
     sync(a, b, a)
     expected = {"e/old/f": "a/b/f", "e/b/f": "successor", "e/g": "a/g"}
     assert a.texts == b.texts == expected | {"a/g": "new g", "d/g": "newer g"}
+
+
+def test_a_denied_directory_stays_denied_if_it_is_archived_under_a_name_just_taken(a, b, c):
+    create_and_sync(a, b, "hr/salaries")
+    deny(c, "hr")
+    a.create_files("2025/photo")
+    a.sync()
+    b.move("hr", "2025")
+    b.write("hr/new", "new")
+    sync(b, c)
+    assert "hr/salaries" not in c.all_contents

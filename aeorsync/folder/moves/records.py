@@ -6,7 +6,7 @@ A version belongs to its path, so each file needs the version that it has at the
     ------------------------------     -----------------
     the same content                   gets that version
     other content, or nothing          has no version, so the plan applies the remote change
-    the same, but the server has       is dropped, so the file is uploaded as a new one
+    the same, but the server has       has no content or is dropped, so the file is uploaded
       never seen the old version
 
 All records move in one transaction. After a crash before it, the next pass finds the entries at
@@ -162,6 +162,7 @@ class _RecordMover:
         known = ledger.items.at({*rows, *targets.values()})
         vacated = rows.keys() - targets.values()
         gone = [path for path in vacated if not self._pending.get(path)]
+        lost = {path for path in unseen - hidden if self._pending.get(targets[path])}
         with_hidden = local.ancestor_folders(hidden)
         conflicted = ledger.conflicted_paths()
         states: dict[str, SyncedState] = {}
@@ -179,6 +180,9 @@ class _RecordMover:
                     states[target] = row
                 if is_on_server or path in with_hidden:
                     continue
+            elif path in lost and not row.fingerprint.is_online:
+                # As a new file, it could pass for an old version that the server has replaced.
+                states[target] = SyncedState(row.fingerprint._replace(ctime_ns=0), is_racy=True)
             elif path in unseen or row.fingerprint.is_online:
                 continue
             else:

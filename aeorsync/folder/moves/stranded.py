@@ -6,7 +6,7 @@ Their unsent work stays covered by their denials, and is withheld from a shared 
 from collections.abc import Mapping
 from contextlib import suppress
 
-from aeorsync.errors import NotFoundError
+from aeorsync.errors import InvalidFieldError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.model import local
@@ -50,6 +50,23 @@ async def announce_set_aside(
         ]
         with suppress(NotFoundError):  # an older node has responded
             await context.server.announce_copies(copies)
+
+
+async def announce_merges(context: PassContext, moved: Mapping[str, str | None]) -> None:
+    """Extend the denials of renamed directories whose new names are taken on the server."""
+    renames = {
+        source: target for source, target in moved.items() if target and target not in moved
+    }
+    known = await blocking.run(context.ledger.items.at, {*renames, *renames.values()})
+    absolute = context.scope.absolute
+    copies = []
+    for source, target in renames.items():
+        created, reported = known.get(source, Identities())
+        is_taken = known.get(target, Identities()).reported is not None
+        if is_taken and created is not None and created == reported:
+            copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
+    with suppress(InvalidFieldError, NotFoundError):  # an older node has responded
+        await context.server.announce_copies(copies)
 
 
 async def send_crossed_rename(

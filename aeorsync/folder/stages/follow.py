@@ -9,7 +9,7 @@ The changes are then out of date. The pass collects them again and repeats this 
 nothing moves. Private folders and older servers have no identities, and skip the stage.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 
 from msgspec.structs import replace
 
@@ -45,11 +45,7 @@ async def follow_moves(
     may_send = may_send and options.restore is None
     sent, count = set[str](), len(attempted)
     if may_send:
-        files = await blocking.run(requests.find_outdated_renames, context, local_changes)
-        if moved or files:
-            sent = await requests.send_renames(context, {**moved, **files}, attempted)
-    if len(attempted) > count:  # a refusal may be due to a move on the server
-        await read_remote()
+        sent = await _send_renames(context, changes, moved, read_remote, attempted)
     items = DisplacedItems(context, options.exclude, local_changes)
     if not await items.locate():
         await blocking.run(pair.ledger.journal.exposing_moves.clear)
@@ -74,3 +70,23 @@ async def follow_moves(
     if not changed and len(attempted) == count:
         return replace(changes, waits=tuple(follower.waits))
     return replace(again, paths=None if scanned is None or "" in changed else scanned | changed)
+
+
+async def _send_renames(
+    context: PassContext,
+    changes: Changes,
+    moved: Mapping[str, str | None],
+    read_remote: Callable[[], Awaitable[object]],
+    attempted: set[tuple[str, str]],
+) -> set[str]:
+    """Send the user's renames, and return the old paths of those that were made."""
+    files = await blocking.run(requests.find_outdated_renames, context, changes.local.changes)
+    if not (moved or files):
+        return set()
+    count = len(attempted)
+    sent = await requests.send_renames(context, {**moved, **files}, attempted)
+    if len(attempted) > count:  # a refusal may be due to a move on the server
+        await read_remote()
+    else:
+        await stranded.announce_merges(context, moved)
+    return sent
