@@ -2,6 +2,7 @@
 
 import shutil
 import stat
+import time
 from collections.abc import Iterator
 from unittest.mock import patch
 
@@ -423,6 +424,27 @@ class TestRestoredNode:
         assert a.texts == b.texts == expected
         assert (folder("7"), folder("salaries"), file()) == ("out/7", None, "offer")
         assert "pay" not in c.all_contents
+
+    def test_a_lost_restore_that_undid_a_rename_keeps_its_content(self, node, a, b):
+        create_and_sync(a, b, "d/f")
+        moment = time.time_ns() // 1_000_000
+        a.move("d", "e")
+        a.sync()
+        a.write("e/f", "damaged")
+        a.sync()
+        backup = node.data.with_name("backup")
+        node.stop()
+        shutil.copytree(node.data, backup)
+        node.start()
+        a.root_request("POST", f"/versions/restore{a.remote}", json={"at": moment})
+        a.sync()
+        assert a.texts == {"d/f": "d/f"}
+        node.stop()
+        shutil.rmtree(node.data)
+        shutil.copytree(backup, node.data)
+        node.start()
+        sync(a, b)
+        assert "d/f" in b.all_contents
 
 
 def test_a_moved_file_is_not_confused_with_its_namesake_in_a_new_directory(a, b):
