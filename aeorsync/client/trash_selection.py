@@ -25,4 +25,6 @@ def deleted_together(
         ]
     last = next((one.deleted_at for one in (*at_path, *deleted)), 0)
     first = series_start(last, (one.deleted_at for one in deleted))
+    if at_path and not at_path[0].moved_to:
+        deleted = [entry for entry in deleted if not entry.moved_to]
     return [one for one in deleted if first <= one.deleted_at <= last]

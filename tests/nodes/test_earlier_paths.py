@@ -5,6 +5,7 @@ import shlex
 import pytest
 
 from aeorsync import Client
+from aeorsync.config.settings import Exit
 
 
 @pytest.fixture
@@ -41,3 +42,15 @@ def test_a_purge_warns_of_another_file_under_an_earlier_path(run, node, moved):
         run(*shlex.split(said.splitlines()[-1], comments=True)[1:], "--yes")
         assert len(client.history(f"{moved}/my draft").versions) == 1
         assert client.read(f"{moved}/my draft") == b"another file"
+
+
+def test_a_purge_warns_before_it_removes_the_past_of_a_moved_file(run, moved):
+    said = run("purge", f"{moved}/my draft", code=Exit.USAGE).stderr.decode()
+    assert f"from before the move: {moved}/notes" in " ".join(said.split())
+
+
+@pytest.mark.parametrize("flags", [(), ("--old-versions",)])
+def test_a_purge_does_not_call_versions_gone_that_an_earlier_path_keeps(run, moved, flags):
+    said = run("purge", f"{moved}/notes", "--yes", *flags).stdout.decode()
+    assert "gone" not in said
+    assert "before a move" in " ".join(said.split())

@@ -3,6 +3,7 @@
 import shutil
 import tomllib
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -232,3 +233,23 @@ def test_the_deletion_guard_applies_to_a_folder_that_stays(office):
     office.run("release", office.folder)
     office.sync("inbox", "--max-delete=0")
     assert not (office.folder / "old").exists()
+
+
+@pytest.mark.parametrize("is_refilled", [False, True])
+def test_a_restore_changes_nothing_until_the_folder_has_followed(office, is_refilled):
+    office.sync()
+    restore = "restore", str(office.folder), "--at", datetime.now(UTC).isoformat(), "--yes"
+    office.sync()
+    office.put("inbox/old", "damaged")
+    office.move()
+    if is_refilled:
+        office.put("inbox/next", "next")
+        office.sync(code=Exit.FOLDER_GONE)
+        office.run("release", office.folder, "--follow-path")
+    before = office.remote_files()
+    office.machine.run(*restore, code=Exit.FOLDER_GONE, AEORSYNC_KEY=office.node.key)
+    assert office.remote_files() == before
+    office.sync()
+    office.machine.run(*restore, AEORSYNC_KEY=office.node.key)
+    assert office.remote_files() == before
+    assert (office.folder / "old").read_text() == "old"

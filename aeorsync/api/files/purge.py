@@ -82,6 +82,9 @@ class PurgedReply(msgspec.Struct, frozen=True, omit_defaults=True):
             there are none.
         conflicts: With ``old_versions``, the first 100 files that have several current contents,
             all of which are kept. Absent if there are none.
+        later_paths: The first 100 paths of items that were moved away. They lose their versions
+            and trash from before the move. Absent if there are none.
+        current_copies: The ``copies`` that have such a content now. Absent if there are none.
     """
 
     id: str | None
@@ -93,6 +96,8 @@ class PurgedReply(msgspec.Struct, frozen=True, omit_defaults=True):
     seen: str
     earlier_paths: list[UnpurgedPath] = []
     conflicts: list[TreePath] = []
+    later_paths: list[TreePath] = []
+    current_copies: list[TreePath] = []
 
 
 class PurgingNode(msgspec.Struct, frozen=True):
@@ -217,6 +222,8 @@ def _build_purge_reply(
         seen=vector_digest(found.seen),
         earlier_paths=earlier,
         conflicts=found.conflicts,
+        later_paths=found.later_paths,
+        current_copies=found.current_copies,
     )
 
 

@@ -70,6 +70,9 @@ _OLD_COPIES_NOTICE: Final = (
     " If a password leaked, change it first."
 )
 _SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file loses that file."
+_MOVED_LOSS_NOTICE: Final = (
+    "These were moved from here, and lose their history and trash from before the move: {}"
+)
 _PRIVATE_KEPT_NOTICE: Final = "The private folder itself is kept. To purge it: {}"
 _DELETED_PRIVATE_NOTICE: Final = "A private folder that was at this path is kept. To purge it: {}"
 _PRIVATE_COPIES_NOTICE: Final = (
@@ -128,7 +131,7 @@ def purge(
             )
         else:
             print_lines(*_describe_consequences(where, found, old_versions=old_versions), err=True)
-            print_lines(*_describe_remaining_copies(where, found, is_private=is_inside), err=True)
+            print_lines(*_describe_other_paths(where, found, is_private=is_inside), err=True)
     what = "the old versions of " * old_versions + "the history of the marker file " * is_root
     what += escape_unprintable(where.path)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", assume_yes=yes)
@@ -312,13 +315,15 @@ def _describe_consequences(
     yield Text(_COPIES_REMAIN_NOTICE)
 
 
-def _describe_remaining_copies(
+def _describe_other_paths(
     where: ServerPath, found: "JsonOf[PurgedReply]", *, is_private: bool
 ) -> Iterable[Text]:
-    """Describe what remains on the nodes under other paths."""
+    """Describe what other paths on the nodes keep or lose."""
     if is_private:
         yield Text(_PRIVATE_COPIES_NOTICE)
         return
+    if later := found.get("later_paths"):
+        yield Text(_MOVED_LOSS_NOTICE.format(_format_first_names(later)), "yellow")
     if found["copies"]:
         yield Text(
             "The same content is kept at these other paths: "
@@ -378,13 +383,14 @@ def _render_purge_result(
 ) -> Iterable[Text]:
     """Render the result of a purge. ``subject`` names what was purged and ends with a verb."""
     waiting, conflicts = _format_pending_nodes(state), done.get("conflicts", ())
-    if not (waiting or conflicts or state["entries"]):
-        yield Text(f"{subject} gone from all nodes")
-        return
     if conflicts or state["entries"] or _unfinished_nodes(state):
         yield Text(f"The purge of {escape_unprintable(where.path)} is not complete.")
-    else:
+    elif done.get("earlier_paths"):
+        yield Text(f"{subject} purged, except for versions from before a move")
+    elif waiting:
         yield Text(f"{subject} purged, and no node can serve or restore it.")
+    else:
+        yield Text(f"{subject} gone from all nodes")
     if waiting:
         yield Text("These nodes still have some of it:")
         yield from waiting

@@ -93,9 +93,12 @@ def convert_folder(
 
         files = run_with_client(where.node, work)
     # The deleted staging copy would outlive later purges in the private folder.
+    last = None
     for path in (root + STAGING_SUFFIX + SUFFIX, root + STAGING_SUFFIX):
         if _preview_purge(where, path) is not None:
-            purge.start_purge(where.node, path, None)
+            last = purge.start_purge(where.node, path, None)
+    if last is not None:  # its garbage collection could remove the chunks of the next upload
+        purge.wait_for_purge(where.node, str(last["id"]))
     remaining = list(_remaining_plaintext(where, purges))
     _print_result(local, where, files, remaining, as_json=caller.as_json)
 
@@ -230,25 +233,35 @@ def _remaining_plaintext(where: ServerPath, purges: "list[JsonOf[PurgedReply]]")
         files = format_count(left["files"] - 1, "unencrypted file")
         yield f"{where.path} has {files} again; run the same command again"
     copies = dict.fromkeys(copy for one in purges for copy in one["copies"])
-    for copy in run_with_client(where.node, lambda client: _without_marker_files(client, copies)):
-        command = node_command(where.node, "purge", copy)
+    in_use = run_with_client(where.node, lambda client: _check_copies(client, copies))
+    current = {copy for reply in purges for copy in reply.get("current_copies", ())}
+    for copy, is_in_use in in_use.items():
+        command = _purge_advice(where, copy, keeps_current=is_in_use and copy not in current)
         yield f"{copy} has or had the content of one of the files: {command}"
     if any(len(one["copies"]) >= _MAX_COPIES for one in purges):
         yield f"there may be more than these {_MAX_COPIES} paths; check the folders they are in"
     earlier = {old["path"]: old for one in purges for old in one.get("earlier_paths", ())}
     for path, old in earlier.items():
         if path not in copies:
-            command = node_command(where.node, "purge", path)
-            warning = "  # also removes what is there now" if old["is_in_use"] else ""
-            yield f"{path} has versions from before a move: {command}{warning}"
+            command = _purge_advice(where, path, keeps_current=old["is_in_use"])
+            yield f"{path} has versions from before a move: {command}"
 
 
-async def _without_marker_files(client: BaseClient, paths: Iterable[str]) -> list[str]:
-    """Omit other private folders, whose marker files are identical to a purged marker."""
+def _purge_advice(where: ServerPath, path: str, *, keeps_current: bool) -> str:
+    if not keeps_current:
+        return node_command(where.node, "purge", path)
+    command = node_command(where.node, "purge", path, "--old-versions")
+    return f"{command}  # keeps what is there now, but not its history"
+
+
+async def _check_copies(client: BaseClient, paths: Iterable[str]) -> dict[str, bool]:
+    """Return whether each path exists. Omit private folders, whose markers are all identical."""
     roots = PrivateRootFinder(client)
-    return [
-        path for path in paths if not (await roots.is_marker(path) or await roots.was_root(path))
-    ]
+    return {
+        path: await client.exists(path)
+        for path in paths
+        if not (await roots.is_marker(path) or await roots.was_root(path))
+    }
 
 
 def _print_result(

@@ -73,7 +73,8 @@ _NO_PERMISSIONS_RESPONSE: Final = "Permission denied"
 """How a node refuses a valid key that has no folder left."""
 _FORGET_AND_RESYNC_ADVICE: Final = (
     "If that is expected, run `{forget}`. Then sync it again with --private; both sides are "
-    "merged, and nothing is lost"
+    "merged, and nothing is lost. If it or a folder above it was moved, use the new path: the old "
+    "one would become a second private folder"
 )
 
 

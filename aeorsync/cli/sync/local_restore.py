@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import make_console
+from aeorsync.cli.sync.failures import sync_command
 from aeorsync.cli.sync.overlaps import refuse_other_users_overlaps, refuse_overlaps
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.cli.synced_paths import find_synced_paths
@@ -194,6 +195,7 @@ class LocalFolder:
 
         Raises:
             FolderUnusableError: Syncing the folder needs the user's attention first.
+            CommandError: The folder has yet to follow a move of its path.
         """
         if self._stored.options is None:
             raise FolderUnusableError(
@@ -210,6 +212,7 @@ class LocalFolder:
                     found.planned_elsewhere += 1
 
         def complete(ledger: Ledger, outcome: Outcome) -> None:
+            self._require_same_path(ledger)
             absolute = self._scope.absolute
             found.new = {
                 at for at in found.planned if _is_absent_on_server(ledger, self._relative_path(at))
@@ -291,6 +294,16 @@ class LocalFolder:
             run_with_client(self._node, lambda client: self._update_status(client, waiting))
         return planned | problems | dict.fromkeys(self.left_out, LEFT_OUT_REASON)
 
+    def _require_same_path(self, ledger: Ledger) -> None:
+        """Stop if a pass has switched to another server path than the one being restored."""
+        path = ledger.journal.moved_to
+        if path not in {None, self._stored.current_path}:
+            text = (
+                f"cannot restore {self.path} yet: the folder's path on the server has changed to "
+                f"{path}. Run `{sync_command(self.folder)}`, then run this command again"
+            )
+            raise CommandError(local.printable(text), Exit.FOLDER_GONE)
+
     def _is_skipped(self, ledger: Ledger) -> bool:
         """Whether syncing skips the restored path."""
         path = self._restored_path
@@ -339,7 +352,9 @@ class LocalFolder:
     def _run_step(self, step: RestoreStep, excluded_paths: Iterable[str] = ()) -> Outcome:
         async def passes(client: BaseClient) -> Outcome:
             async with self._make_folder_sync(client, step, excluded_paths) as sync:
-                return await sync.run_once()
+                outcome = await sync.run_once()
+                await blocking.run(self._require_same_path, sync.open_ledger)
+                return outcome
 
         with make_console(err=True).status(_STEP_LABELS[step]):
             self._outcome = outcome = run_with_client(self._node, passes)

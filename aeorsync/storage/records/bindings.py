@@ -222,7 +222,8 @@ class Bindings:
         lost = {
             item for rules in _rule_lists(before) for item in bound_rules.lost_denials(rules, view)
         }
-        after = self._follow(before, draft)
+        after = _map_lists(before, lambda rules: bound_rules.restart_history(rules, draft))
+        after = self._follow(after, draft)
         after = _map_lists(
             after, lambda rules: bound_rules.carry_vacant_denials(rules, view, draft)
         )

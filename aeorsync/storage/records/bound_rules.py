@@ -412,6 +412,22 @@ def _is_replaced(item: BoundItem, view: View) -> bool:
     return not _is_present(view, Reference(path, item.created), item.merged)
 
 
+def restart_history(rules: RuleList, draft: Draft) -> RuleList:
+    """Hide the past of a path from the grants whose items an operation restores over others."""
+    returned = {
+        item
+        for item in replaced_grants(rules, draft.view)
+        if items.identity_at(draft, TreePath(item.path)) == item.created
+        and items.identity_at(draft.view, TreePath(item.path)) != item.created
+    }
+    return tuple(
+        replace(rule, item=replace(rule.item, history_since=draft.now_ms))
+        if rule.item and rule.item in returned
+        else rule
+        for rule in rules
+    )
+
+
 def lost_denials(rules: RuleList, view: View) -> set[BoundItem]:
     """Return the bound denials whose items may be anywhere, for another took their place."""
     return {item for item in _denials(rules) if _is_lost(item, view)}

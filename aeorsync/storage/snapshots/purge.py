@@ -28,6 +28,7 @@ from aeorsync.storage.changes.purge import (
     related_entries_in_view,
 )
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.snapshots.earlier_paths import later_paths
 from aeorsync.storage.snapshots.snapshots import commit, not_replicated_error, replace_trees
 from aeorsync.storage.snapshots.trash import Trash
 from aeorsync.storage.snapshots.whereabouts import Whereabouts
@@ -59,6 +60,8 @@ class PurgePreview(msgspec.Struct, frozen=True):
     in_snapshots: Mapping[Dot, bytes] | None = None
     # The first live paths that have more than one content. All of those contents are kept.
     conflicts: list[TreePath] = []
+    later_paths: list[TreePath] = []  # the first moved items that lose their past
+    current_copies: list[TreePath] = []  # the `copies` that have such a content now
 
 
 class _FoundVersions:
@@ -122,12 +125,21 @@ def preview_purge(
                 )
             raise NotFoundError(f"there is no record of {path}")
         known = findings.known
-        copies = _find_duplicate_paths(view, path, {content for _, content in known})
+        contents = {content for _, content in known}
+        copies = _find_duplicate_paths(view, path, contents)
+        current = [
+            copy
+            for copy in copies
+            if (visible := view.visible_at(copy)) and visible.winner.content.hash in contents
+        ]
         conflicts = (
             list(islice(_iter_conflicted_paths(view, path), MAX_COPIES)) if old_versions else []
         )
+        later = later_paths(view, path)[:MAX_COPIES] if known else []
     files, equal = len({key for key, _ in known}), in_snapshots if old_versions else None
-    return PurgePreview(files, len(known), names, copies, findings.seen, equal, conflicts)
+    return PurgePreview(
+        files, len(known), names, copies, findings.seen, equal, conflicts, later, current
+    )
 
 
 def _iter_conflicted_paths(view: View, path: TreePath) -> Iterator[TreePath]:

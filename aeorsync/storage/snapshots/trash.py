@@ -93,12 +93,19 @@ class Trash:
     def restorable_at(self, path: TreePath) -> Deletion | None:
         """Like `at`, but also accept the old path of a file whose old directory is vacant.
 
-        Raises `NotFoundError`, with the path at which it is listed, for any other old path.
+        Raises `NotFoundError`, with the path at which it is listed, for any other old path, and
+        `ConflictError` for an entry that has moved with a folder whose name was then reused.
         """
         deletion = self.at(path) or next(self._place_all(self._tombstone_at(path)), None)
-        if deletion is None or deletion.path == path:
+        if deletion is None:
+            return None
+        is_reused = self._is_folder_name_reused(deletion)
+        if deletion.moved_to and is_reused:
+            raise ConflictError(f"{path} was moved to {deletion.moved_to}; nothing was changed")
+        if deletion.path == path:
             return deletion
-        if deletion.version.kind == Kind.DIRECTORY or self._view.is_folder(parent(path)):
+        is_directory = deletion.version.kind == Kind.DIRECTORY
+        if is_directory or is_reused or self._view.is_folder(parent(path)):
             raise NotFoundError(
                 f"{path} was deleted before its folder was moved; nothing was changed. "
                 f"Restore {deletion.path} instead"
@@ -120,7 +127,8 @@ class Trash:
         """Return the latest series of deletions at and below a path (`core.deletion_series`).
 
         For an existing folder, these are the entries that were deleted with its predecessor. A
-        restored folder has none, because it keeps its original creation time.
+        restored folder has none, because it keeps its original creation time. Moved entries count
+        only if the folder itself was moved.
         """
         visible = self._view.visible_at(path)
         deletions = list(self._list(path, b"", with_moves=visible is None))
@@ -131,7 +139,11 @@ class Trash:
                 if deletion.version.updated < visible.winner.created and not deletion.moves
             ]
         times = [deletion.version.updated for deletion in deletions]
-        last = times[0] if deletions and deletions[0].path == path else max(times, default=0)
+        last = max(times, default=0)
+        if deletions and deletions[0].path == path:
+            last = times[0]
+            if not deletions[0].moved_to:
+                deletions = [deletion for deletion in deletions if not deletion.moved_to]
         first = series_start(last, times)
         return [deletion for deletion in deletions if first <= deletion.version.updated <= last]
 
@@ -145,6 +157,13 @@ class Trash:
                 for deletion in self._carried(self._scan(key, key + b"\1", with_moves=False)):
                     if is_inside(deletion.path, path):
                         yield deletion
+
+    def _is_folder_name_reused(self, deletion: Deletion) -> bool:
+        """Whether an entry's folder was moved, and a later one is above its old path."""
+        _, version, source, *_ = deletion
+        above = filter(None, map(self._view.visible_at, ancestors(source)))
+        has_later = any(folder.winner.created >= version.updated for folder in above)
+        return has_later and any(self._whereabouts.directories.carry(source, version))
 
     def _list(self, path: TreePath, after: bytes, *, with_moves: bool) -> Iterator[Deletion]:
         carried = (deletion for deletion in self.carried_into(path) if _key(deletion) > after)

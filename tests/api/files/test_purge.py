@@ -22,6 +22,7 @@ def test_dry_run_reports_the_effect_and_changes_nothing(call: NodeClient) -> Non
         "contents": 1,
         "snapshots": ["monday"],
         "copies": ["/copy"],
+        "current_copies": ["/copy"],
     }
     assert call.read("/a/secret") == b"hunter2"
     assert call.json("GET", "/system/purges") == {"items": []}

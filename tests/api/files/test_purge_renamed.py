@@ -58,3 +58,27 @@ def test_a_purge_does_not_count_move_records_as_files_or_contents(call: NodeClie
     move(call, "/d", "/e")
     found = purge(call, "/e")
     assert (found["files"], found["contents"]) == (1, 1)
+
+
+def test_a_purge_lists_the_first_path_of_a_rotated_archive(call: NodeClient) -> None:
+    write(call, "/in/a", b"hunter2", b"1")
+    move(call, "/in", "/old")
+    write(call, "/in/b", b"2")
+    move(call, "/old", "/older")
+    move(call, "/in", "/old")
+    assert read_earlier_versions(call, "/older/a") == [b"hunter2"]
+    assert earlier(call, "/older") == {"/in": False, "/old": True}
+
+
+def test_a_purge_lists_the_moved_items_that_lose_their_past(call: NodeClient) -> None:
+    write(call, "/in/a", b"1", b"2")
+    write(call, "/in/deleted", b"3")
+    call.json("DELETE", "/files/in/deleted")
+    move(call, "/in", "/old")
+    move(call, "/old", "/older")
+    write(call, "/in/deleted", b"4")
+    write(call, "/in/draft", b"5")
+    move(call, "/in/draft", "/in/new")
+    for name in ("", "/a", "/deleted"):
+        assert purge(call, f"/in{name}")["later_paths"] == [f"/older{name}"]
+    assert "later_paths" not in purge(call, "/in/new")

@@ -253,3 +253,46 @@ def test_a_restored_share_shows_nothing_of_the_folder_that_had_its_name_meanwhil
     assert read(call, "/top/a/plan", **guest) == "/top/a/plan"
     assert "secret" not in versions(call, "/top/a/plan", **guest)
     assert trash(call, **guest) == versions(call, "/top/a/other", **guest) == []
+
+
+@pytest.mark.parametrize("restored", ["/top", "/top/in"])
+def test_an_undone_restore_shows_a_guest_nothing_of_the_archive(call, restored):
+    put(call, "/top/in/plan", "/top/in/secret", text="secret")
+    before = now(call)
+    move(call, "/top/in", "/top/old")
+    now(call)
+    put(call, "/top/in/plan")
+    guest = {"headers": Holder(call, {"/top/in": WRITE}, ["/top/in"]).headers}
+    for moment in (before, now(call)):
+        call.json("POST", f"/versions/restore{restored}", json={"at": moment})
+        now(call)
+    assert read(call, "/top/in/plan", **guest) == "/top/in/plan"
+    assert "secret" not in versions(call, "/top/in/plan", **guest)
+    assert trash(call, **guest) == versions(call, "/top/in/secret", **guest) == []
+    assert "secret" not in call("GET", "/versions/timeline/top/in?details=true", **guest).text
+    assert undelete(call, "/top/in/secret", **guest) == 404
+    delete(call, "/top/in/plan")
+    assert trash(call, **guest) == ["/top/in/plan"]
+
+
+@pytest.mark.parametrize("deleted", ["/top", "/top/in"])
+def test_a_deleted_folder_returns_without_the_files_that_were_moved_away(call, deleted):
+    put(call, "/top/in/archived")
+    move(call, "/top/in", "/old")
+    now(call)
+    put(call, "/top/in/new")
+    delete(call, deleted)
+    assert undelete(call, deleted) == 200
+    assert (read(call, "/top/in/new"), read(call, "/top/in/archived")) == ("/top/in/new", None)
+
+
+@pytest.mark.parametrize("name", ["file", "sub", "sub/file", "sub/deleted"])
+def test_an_archived_entry_is_not_restored_into_the_new_folder(call, name):
+    put(call, "/in/file", "/in/sub/file", "/in/sub/deleted")
+    delete(call, "/in/sub/deleted")
+    move(call, "/in", "/old")
+    now(call)
+    put(call, "/in/new")
+    reply = call("POST", "/files/restore", json={"path": f"/in/{name}", "recursive": True})
+    assert f"/old/{name}" in reply.text
+    assert read(call, f"/in/{name}") is None

@@ -209,3 +209,15 @@ def test_a_sync_of_a_subfolder_uploads_no_plaintext_afterwards(run, node, docs, 
     run(*words, "--private")
     assert run("cat", f"{docs}/empty/new").stdout == secret
     assert not is_on_disk(node, secret[50:114])
+
+
+def test_the_recommended_purges_keep_the_files_that_have_taken_an_old_name(run, client, docs):
+    reused = f"{docs}-inbox/file"
+    client.put(reused, seeded_bytes(100))
+    client.move(f"{docs}-inbox", f"{docs}/archive")
+    client.put(reused, b"unrelated")
+    done = run("private", "convert", "docs", docs, "--yes", "--json", code=Exit.PROBLEMS)
+    for line in told(done)["remaining"]:
+        run(*shlex.split(line.partition(": aeorsync ")[2], comments=True), "--yes")
+    assert client.read(reused) == b"unrelated"
+    assert len(client.history(reused).versions) == 1
