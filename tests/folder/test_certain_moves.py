@@ -347,6 +347,17 @@ def test_a_large_reorganisation_reaches_an_exfat_disk(a, b, tmp_path):
         assert not (b.path / "old").exists()
 
 
+def test_a_denial_covers_the_backup_of_a_save_that_was_never_sent(a, b, c):
+    create_and_sync(a, b, "pay.txt")
+    deny(c, "pay.txt")
+    for text in ("first", "second"):
+        a.move("pay.txt", "pay.txt.old")
+        a.write("pay.txt", text)
+    a.write("payday.txt", "unrelated")
+    sync(a, c)
+    assert c.names == ["payday.txt"]
+
+
 class TestRestoredNode:
     @pytest.fixture
     def node(self, tmp_path) -> Iterator[NodeProcess]:

@@ -17,7 +17,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import LocalChange
-from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.model.steps import Plan, Upload
 from aeorsync.folder.scan.same_file import find_file_moves
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemCopy
@@ -80,6 +80,7 @@ def _guess_moves(
         explained.add(source)
         if uploads.pop(move.target, None):
             yield source, move.target
+    yield from _guess_backups(uploads)
     vanished = [
         path
         for path, change in changes.items()
@@ -101,6 +102,14 @@ def _guess_moves(
         for group in groups:
             if len(group) <= _MAX_CANDIDATES:
                 yield from ((source, target) for target in group)
+
+
+def _guess_backups(uploads: Mapping[str, Upload]) -> Iterator[tuple[str, str]]:
+    """Yield the saved files with their backups, which after two saves are not the synced files."""
+    saved = {path for path, up in uploads.items() if up.synced and up.synced.kind is Kind.FILE}
+    for path in uploads.keys() - saved:
+        for source in saved & {splitext(path)[0], path.rstrip("~0123456789")}:
+            yield source, path
 
 
 def _traits(path: str) -> list[tuple[str, ...]]:
