@@ -13,7 +13,7 @@ from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import Fingerprint, SyncedState
 from aeorsync.folder.model.permissions import Permissions
 from aeorsync.folder.model.remote import RemoteState
-from aeorsync.folder.saves.reads import MountReads
+from aeorsync.folder.saves.mount_reads import MountReads
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
 from aeorsync.runtime.system.interface.changes import PathEvent
 
