@@ -93,6 +93,20 @@ def invalid_key_error() -> UnauthorizedError:
     return UnauthorizedError("Invalid API key")
 
 
+class FormerPath(msgspec.Struct, frozen=True):
+    """A path that a shared item had.
+
+    Attributes:
+        path: The path.
+        since: When the grant's history there starts.
+        until: When the item left.
+    """
+
+    path: str
+    since: int
+    until: int
+
+
 class BoundItem(msgspec.Struct, frozen=True, omit_defaults=True):
     """The file or folder that a stored rule follows.
 
@@ -102,7 +116,7 @@ class BoundItem(msgspec.Struct, frozen=True, omit_defaults=True):
         bound_at: When the rule was made. 0 for a denial that was added because its item moved.
         history_since: The time before which the rule shows no past versions.
         merged: The identities of the folders that already shared its name at that time.
-        former: The earlier paths of a grant, each with the start and end of its history there.
+        former: The earlier paths of a grant.
         is_vacated: Whether the item of an added denial was seen to leave the path.
         is_released: Whether other folders may use the path of such a denial.
     """
@@ -112,7 +126,7 @@ class BoundItem(msgspec.Struct, frozen=True, omit_defaults=True):
     bound_at: int = 0
     history_since: int = 0
     merged: tuple[int, ...] = ()
-    former: tuple[tuple[str, int, int], ...] = ()
+    former: tuple[FormerPath, ...] = ()
     is_vacated: bool = False
     is_released: bool = False
 
@@ -245,7 +259,9 @@ def access_of(record: KeyRecord, user: Sequence[Sequence[KeyRule]] = ()) -> Acce
         access = dataclasses.replace(
             access,
             shares=tuple({(TreePath(item.path), item.history_since): None for item in grants}),
-            former_shares=tuple((item.path, item.former) for item in grants),
+            former_shares=tuple(
+                (item.path, tuple(map(msgspec.structs.astuple, item.former))) for item in grants
+            ),
         )
     if record.user_id == ROOT:
         return access

@@ -27,7 +27,7 @@ from msgspec.structs import replace
 
 from aeorsync.core import temporary_names
 from aeorsync.core.auth.access import MAX_FOLLOWED_RULES, MAX_RULES, subtree_rules
-from aeorsync.core.auth.api_keys import NO_FLAGS, BoundItem, KeyRecord, KeyRule
+from aeorsync.core.auth.api_keys import NO_FLAGS, BoundItem, FormerPath, KeyRecord, KeyRule
 from aeorsync.core.auth.devices import NO_RIGHTS
 from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.hashing import content_hash
@@ -188,7 +188,7 @@ def _follow_grant(item: BoundItem, tree: TreeReader) -> BoundItem:
         # A restore writes its record late, when another item may already have had the path.
         is_exact = last.created == reference.created or last.updated >= departure.updated
         if is_exact:
-            stay = item.path, item.history_since, departure.updated
+            stay = FormerPath(item.path, item.history_since, departure.updated)
             former = (*former, stay)[-_MAX_FORMER_PATHS:]
     return replace(item, path=path, created=created, history_since=since, former=former)
 
