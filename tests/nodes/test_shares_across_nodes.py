@@ -42,3 +42,19 @@ def test_two_folders_of_one_commit_that_get_one_name_on_two_nodes_are_not_shared
         for node in (a, b):
             assert node.read("/docs/new/secret")
             assert node.request("GET", "/files/docs/new/secret", guest).status_code == 404
+
+
+def test_a_deletion_that_crosses_an_archiving_is_not_in_the_history_of_the_successor(tmp_path):
+    with pair(tmp_path) as (a, b):
+        a.put("/docs/client/miller")
+        await_idle(a, b)
+        pause(a, b, is_paused=True)
+        a.request_json("PATCH", "/files/docs/client", json={"to": "/docs/archive"})
+        a.put("/docs/client/novak")
+        guest = accept(a, "/docs/client").key
+        b.request("DELETE", "/files/docs/client/miller").raise_for_status()
+        pause(a, b, is_paused=False)
+        await_idle(a, b)
+        for node in (a, b):
+            history = node.request("GET", "/versions/history/docs/client/miller", guest)
+            assert "content_hash" not in history.text

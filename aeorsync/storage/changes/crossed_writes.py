@@ -6,8 +6,8 @@ another identity, which suspends its links and grants until their owner resumes 
     node                     evidence, when it merges a peer's changes
     ----                     ---------------------------------------
     the one that wrote       the new folder arrives, and a file of its own did not move away
-    the one that archived    a version arrives that is older than the new folder, or that edits a
-                             file which moved away before
+    the one that archived    a version arrives that is older than the new folder, or that edits or
+                             deletes a file which moved away before
 
 The second node cannot recognize a new file that was written after the new folder was made. The
 first one can, so the suspension begins when both have synced.
@@ -75,7 +75,9 @@ def find_strays(draft: Draft, *, in_directories: bool) -> dict[Reference, TreePa
         if entry is not None and len(entry.versions) > 1:
             left.update(Reference(from_key(key), c) for c in items.live_identities(entry))
         above = key.rpartition(b"\0")[0]
-        if not (entry and in_directories and above not in checked and any(_arrivals(draft, key))):
+        if not (entry and in_directories and above not in checked):
+            continue
+        if all(version.deleted for version in _arrivals(draft, key)):
             continue
         while above not in checked and (directory := draft.entry(above)):
             checked.add(above)
@@ -87,10 +89,10 @@ def find_strays(draft: Draft, *, in_directories: bool) -> dict[Reference, TreePa
 
 
 def _arrivals(draft: Draft, key: bytes) -> Iterator[Version]:
-    """Yield the live files and symlinks of other nodes that the operation has merged."""
+    """Yield the merged files and symlinks of other nodes, deleted ones included."""
     entry = draft.entry(key)
     for version in new_versions(draft.entry_before_operation(key), entry) if entry else ():
-        if not version.deleted and version.kind != Kind.DIRECTORY and version.node != draft.node:
+        if version.kind != Kind.DIRECTORY and version.node != draft.node:
             yield version
 
 
@@ -106,6 +108,8 @@ def _predates(draft: Draft, key: bytes, version: Version, folder_key: bytes) -> 
         return False  # the peer has replaced it in turn, as a restore does
     record = items.forwarding_record(draft, Reference(from_key(key), version.created))
     has_left = record is not None and not record.executable and record.updated <= folder.created
+    if version.deleted:
+        return has_left  # its content would be in the new folder's history
     return has_left or version.updated < folder.created
 
 
