@@ -405,3 +405,12 @@ def test_a_denied_directory_stays_denied_if_it_is_archived_under_a_name_just_tak
     b.write("hr/new", "new")
     sync(b, c)
     assert "hr/salaries" not in c.all_contents
+
+
+def test_the_server_wins_if_two_people_move_two_directories_into_each_other(a, b):
+    create_and_sync(a, b, "x/f", "y/g")
+    b.move("x", "y/x")
+    b.write("y/x/f", "by b")
+    move_on_server(a, "y", "x/y")
+    sync(b, a)
+    assert a.texts == b.texts == {"x/f": "by b", "x/y/g": "y/g"}

@@ -228,6 +228,9 @@ class Follower:
             for path in carried & moved.keys()
             if not by_user.carries(path, moved[path])
         }
+        for rename in self._undo_cycles(moved, unsent_renames - self._items.identities.keys()):
+            renames.append(rename)
+            unsent_renames.remove(rename.synced_path)
         taken = set(self._items.targets.values())
         for path, target in self._items.targets.items():
             row = self._items.rows.get(path)
@@ -255,6 +258,19 @@ class Follower:
             if path not in carried:
                 renames.append(Rename(path, disk_path, deselected[path]))
         return renames + self._find_staying(renames)
+
+    def _undo_cycles(
+        self, moved: Mapping[str, str | None], unsent_renames: set[str]
+    ) -> list[Rename]:
+        """Take back the user's moves into directories that the server has moved into them."""
+        undone = {}
+        for path, target in self._items.targets.items():
+            container = moved.get(path, path)
+            for source in unsent_renames.intersection(local.ancestor_folders([target])):
+                disk_path = moved.get(source)
+                if container and disk_path and local.is_inside(local.parent(disk_path), container):
+                    undone[source] = Rename(source, disk_path, source)
+        return list(undone.values())
 
     def _find_file(
         self, path: str, moved: Mapping[str, str | None], *, is_in_chain: bool
