@@ -287,6 +287,8 @@ class _Run:
                 item_of(text) for at, text in inside.items() if "(conflict" in at
             }
         if who == "console":
+            if items[0].startswith("F"):  # it moves all sides of a conflict
+                items = sorted(set(map(item_of, self._versions_at(path))))
             self._console("PATCH", f"/files{self.top}/{path}", json={"to": f"{self.top}/{to}"})
         else:
             self._outlast_save(who, to)
