@@ -414,3 +414,12 @@ def test_the_server_wins_if_two_people_move_two_directories_into_each_other(a, b
     move_on_server(a, "y", "x/y")
     sync(b, a)
     assert a.texts == b.texts == {"x/f": "by b", "x/y/g": "y/g"}
+
+
+def test_a_subdirectory_that_changes_sides_during_an_offline_swap_is_not_copied(a, b):
+    create_and_sync(a, b, "x/sub/f", "x/g", "y/h")
+    for path, to in (("x", "t"), ("y", "x"), ("t", "y")):
+        b.move(path, to)
+    move_on_server(a, "x/sub", "y/sub")
+    sync(b, a)
+    assert a.texts == b.texts == {"x/sub/f": "x/sub/f", "y/g": "x/g", "x/h": "y/h"}

@@ -43,6 +43,7 @@ from msgspec.structs import replace
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
@@ -381,9 +382,12 @@ class RemoteChangeReader:
         """
         if synced.fingerprint.is_online or (state.version and state.version == synced.version):
             return False
-        return (
-            self._ledger.pending_at(path) == b"" and self._context.root.fingerprint(path) is None
-        )
+        if self._ledger.pending_at(path) != b"":
+            return False
+        created, reported = self._ledger.items.at([path]).get(path, Identities())
+        if created not in {None, reported}:
+            return False  # it has yet to be located, and may only have moved on both sides
+        return self._context.root.fingerprint(path) is None
 
     def _is_unchanged(
         self, path: str, synced: SyncedState | None, state: RemoteState | None
