@@ -1,5 +1,6 @@
 """Syncs a laptop, checks convergence, and records the uploads in the model."""
 
+import re
 import time
 from collections.abc import Callable, Collection
 from enum import Enum
@@ -331,6 +332,9 @@ def _run_once(world: World, laptop: Laptop, *, is_repeated: bool = False) -> Syn
         for one in watching:
             _await_watcher(world, one)
         return _run_once(world, laptop, is_repeated=True)
+    # A rename that waits for an open file is reported once, with both of its paths.
+    for problem in problems:
+        paths += re.findall("^it was moved to (.+) on the server, and will be", problem["message"])
     # A problem with a conflict copy is reported under the name of the copy.
     return _require_equal(laptop, differences, [*paths, *map(original_of, paths)])
 
