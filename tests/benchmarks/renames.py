@@ -4,7 +4,8 @@
     one-time sync    the directory is renamed on the disk, and then `aeorsync sync` runs
     watching         the directory is renamed in a watched folder
 
-Another client saves a file four times a second throughout.
+Another client saves a file four times a second throughout. A longer run has more of these saves,
+so they are repeated afterwards, and their processor time is subtracted.
 """
 
 import time
@@ -101,18 +102,22 @@ def _measure(node: NodeProcess, relay: Relay, rename: Callable[[], None]) -> Cos
     seconds = _seconds_when_idle(node)
     sent = relay.bytes_forwarded
     received = relay.bytes_returned
-    slowest_save_s = 0.0
+    save_times_s = []
     with ThreadPoolExecutor(1) as pool:
         renaming = pool.submit(rename)
         while not renaming.done():
             began = time.perf_counter()
             put(node, "/other/saved", str(began).encode())
-            slowest_save_s = max(slowest_save_s, time.perf_counter() - began)
+            save_times_s.append(time.perf_counter() - began)
             wait([renaming], _SAVE_INTERVAL_S)
         renaming.result()
+    ended = _seconds_when_idle(node)
+    for number in range(len(save_times_s)):
+        put(node, "/other/saved", f"{ended} {number}".encode())
+    for_saves = cpu_seconds(node) - ended
     return Cost(
-        max(_seconds_when_idle(node) - seconds, _CLOCK_TICK_S),
-        slowest_save_s,
+        max(ended - seconds - for_saves, _CLOCK_TICK_S),
+        max(save_times_s, default=0.0),
         relay.bytes_forwarded - sent,
         relay.bytes_returned - received,
     )
