@@ -423,3 +423,13 @@ def test_a_subdirectory_that_changes_sides_during_an_offline_swap_is_not_copied(
     move_on_server(a, "x/sub", "y/sub")
     sync(b, a)
     assert a.texts == b.texts == {"x/sub/f": "x/sub/f", "y/g": "x/g", "x/h": "y/h"}
+
+
+def test_a_denial_covers_a_renamed_and_saved_file_that_someone_else_has_renamed_too(a, b, c):
+    create_and_sync(a, b, "draft.txt", "other")
+    move_on_server(a, "draft.txt", "salaries.txt")
+    deny(c, "salaries.txt")
+    b.write("final.txt", "secret")
+    b.delete("draft.txt")
+    sync(b, c)
+    assert c.texts == {"other": "other"}

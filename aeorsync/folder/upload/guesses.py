@@ -8,6 +8,7 @@ those who were denied the other.
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from operator import attrgetter
 from posixpath import splitext
 from typing import Final
 
@@ -43,10 +44,13 @@ async def announce_likely_moves(
         if not (pairs and context.ledger.journal.knows_items):
             return []
         known = context.ledger.items.at(source for source, _ in pairs)
+        # A file that has also moved on the server no longer has an identity at its old path.
+        moves = sorted(context.ledger.items.remembered_moves(), key=attrgetter("created"))
+        former = {move.source: move.created for move in moves}
         absolute = context.scope.absolute
         copies = []
         for source, target in pairs:
-            created = known.get(source, Identities()).created or 0
+            created = known.get(source, Identities()).created or former.get(source, 0)
             copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
         return copies
 

@@ -150,6 +150,10 @@ class ItemModel:
 
     def add_audience(self, audience: Audience) -> None:
         self.audiences.append(audience)
+        if audience.kind == "denial" and audience.item in self._replaced:
+            places = [place for place in self.tree.places[audience.item] if not place.is_left]
+            if len(places) > 1:  # the copy was a separate file before the denial was made
+                self.copied.add(audience.item)
         self._widen_audiences()
 
     def snapshot(self) -> Tree:

@@ -147,6 +147,7 @@ class _Run:
         self.released = released
         self.current = [node for node in nodes if not isinstance(node, _ReleasedNode)]
         self.has_released_node_moved = False
+        self.has_released_client_swapped = False
         self.model, self.top, self.numbers = ItemModel(), "/docs", itertools.count(100)
         self.http = stack.enter_context(httpx.Client(trust_env=False, verify=False))  # noqa: S501
         options = Options(max_delete=_NO_LIMIT)
@@ -397,6 +398,8 @@ class _Run:
             self._move(who, entries[path], path, spare)
             self._move(who, entries[other], other, path)
             self._move(who, entries[path], spare, other)
+            if who == "old" and kind == "D":  # see "Clients before 0.4.0" in upgrading.md
+                self.has_released_client_swapped = True
 
     def _save_with_backup(self, who: str, path: str) -> None:
         """Save as ``sed -i.old`` does."""
@@ -553,7 +556,8 @@ class _Run:
             places = directory_items(files).items()
             inside = tuple(f"{path}/" for path, items in places if deselection.item in items)
             deselection.allowed |= {files[path] for path in files if not path.startswith(inside)}
-        if deselection.item not in self.model.deleted and not self.was_partitioned:
+        may_be_copy = self.was_partitioned or self.has_released_client_swapped
+        if deselection.item not in self.model.deleted and not may_be_copy:
             self.model.check_seen(deselection, self._files("cy").values(), "on its disk")
             self._check_selected(files)
         self.was_disrupted |= self.model.is_disrupted
