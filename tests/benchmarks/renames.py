@@ -5,9 +5,11 @@
     watching         the directory is renamed in a watched folder
 
 Another client saves a file four times a second throughout. A longer run has more of these saves,
-so they are repeated afterwards, and their processor time is subtracted.
+so they are repeated afterwards, and their processor time is subtracted. Each rename has a new
+node, because it leaves tombstones and past versions that would add to the cost of the next.
 """
 
+import shutil
 import time
 from collections import defaultdict
 from collections.abc import Callable
@@ -31,6 +33,8 @@ _IDLE_S: Final = 2.0
 _CLOCK_TICK_S: Final = 0.01
 _TIMEOUT_S: Final = 600
 _BASELINE: Final = "on the server"
+_ONE_TIME: Final = "one-time sync"
+_WATCHING: Final = "watching"
 
 
 class Cost(NamedTuple):
@@ -45,16 +49,11 @@ class Cost(NamedTuple):
 def bench_rename(folder: Path, figures: Figures) -> None:
     """Rename a large directory in each of the three ways."""
     costs: dict[str, list[Cost]] = defaultdict(list)
-    with (
-        NodeProcess(folder / "rename-node") as node,
-        Relay(node.port) as relay,
-        FolderProcess(folder, "renamer", f"{relay.url}/docs", node.key or "") as client,
-    ):
-        make_tiny(client.root / "0", measuring.scaled(40_000))
-        run(client)
-        for turn in range(figures.wanted.rounds):
-            for way, cost in _run_round(node, relay, client, turn).items():
-                costs[way].append(cost)
+    for _ in range(figures.wanted.rounds):
+        for way in (_BASELINE, _ONE_TIME, _WATCHING):
+            (folder / "rename").mkdir()
+            costs[way].append(_rename_on_new_node(folder / "rename", way))
+            shutil.rmtree(folder / "rename")
     for way, rounds in costs.items():
         name = f"40 000 files renamed, {way}"
         seconds = median(cost.node_seconds for cost in rounds)
@@ -71,31 +70,28 @@ def bench_rename(folder: Path, figures: Figures) -> None:
             figures.add(f"{name}: received", received / 1000, "kB", "", met=True)
 
 
-def _run_round(
-    node: NodeProcess, relay: Relay, client: FolderProcess, turn: int
-) -> dict[str, Cost]:
-    """Rename the directory three times, from the number of this round to that of the next."""
+def _rename_on_new_node(folder: Path, way: str) -> Cost:
+    def rename() -> None:
+        if way == _BASELINE:
+            ask(node, "PATCH", "/files/docs/before", {"to": "/docs/after"})
+            return
+        (client.root / "before").rename(client.root / "after")
+        if way == _ONE_TIME:
+            run(client)
+        else:
+            wait_until(lambda: any(_moves_by_pass(client)), _TIMEOUT_S)
 
-    def on_server() -> None:
-        ask(node, "PATCH", f"/files/docs/{turn}", {"to": f"/docs/{turn}a"})
-
-    def once() -> None:
-        (client.root / f"{turn}a").rename(client.root / f"{turn}b")
+    with (
+        NodeProcess(folder / "node") as node,
+        Relay(node.port) as relay,
+        FolderProcess(folder, "renamer", f"{relay.url}/docs", node.key or "") as client,
+    ):
+        make_tiny(client.root / "before", measuring.scaled(40_000))
         run(client)
-
-    def watching() -> None:
-        (client.root / f"{turn}b").rename(client.root / str(turn + 1))
-        wait_until(lambda: any(_moves_by_pass(client)), _TIMEOUT_S)
-
-    costs = {_BASELINE: _measure(node, relay, on_server)}
-    run(client)
-    costs["one-time sync"] = _measure(node, relay, once)
-    client.log_file.unlink(missing_ok=True)
-    client.start()
-    wait_until(lambda: bool(_moves_by_pass(client)), _TIMEOUT_S)
-    costs["watching"] = _measure(node, relay, watching)
-    client.stop()
-    return costs
+        if way == _WATCHING:
+            client.start()
+            wait_until(lambda: bool(_moves_by_pass(client)), _TIMEOUT_S)
+        return _measure(node, relay, rename)
 
 
 def _measure(node: NodeProcess, relay: Relay, rename: Callable[[], None]) -> Cost:
