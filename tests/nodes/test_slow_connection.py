@@ -45,7 +45,9 @@ def test_small_files_overtake_a_large_transfer_and_the_status_stays_waiting(
         assert reads(near.root / "first", b"1")
         for source, sink, name in ((far, near, "up"), (near, far, "down")):
             line.rate, film = RATE, seeded_bytes(FILM)
-            (source.root / name).write_bytes(film)
+            # A write that stalls in the folder would be synced as a shorter file first.
+            (source.root.parent / name).write_bytes(film)
+            (source.root.parent / name).rename(source.root / name)
             wait_until(lambda: on_its_way(far, name))  # noqa: B023
             assert far.aeorsync("sync", "status").returncode == 31
             for number in range(2):
