@@ -9,10 +9,8 @@ from dataclasses import dataclass
 from uuid import UUID
 
 from aeorsync.api.accounts.key_visibility import (
+    manager_of,
     may_see_grant,
-    may_see_share,
-    owned_folders,
-    revocable_ids,
     usernames,
     visible_device_keys,
     visible_folders,
@@ -33,6 +31,7 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.core import paths
 from aeorsync.core.auth import devices
 from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.management import Manager
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking
@@ -90,9 +89,10 @@ def _prepare(
     node: Node, caller: Caller, request: _Request
 ) -> tuple[set[UUID] | None, DeviceRevoked]:
     """Check the caller's rights. Return the grants to revoke (None for all) and the response."""
-    known = node.accounts.all()
-    revocable = revocable_ids(known, caller)
-    visible = {one.key_id: one for one in visible_device_keys(known, caller, revocable)}
+    manager = manager_of(node, caller)
+    known = manager.records
+    revocable = {key.key_id for key in known if manager.may("revoke", key)}
+    visible = visible_device_keys(manager)
     device = visible.get(request.device_id)
     if device is None:
         raise NotFoundError("there is no such device")
@@ -122,20 +122,20 @@ def _prepare(
         made=items,
         hidden=len(made) - len(items),
         keeps_made=request.keeps_made,
-        kept=tuple(_describe_kept(node, caller, plan.kept, revocable)),
+        kept=tuple(_describe_kept(node, manager, plan.kept)),
     )
 
 
 def _describe_kept(
-    node: Node, caller: Caller, kept: Sequence[KeyRecord], revocable: Collection[UUID]
+    node: Node, manager: Manager, kept: Sequence[KeyRecord]
 ) -> Iterator[RevokedItem]:
     """Yield the shares and logins that the caller may see."""
-    owned, names = owned_folders(node.accounts, caller), usernames(node.accounts)
+    names = usernames(node.accounts)
     for key in kept:
         person = names.get(key.user_id)
-        if key.is_share and may_see_share(caller, owned, key):
+        if key.is_share and manager.may("see", key):
             yield RevokedItem(kind="share", id=key.key_id, name=person, path=key.folder or None)
-        elif key.login and key.key_id in revocable:
+        elif key.login and manager.may("revoke", key):
             yield RevokedItem(kind="device", id=key.key_id, name=f"{key.label} ({person})")
 
 

@@ -17,8 +17,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.api.accounts.key_visibility import (
+    manager_of,
     may_write,
-    revocable_ids,
     usernames,
     visible_device_keys,
     visible_folders,
@@ -100,25 +100,29 @@ def _visible_clients(
     node: Node, caller: Caller, clients: Sequence[ClientStatus]
 ) -> list[ClientStatus]:
     """Return the clients without a device key that a caller may see. Blocking."""
-    known, now = node.accounts.all(), node.wall.now_ms()
-    revocable = revocable_ids(known, caller)
-    ordinary = {one.key_id for one in known if one.is_usable(now) and not one.is_device}
+    manager = manager_of(node, caller)
+    now = node.wall.now_ms()
+    ordinary = {key.key_id for key in manager.records if key.is_usable(now) and not key.is_device}
     return [
         client
         for client in clients
         if client.folders
         and now - client.last_contact < _CLIENT_LISTED_MS
         and (client.key_id is None or client.key_id in ordinary)
-        and (caller.is_root or client.key_id in revocable or client.user_id == caller.user != ROOT)
+        and (
+            caller.is_root
+            or client.key_id in manager.own_ids
+            or client.user_id == caller.user != ROOT
+        )
     ]
 
 
 def visible_devices(node: Node, caller: Caller) -> list[DeviceItem]:
     """Return the valid devices that a caller may see, oldest first. Blocking."""
     accounts, now = node.accounts, node.wall.now_ms()
-    known, names = accounts.all(), usernames(accounts)
-    revocable = revocable_ids(known, caller)
-    grants = [one for one in known if one.is_grant and one.is_usable(now)]
+    names = usernames(accounts)
+    manager = manager_of(node, caller)
+    grants = [key for key in manager.records if key.kind == "grant" and key.is_usable(now)]
     return [
         DeviceItem(
             id=device.key_id,
@@ -127,7 +131,7 @@ def visible_devices(node: Node, caller: Caller) -> list[DeviceItem]:
             username=names.get(device.user_id),
             created_at=device.created_at,
             is_current=device.key_id == caller.key_id,
-            may_revoke=device.key_id in revocable,
+            may_revoke=manager.may("revoke", device),
             folders=visible_folders(
                 accounts, caller, [one for one in grants if one.device == device.key_id]
             ),
@@ -138,6 +142,6 @@ def visible_devices(node: Node, caller: Caller) -> list[DeviceItem]:
             else "computer",
             is_login=bool(device.login),
         )
-        for device in visible_device_keys(known, caller, revocable)
+        for device in visible_device_keys(manager).values()
         if device.is_usable(now)
     ]

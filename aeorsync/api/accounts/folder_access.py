@@ -8,11 +8,8 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.api.accounts.key_visibility import (
-    manages,
+    manager_of,
     may_see_grant,
-    may_see_share,
-    owned_folders,
-    revocable_ids,
     usernames,
     visible_device_keys,
 )
@@ -93,7 +90,7 @@ async def list_folder_access(call: Call) -> Json[FolderAccess]:
     """List the people, keys and devices that can read in a folder."""
     folder = paths.parse(Query.from_call(call).text("path") or paths.ROOT)
     # An owner may ask about a file, too.
-    if not manages(await blocking.run(owned_folders, call.node.accounts, call.caller), folder):
+    if not (await blocking.run(manager_of, call.node, call.caller)).owns(folder):
         permissions.require_folder_access(call, folder)
     items = await call.run_queued(lambda: list(_find_access(call.node, call.caller, folder)))
     return json_response(FolderAccess(items), headers=NO_STORE)
@@ -102,27 +99,26 @@ async def list_folder_access(call: Call) -> Json[FolderAccess]:
 def _find_access(node: Node, caller: Caller, folder: TreePath) -> Iterator[FolderAccessItem]:
     """Yield the valid keys and grants that the caller may see and that reach a folder."""
     accounts, now = node.accounts, node.wall.now_ms()
-    known, names = accounts.all(), usernames(accounts)
-    revocable = revocable_ids(known, caller)
-    holders = {one.key_id: one for one in visible_device_keys(known, caller, revocable)}
-    owned = owned_folders(accounts, caller)
-    for record in known:
+    names = usernames(accounts)
+    manager = manager_of(node, caller)
+    holders = visible_device_keys(manager)
+    for record in manager.records:
         blocking.raise_if_cancelled()
         if record.is_device or record.public_link or not record.is_usable(now):
             continue
         if record.is_share:
-            key = record if may_see_share(caller, owned, record) else None
+            key = record if manager.may("see", record) else None
         elif record.device:
             key = holders.get(record.device) if may_see_grant(caller, record) else None
         else:
-            key = record if record.key_id in revocable else None
+            key = record if manager.may("see", record) else None
         access = None
         with suppress(BadRequestError):  # rules that cannot be read allow nothing
             access = accounts.access(record) if key else None
         if key and access and _allows(access, folder, Op.READ):
-            may_revoke = not revocable.isdisjoint((record.key_id, key.key_id))
+            may_revoke = manager.may("revoke", record) or manager.may("revoke", key)
             if key.is_share:
-                is_managed = manages(owned, devices.folder_of(key)) and not key.is_owner
+                is_managed = manager.owns(devices.folder_of(key)) and not key.is_owner
                 may_revoke = caller.is_root or is_managed
             yield FolderAccessItem(
                 key_id=key.key_id,

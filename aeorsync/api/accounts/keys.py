@@ -22,7 +22,7 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.accounts.bound_paths import followed_paths, read_bound_rules
-from aeorsync.api.accounts.key_visibility import usernames, visible_folders, visible_keys
+from aeorsync.api.accounts.key_visibility import manager_of, own_keys, usernames, visible_folders
 from aeorsync.api.accounts.link_warnings import link_warnings
 from aeorsync.api.accounts.public_links import (
     PublicLinkMade,
@@ -275,7 +275,7 @@ async def create_public_link(call: Call, request: KeyRequest) -> Json[PublicLink
 def _link_warnings(node: Node, caller: Caller, request: KeyRequest) -> tuple[str, ...]:
     if (link := request.public_link) is None:
         return ()
-    known = _all_keys(node) if caller.is_root else visible_keys(node, caller).records
+    known = _all_keys(node) if caller.is_root else own_keys(node, caller)
     return link_warnings(node, caller, known, paths.parse(link.path), is_upload=link.hand_in)
 
 
@@ -519,9 +519,10 @@ def _device_rules(node: Node, caller: Caller, key_id: UUID) -> tuple[KeyRule, ..
 
 
 def _list_visible_keys(node: Node, caller: Caller, base: str) -> list[KeyItem]:
-    own = visible_keys(node, caller)
-    items = key_items(node, base, own.records, caller, shows_bounds=not own.is_limited)
-    ids = {record.key_id for record in own.records}
+    manager = manager_of(node, caller)
+    records = own_keys(node, caller)
+    items = key_items(node, base, records, caller, shows_bounds=not manager.is_limited)
+    ids = {record.key_id for record in records}
     # The caller must not learn the id of a key that it may not see.
     return [
         item if item.made_by in ids else msgspec.structs.replace(item, made_by=None)
@@ -533,5 +534,5 @@ def _require_visible_key(node: Node, caller: Caller, key_id: UUID) -> None:
     """Reject a key that is not visible to the caller."""
     if caller.is_root:
         return
-    if all(record.key_id != key_id for record in visible_keys(node, caller).records):
+    if all(record.key_id != key_id for record in own_keys(node, caller)):
         raise key_not_found_error()

@@ -16,7 +16,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.accounts.key_visibility import manages, may_see_share, owned_folders, usernames
+from aeorsync.api.accounts.key_visibility import manager_of, usernames
 from aeorsync.api.accounts.people import find_people, find_user, require_can_use, require_person
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
@@ -195,16 +195,17 @@ async def list_shares(call: Call) -> Json[SharesReply]:
 
 def _list_shares(node: Node, caller: Caller) -> list[ShareItem]:
     accounts, now_ms = node.accounts, node.wall.now_ms()
-    owned, names = owned_folders(accounts, caller), usernames(accounts)
-    valid = (key for key in accounts.all() if key.is_share and key.is_usable(now_ms))
+    manager = manager_of(node, caller)
+    names = usernames(accounts)
+    valid = (key for key in manager.records if key.is_share and key.is_usable(now_ms))
     shares = [
         msgspec.structs.replace(
             _describe(share, names[share.user_id]),
             is_suspended=bool(accounts.bindings.suspensions(share)),
-            may_end=caller.is_root or (caller.login == "person" and not share.is_owner),
+            may_end=manager.may("revoke", share),
         )
         for share in valid
-        if share.user_id in names and may_see_share(caller, owned, share)
+        if share.user_id in names and manager.may("see", share)
     ]
     # Two nodes may each have made the same share. The person has the higher role.
     shares.sort(key=lambda share: (share.path, share.person, share.role != "view", share.role))
@@ -217,10 +218,10 @@ def _describe(share: KeyRecord, person: str) -> ShareItem:
 
 
 async def _require_owner(call: Call, path: TreePath) -> None:
-    access = call.caller.access
-    if not (access.may_list(path) or access.may_know_exists(path)):
+    manager = await blocking.run(manager_of, call.node, call.caller)
+    if not manager.knows(path):
         raise not_found_error(path)
-    if not manages(await blocking.run(owned_folders, call.node.accounts, call.caller), path):
+    if not manager.owns(path):
         raise DeniedError(
             f"only the owner of {path} can choose the people who have it; nothing was changed. "
             "You can share it by a link"

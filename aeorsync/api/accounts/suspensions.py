@@ -5,16 +5,16 @@ all. Holding a key or a grant is not enough, or a guest could give themselves th
 """
 
 from collections.abc import Iterator
+from typing import assert_never
 from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.accounts.key_visibility import manages, owned_folders, usernames
+from aeorsync.api.accounts.key_visibility import manager_of, usernames
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.core import paths
-from aeorsync.core.auth import devices
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import blocking
@@ -69,31 +69,31 @@ async def resume(call: Call) -> Json[SuspensionItem]:
 
 
 def _find_suspensions(node: Node, caller: Caller) -> Iterator[SuspensionItem]:
-    accounts, now_ms = node.accounts, node.wall.now_ms()
-    keys = {key.key_id: key for key in accounts.all()}
-    # A grant that was made with a device's grant has that grant as its maker.
-    own = {key.key_id for key in keys.values() if (key.device or key.key_id) == caller.key_id}
-    if caller.login == "person":
-        own |= {key.key_id for key in keys.values() if key.device == caller.user}
-    owned, names = owned_folders(accounts, caller), usernames(accounts)
-    for key in keys.values():
-        is_maker = key.made_by in own or (caller.login and key.ends_with == caller.key_id)
-        is_owner = caller.is_root or (is_maker and key.key_id not in own)
-        is_owner = is_owner or (key.is_share and manages(owned, devices.folder_of(key)))
-        if not (is_owner and key.is_usable(now_ms)):
+    accounts = node.accounts
+    manager = manager_of(node, caller)
+    labels = {key.key_id: key.label or "" for key in manager.records} | usernames(accounts)
+    for key in manager.records:
+        if not (key.is_usable(node.wall.now_ms()) and manager.may("resume", key)):
             continue
-        label = keys.get(key.device or key.key_id, key).label or ""
-        label = names.get(key.user_id, "") if key.is_share else label
+        label = labels.get(key.device or key.key_id, "")
         for path, reason in accounts.bindings.suspensions(key):
             # An inherited rule is suspended for its maker too, who then cannot see the path.
-            if caller.access.may_list(path) or caller.access.may_know_exists(path):
+            if manager.knows(path):
                 yield SuspensionItem(key.key_id, _holder_of(key), label, path, reason)
-    for user in accounts.users.all() if caller.is_root else ():
-        for path, reason in accounts.bindings.suspensions(accounts.bindings.current(user)):
-            yield SuspensionItem(user.user_id, "user", user.username, path, reason)
+    if caller.is_root:
+        for user in accounts.users.all():
+            for path, reason in accounts.bindings.suspensions(accounts.bindings.current(user)):
+                yield SuspensionItem(user.user_id, "user", user.username, path, reason)
 
 
 def _holder_of(key: KeyRecord) -> Holder:
-    if key.is_share:
-        return "user"
-    return "link" if key.public_link else "device" if key.is_grant else "key"
+    match key.kind:
+        case "share":
+            return "user"
+        case "grant":
+            return "device"
+        case "link":
+            return "link"
+        case "key" | "device" | "login" | "app password":
+            return "key"
+    assert_never(key.kind)

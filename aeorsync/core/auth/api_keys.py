@@ -47,6 +47,7 @@ _HOLDER_CONTEXT = "aeorsync 2026 api key secret v1"
 
 T = TypeVar("T")
 LoginKind = Literal["person", "app"]
+KeyKind = Literal["key", "link", "device", "grant", "share", "login", "app password"]
 Digest = Annotated[str, msgspec.Meta(pattern=r"^[0-9a-f]{64}\Z")]
 
 
@@ -188,6 +189,19 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     made_on: UUID | UnsetType = UNSET  # the login on which it was made
     may_reset_until: int | UnsetType = UNSET  # until when a login may replace a lost password
     is_sso: bool | UnsetType = UNSET  # whether single sign-on made this login or share
+
+    @property
+    def kind(self) -> KeyKind:
+        """What the record is; see `core.auth.devices` and `core.auth.people`."""
+        if self.is_share:
+            return "share"
+        if self.is_grant:
+            return "grant"
+        if self.login:
+            return "login" if self.login == "person" else "app password"
+        if self.is_device:
+            return "device"
+        return "link" if self.public_link else "key"
 
     @property
     def is_share(self) -> bool:
