@@ -97,6 +97,9 @@ class Call(msgspec.Struct, frozen=True):
     intent: Intent = (
         NODE_INTENT  # metadata for all changes of the request; `commit` adds the response
     )
+    # The files and folders that the request transfers, if its handler names them. Losing access
+    # to other paths then does not end it; see `api.request.transfers`.
+    transfer_paths: list[TreePath] = []
 
     @property
     def path(self) -> TreePath:
