@@ -6,8 +6,9 @@ Certbot's library blocks, so each of its requests runs in a thread. It takes lon
 import asyncio
 import hashlib
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from datetime import datetime, timedelta
+from email.utils import parsedate_to_datetime
 from typing import Final, TypeVar
 
 import requests
@@ -21,6 +22,7 @@ from josepy import json_util, jwa, jwk
 from aeorsync import __version__
 from aeorsync.errors import ConflictError, UnavailableError
 from aeorsync.runtime import blocking
+from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.public_address import TXT_PLACEHOLDER
 
 T = TypeVar("T")
@@ -30,6 +32,7 @@ _DNS_DELAY_S: Final = 10.0
 _ACME_IDENTIFIER: Final = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")  # RFC 8737
 _REQUEST_TIMEOUT_S: Final = 15
 _POLL_S: Final = 0.5
+_MAX_PAUSE_S: Final = 7 * 86_400
 _STEP_TIMEOUT_S: Final = 90
 _ANY_TIME: Final = datetime(2000, 1, 1), datetime(9999, 1, 1)  # noqa: DTZ001
 
@@ -96,6 +99,19 @@ class Authority:
             user_agent=f"aeorsync/{__version__}",
             timeout=_REQUEST_TIMEOUT_S,
         )
+        self._network.session.hooks["response"].append(self._read_pause)
+        self.pause_s = 0  # the `Retry-After` of the last response
+
+    def _read_pause(self, response: requests.Response, **_: object) -> None:
+        text = response.headers.get("Retry-After", "0")
+        with suppress(ValueError, OverflowError):
+            if text.isdecimal():
+                seconds = int(text)
+            else:
+                seconds = (
+                    int(parsedate_to_datetime(text).timestamp()) - SystemClock().now_ms() // 1000
+                )
+            self.pause_s = min(seconds, _MAX_PAUSE_S)
 
     async def terms_url(self) -> str:
         """Return the URL of the terms of service, or else that of the authority."""
@@ -170,7 +186,7 @@ class Authority:
             await self._call(lambda: acme.answer_challenge(offer, answer))
             body = authorization.body
             while body.status in {messages.STATUS_PENDING, messages.STATUS_PROCESSING}:
-                await asyncio.sleep(_POLL_S)
+                await asyncio.sleep(max(self.pause_s, _POLL_S))
                 body = (await self._call(lambda: acme.poll(authorization)))[0].body
         if body.status != messages.STATUS_VALID:
             details = [str(tried.error.detail) for tried in body.challenges if tried.error]

@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from aeorsync.api.state.own_addresses import OwnAddresses
 from aeorsync.config.settings import AuthMode, Settings
 from aeorsync.core.addresses import is_local_address, is_loopback
+from aeorsync.core.times import utc_datetime
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
@@ -70,6 +71,7 @@ class PublicName(msgspec.Struct, frozen=True, kw_only=True):
     pem: bytes = b""  # the key and the chain
     issued_at: int = 0
     expires_at: int = 0
+    refused_until: int = 0  # from the `Retry-After` of the authority
 
     def __repr__(self) -> str:
         return f"PublicName({self.name!r})"
@@ -222,10 +224,12 @@ class PublicAddress:
             old = self._public
             if wanted and old and (old.name, old.directory) == (wanted.name, wanted.directory):
                 wanted = replace(
-                    wanted, pem=old.pem, issued_at=old.issued_at, expires_at=old.expires_at
+                    old, outside_port=wanted.outside_port, dns_update_url=wanted.dns_update_url
                 )
+            else:
+                self._retry_ms = 0
             await self._save(wanted)
-            self._failure, self._retry_ms = None, 0
+            self._failure = None
             if wanted is None or old is None or wanted.url != old.url:
                 await self._stop_listening()
                 await self.mapper.set_enabled(enabled=False)
@@ -295,11 +299,20 @@ class PublicAddress:
         self._publish()
 
     async def _issue(self, public: PublicName) -> None:
+        if self._wall.now_ms() < public.refused_until:
+            until = f"{utc_datetime(public.refused_until):%Y-%m-%d %H:%M} UTC"
+            raise UnavailableError(f"The certificate authority has asked to wait until {until}.")
         authority = await blocking.run(self._open_authority, public)
-        if public.dns_update_url:
-            certificate = await authority.issue_by_dns(public.name, public.dns_update_url)
-        else:
-            certificate = await authority.issue_by_tls(public.name, self._present_challenge)
+        try:
+            if public.dns_update_url:
+                certificate = await authority.issue_by_dns(public.name, public.dns_update_url)
+            else:
+                certificate = await authority.issue_by_tls(public.name, self._present_challenge)
+        except UnavailableError:
+            if authority.pause_s:
+                refused_until = self._wall.now_ms() + authority.pause_s * 1000
+                await self._save(replace(public, refused_until=refused_until))
+            raise
         pem, expires_at = certificate
         context = await blocking.run(self._load_context, pem)
         now = self._wall.now_ms()
