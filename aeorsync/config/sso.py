@@ -33,6 +33,7 @@ def read_sso_settings(given: Mapping[str, RawValue]) -> SsoSettings | None:
         client_id=given["oidc_client_id"].text.strip(),
         secret_file=None if secret_file is None else str(secret_file),
         url=url,
+        admit=values.parse_list(given["oidc_admit"], lambda item: item.text),
         groups=tuple(
             _group_folder(RawValue(text, groups.origin))
             for text in values.parse_list(groups, lambda item: item.text)

@@ -144,6 +144,14 @@ SETTINGS: Final = (
         metavar="URL",
     ),
     Setting(
+        name="oidc_admit",
+        other_flags=(),
+        toml="auth.oidc.admit",
+        help="Who may use single sign-on; by default, every account of the provider.",
+        metavar="GROUP|EMAIL|@DOMAIN,...",
+        kind=list,
+    ),
+    Setting(
         name="oidc_groups",
         other_flags=(),
         toml="auth.oidc.groups",

@@ -6,6 +6,7 @@ Nothing is cached, so a provider may replace its keys at any time. Every failure
 
 import asyncio
 from base64 import b64encode
+from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Any, Final, NamedTuple, TypeVar
 from urllib.parse import quote, urlsplit
@@ -17,7 +18,7 @@ from authlib.oauth2.rfc7636 import create_s256_code_challenge
 from authlib.oidc.core import CodeIDToken
 from joserfc import jwt
 from joserfc.errors import JoseError
-from joserfc.jwk import KeySet
+from joserfc.jwk import KeySet, import_key
 from joserfc.jws import JWSRegistry
 
 from aeorsync.core.addresses import is_loopback
@@ -37,6 +38,8 @@ _ALGORITHMS: Final = (
     *(f"{family}{bits}" for family in ("RS", "PS", "ES") for bits in (256, 384, 512)),
     *("EdDSA", "Ed25519"),
 )
+_PROMPTS: Final = {"https://accounts.google.com": "select_account"}
+"""The providers that have no ``prompt=login``."""
 _HEADERS: Final = {
     "Accept": "application/json",
     "Accept-Encoding": "identity",
@@ -48,6 +51,10 @@ T = TypeVar("T")
 
 class ProviderError(UnavailableError):
     """The provider is unreachable or misconfigured, or its response is not valid."""
+
+
+class _ClientRefusedError(ProviderError):
+    """The provider has not accepted the credentials of the client."""
 
 
 class FlowSecrets(NamedTuple):
@@ -64,8 +71,8 @@ class _Metadata(msgspec.Struct, frozen=True):
     token_endpoint: str
     jwks_uri: str
     userinfo_endpoint: str | None = None
-    scopes_supported: tuple[str, ...] = ()
-    token_endpoint_auth_methods_supported: tuple[str, ...] = ("client_secret_basic",)
+    scopes_supported: tuple[str, ...] | None = None
+    token_endpoint_auth_methods_supported: tuple[str, ...] | None = None
 
 
 class _Tokens(msgspec.Struct, frozen=True):
@@ -79,6 +86,8 @@ class _Profile(msgspec.Struct, frozen=True):
     name: str | None = None
     email: str | None = None
     groups: tuple[str, ...] | str | None = None
+    email_verified: object = None  # some providers send a string
+    withheld: dict[str, object] | None = msgspec.field(default=None, name="_claim_names")
 
 
 class _Refusal(msgspec.Struct, frozen=True):
@@ -91,12 +100,16 @@ async def authorization_url(settings: SsoSettings, secrets: FlowSecrets) -> str:
     await _read_secret(settings)  # fail before the person enters a password
     metadata = await _discover(settings)
     # Some providers reject a scope that they do not know, and send groups without it.
-    has_groups = settings.groups and "groups" in metadata.scopes_supported
+    has_groups = (settings.groups or settings.admit) and "groups" in (
+        metadata.scopes_supported or ()
+    )
     parameters = {
         "response_type": "code",
         "client_id": settings.client_id,
         "redirect_uri": settings.redirect_uri,
         "scope": "openid profile email" + (" groups" if has_groups else ""),
+        # The provider may remember someone else who has used this browser.
+        "prompt": _PROMPTS.get(settings.issuer, "login"),
         "state": secrets.state,
         "nonce": secrets.nonce,
         "code_challenge": create_s256_code_challenge(secrets.code_verifier),
@@ -114,7 +127,7 @@ async def redeem_code(
     keys: Any = await _request(metadata.jwks_uri, dict)
     try:
         registry = JWSRegistry(algorithms=_ALGORITHMS, strict_check_header=False)
-        token = jwt.decode(tokens.id_token, KeySet.import_key_set(keys), registry=registry)
+        token = jwt.decode(tokens.id_token, _usable_keys(keys["keys"]), registry=registry)
         expected = {"nonce": secrets.nonce, "access_token": tokens.access_token}
         CodeIDToken(
             token.claims,
@@ -127,20 +140,40 @@ async def redeem_code(
         raise ProviderError(f"the provider's ID token is not valid ({error!s:.200})") from error
     is_incomplete = not profile.preferred_username or (settings.groups and profile.groups is None)
     details = profile
-    if is_incomplete and metadata.userinfo_endpoint:
+    if (is_incomplete or settings.admit) and metadata.userinfo_endpoint:
         bearer = {"Authorization": f"Bearer {tokens.access_token}"}
         details = await _request(metadata.userinfo_endpoint, _Profile, bearer)
         if details.sub != profile.sub:
             raise ProviderError("the provider's user info describes another account")
+    return _read_account(profile, details)
+
+
+def _usable_keys(published: list[Any]) -> KeySet:
+    """Return the keys without those of unknown types or curves (RFC 7517, section 5)."""
+    keys = []
+    for key in published:
+        with suppress(JoseError, LookupError, ValueError):
+            keys.append(import_key(key))
+    return KeySet(keys)
+
+
+def _read_account(profile: _Profile, details: _Profile) -> Account:
+    """Combine the claims of the ID token with the user info."""
     names = (
         getattr(source, claim)
         for claim in ("preferred_username", "name", "email")
         for source in (profile, details)
     )
-    groups = profile.groups or details.groups or ()
-    return Account(
-        profile.sub, tuple(filter(None, names)), (groups,) if isinstance(groups, str) else groups
-    )
+    groups = profile.groups or details.groups
+    if isinstance(groups, str):
+        groups = (groups,)
+    elif groups is None and "groups" not in (profile.withheld or ()):
+        groups = ()  # providers omit an empty claim
+    email = ""
+    for source in (details, profile):
+        if source.email and source.email_verified in (True, "true"):
+            email = source.email.lower()
+    return Account(profile.sub, tuple(filter(None, names)), groups, email)
 
 
 async def _discover(settings: SsoSettings) -> _Metadata:
@@ -162,15 +195,19 @@ async def _request_tokens(
         "code": code,
         "redirect_uri": settings.redirect_uri,
         "code_verifier": code_verifier,
-        "client_id": settings.client_id,
     }
-    headers, secret = {}, await _read_secret(settings)
-    if secret and "client_secret_basic" in metadata.token_endpoint_auth_methods_supported:
-        pair = f"{quote(form.pop('client_id'), safe='')}:{quote(secret, safe='')}"
-        headers["Authorization"] = f"Basic {b64encode(pair.encode()).decode()}"
-    elif secret:
+    secret = await _read_secret(settings)
+    methods = metadata.token_endpoint_auth_methods_supported
+    if secret and (not methods or "client_secret_basic" in methods):
+        pair = f"{quote(settings.client_id, safe='')}:{quote(secret, safe='')}"
+        headers = {"Authorization": f"Basic {b64encode(pair.encode()).decode()}"}
+        # The metadata does not say for which method this client was registered.
+        with suppress(_ClientRefusedError):
+            return await _request(metadata.token_endpoint, _Tokens, headers, form)
+    form["client_id"] = settings.client_id
+    if secret:
         form["client_secret"] = secret
-    return await _request(metadata.token_endpoint, _Tokens, headers, form)
+    return await _request(metadata.token_endpoint, _Tokens, form=form)
 
 
 async def _read_secret(settings: SsoSettings) -> str:
@@ -223,14 +260,17 @@ async def _request(
         raise ProviderError(f"the provider at {url:.200} cannot be reached: {reason}") from error
     if len(body) > MAX_RESPONSE_BYTES:
         raise ProviderError(f"the response of {url:.200} is too large")
+    failure = ProviderError
     try:
         if response.is_success:
             return msgspec.json.decode(body, type=kind)
         refusal = msgspec.json.decode(body, type=_Refusal)
         reason = f"{refusal.error}: {refusal.error_description or 'no details'}"
+        if refusal.error in {"invalid_client", "unauthorized_client", "invalid_request"}:
+            failure = _ClientRefusedError
     except DECODE_ERRORS as error:
         reason = str(error) if response.is_success else "no details"
-    raise ProviderError(
+    raise failure(
         f"the provider at {url:.200} sent an unusable response with status "
         f"{response.status_code} ({reason:.200})"
     )

@@ -3,6 +3,7 @@
 import pytest
 
 from aeorsync.config.settings import load
+from aeorsync.core.auth.sso_settings import GroupFolder
 from aeorsync.errors import StartupError
 
 REQUIRED = {"ISSUER": "https://id.example/", "CLIENT_ID": "us", "URL": "https://files.example"}
@@ -17,7 +18,10 @@ def test_groups_are_read_from_the_file(tmp_path):
     config = tmp_path / "aeorsync.toml"
     config.write_text('[auth.oidc]\ngroups = ["/a b=edit:/Our files", "all=view:/Our files"]\n')
     settings = load_with({"config": str(config)})
-    assert settings.folders_of({"/a b", "all"}) == {"/Our files": "edit"}
+    assert settings.groups == (
+        GroupFolder("/a b", "edit", "/Our files"),
+        GroupFolder("all", "view", "/Our files"),
+    )
     assert settings.redirect_uri == "https://files.example/console/"
 
 
@@ -41,6 +45,10 @@ def test_the_id_of_an_account_never_changes_and_depends_on_the_issuer():
 def test_a_missing_or_invalid_setting_is_named(name, text):
     with pytest.raises(StartupError, match=f"AEORSYNC_OIDC_{name}"):
         load_with(**{name: text})
+
+
+def test_the_admitted_accounts_are_a_list():
+    assert load_with(ADMIT="family, @home.example").admit == ("family", "@home.example")
 
 
 def test_single_sign_on_needs_the_console():

@@ -108,6 +108,7 @@ def test_a_taken_name_is_explained_and_its_owner_links_the_account(
     press(page, "Link account")
     allow(page, "Bo")
     expect(page.get_by_role("button", name="Unlink account")).to_be_visible()
+    expect_text(page, containing("The account “Bo”"))
     check_layout(page, "settings-sso-linked")
     press(page, "Sign out")
     press(page, "Use single sign-on")
@@ -159,3 +160,8 @@ def test_an_administrator_links_an_account_by_its_subject(
     signed_out.goto(f"{node.url}/console/?sso")
     allow(signed_out, "f-17")
     expect(signed_out.locator("#account")).to_contain_text("Flo")
+    command[-2:] = ["--admin"]
+    promoted = subprocess.run(
+        command, env=os.environ | environment, check=True, capture_output=True
+    )
+    assert b"cannot use single sign-on" in promoted.stderr

@@ -51,10 +51,13 @@ def responses(monkeypatch):
 
     async def respond(request):
         body = bodies[request.url.path]
+        status = 200
+        if callable(body) and body is not TimeoutError:
+            status, body = body(request)
         if body is TimeoutError:
             await asyncio.Event().wait()
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
-        return httpx.Response(200, stream=httpx.ByteStream(content))
+        return httpx.Response(status, stream=httpx.ByteStream(content))
 
     monkeypatch.setattr(oidc, "ConnectionPool", lambda *_, **__: httpx.MockTransport(respond))
     return bodies
@@ -106,3 +109,51 @@ async def test_a_silent_provider_times_out(responses, monkeypatch):
     responses[DISCOVERY] = TimeoutError
     with pytest.raises(oidc.ProviderError, match="no response"):
         await oidc.authorization_url(SETTINGS, SECRETS)
+
+
+async def test_null_metadata_and_unknown_keys_are_ignored(responses):
+    optional = "scopes_supported", "token_endpoint_auth_methods_supported"
+    responses[DISCOVERY] = METADATA | dict.fromkeys(optional)
+    for kind in ("EC", "OKP", "future"):
+        responses["/keys"]["keys"].insert(0, KEY.as_dict() | {"kty": kind, "crv": "BP-256"})
+    assert (await oidc.redeem_code(SETTINGS, SECRETS, "code", NOW)).subject == "1"
+
+
+async def test_a_client_may_be_registered_to_post_its_secret(responses, tmp_path):
+    def token_endpoint(request):
+        if "Authorization" in request.headers or b"client_secret=s3cret" not in request.content:
+            return 401, {"error": "invalid_client"}
+        return 200, tokens()
+
+    responses["/token_endpoint"] = token_endpoint
+    (tmp_path / "secret").write_text("s3cret")
+    settings = msgspec.structs.replace(SETTINGS, secret_file=str(tmp_path / "secret"))
+    assert (await oidc.redeem_code(settings, SECRETS, "code", NOW)).subject == "1"
+
+
+@pytest.mark.parametrize(("elsewhere", "groups"), [({"groups": "src1"}, None), (None, ())])
+async def test_withheld_groups_differ_from_no_groups(responses, elsewhere, groups):
+    responses["/token_endpoint"] = tokens(_claim_names=elsewhere)
+    responses["/me"] = {"sub": "1"}
+    assert (await oidc.redeem_code(SETTINGS, SECRETS, "code", NOW)).groups == groups
+
+
+@pytest.mark.parametrize(
+    ("claims", "is_admitted"),
+    [
+        ({"email": "ada@Home.example", "email_verified": True}, True),
+        ({"email": "bo@mail.example", "email_verified": "true"}, True),
+        ({"email": "jimbo@mail.example", "email_verified": True}, False),
+        ({"email": "eve@myhome.example", "email_verified": True}, False),
+        ({"email": "eve@home.example", "email_verified": "false"}, False),
+        ({"email": "eve@home.example"}, False),
+        ({"email": "home.example", "email_verified": True}, False),
+        ({"groups": ["@home.example"]}, False),
+    ],
+)
+async def test_only_a_verified_address_is_admitted(responses, claims, is_admitted):
+    settings = msgspec.structs.replace(SETTINGS, admit=("@home.example", "Bo@mail.example"))
+    responses["/token_endpoint"] = tokens(preferred_username="ada", groups=[])
+    responses["/me"] = {"sub": "1", **claims}
+    account = await oidc.redeem_code(settings, SECRETS, "code", NOW)
+    assert any(map(account.matches, settings.admit)) == is_admitted

@@ -70,11 +70,13 @@ class SsoOffer(msgspec.Struct, frozen=True):
         provider: The host name of the provider.
         url: The origin at which a browser must start.
         is_linked: Whether an account was linked to the caller's user.
+        account: The names that the provider gave for that account, or else its subject, if known.
     """
 
     provider: str
     url: str
     is_linked: bool
+    account: str | None = None
 
 
 class SsoStart(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -130,9 +132,10 @@ async def show_sso(call: Call) -> Json[SsoOffer | None]:
     """Get the node's single sign-on, or null if it has none."""
     if (settings := call.node.sso) is None:
         return json_response(None, headers=NO_STORE)
-    accounts, caller = SsoAccounts(call.node.accounts), call.caller
-    is_linked = bool(caller.login) and await blocking.run(accounts.is_linked, caller.user)
-    offer = SsoOffer(urlsplit(settings.issuer).hostname or "", settings.url, is_linked)
+    offer = SsoOffer(urlsplit(settings.issuer).hostname or "", settings.url, is_linked=False)
+    accounts = SsoAccounts(call.node.accounts)
+    if call.caller.login and (link := await blocking.run(accounts.link_of, call.caller.user)):
+        offer = replace(offer, is_linked=True, account=link.name)
     return json_response(offer, headers=NO_STORE)
 
 
@@ -181,10 +184,19 @@ async def finish_sso(call: Call) -> Json[Session]:
             raise DeniedError(f"the provider did not sign you in ({reason:.200})")
         now_s = node.wall.now_ms() // 1000
         account = await oidc.redeem_code(settings, secrets, response["code"], now_s)
+        shown = ", ".join(dict.fromkeys(account.names))[:MAX_SUBJECT] or account.subject
+        _log.info("the provider verified an account", account=shown, groups=account.groups)
+        if settings.admit and not any(map(account.matches, settings.admit)):
+            raise DeniedError(
+                f"the account {shown} is not admitted here. Use another one, or ask an "
+                "administrator to add it to auth.oidc.admit"
+            )
         if not linking_login:
             return await begin_session(call, await _sign_in(call, settings, account, request.name))
         account_id, by = settings.account_id(account.subject), Intent(author=caller.author_mark)
-        await blocking.await_result(SsoAccounts(node.accounts).link(caller.user, account_id, by))
+        await blocking.await_result(
+            SsoAccounts(node.accounts).link(caller.user, account_id, by, shown)
+        )
     return await show_caller(call, caller)
 
 
@@ -206,7 +218,7 @@ async def set_sso_link(call: Call) -> Json[SsoLink]:
             raise DeniedError("only an administrator can do this; nothing was changed")
     account_id = None if request.subject is None else _settings(call).account_id(request.subject)
     return await call.commit(
-        lambda by: SsoAccounts(call.node.accounts).link(user_id, account_id, by),
+        lambda by: SsoAccounts(call.node.accounts).link(user_id, account_id, by, request.subject),
         lambda _: json_response(SsoLink(request.subject, user_id)),
     )
 
@@ -263,8 +275,14 @@ async def _sign_in(call: Call, settings: SsoSettings, account: Account, name: st
     expires_at = delegation.expiry_ms(device.created_at, LOGIN_DAYS)
     login = replace(device, login="person", is_sso=True, expires_at=expires_at)
     by = Intent(author=dots.author_mark_of_key(login.key_id))
-    folders = settings.folders_of(account.groups)
-    writing = await blocking.run(accounts.sign_in, account, account_id, login, folders, by)
+    if settings.groups and account.groups is None:
+        _log.warning("the provider withheld the groups; shares are unchanged", user=str(user_id))
+    writing = await blocking.run(accounts.sign_in, account, account_id, login, settings.groups, by)
     for path in await blocking.await_result(writing):
-        _log.warning("a folder in auth.oidc.groups is missing or cannot be shared", path=path)
+        _log.warning(
+            "a group's folder is not shared: the user is not in the group, or it cannot be shared",
+            path=path,
+            user=str(user_id),
+            groups=account.groups,
+        )
     return login

@@ -3,6 +3,7 @@
 An account is identified by the provider's issuer and subject, and never by a name or an email
 address, which its owner may choose. It belongs to the user that a `LinkRecord` names. Without such
 a record, it belongs to the user whose id is its `account_id`, so two nodes create the same user.
+Removing a user leaves links to that user, so the account cannot create another one.
 
 A sign-in creates a browser's login (`core.auth.people`) that has `is_sso`:
 
@@ -32,13 +33,27 @@ class Account(msgspec.Struct, frozen=True):
 
     subject: str
     names: tuple[str, ...]  # candidates for the name of a new user, the best one first
-    groups: tuple[str, ...]
+    groups: tuple[str, ...] | None  # None if there are too many for the provider to send
+    verified_email: str = ""  # in lower case
+
+    def is_in(self, group: str) -> bool:
+        """Whether the account is in a group. Keycloak sends ``family`` as ``/family``."""
+        return not {group, f"/{group}"}.isdisjoint(self.groups or ())
+
+    def matches(self, pattern: str) -> bool:
+        """Whether the account has an ``@domain``, an email address or a group."""
+        if pattern.startswith("@"):
+            return self.verified_email.endswith(pattern.lower())
+        if "@" in pattern:
+            return self.verified_email == pattern.lower()
+        return self.is_in(pattern)
 
 
 class LinkRecord(msgspec.Struct, frozen=True):
     """Assigns an account to an existing user. The record is named by the account's id."""
 
     user_id: UUID  # nil if no user is valid
+    name: str | None = None  # what the provider called the account; only for display
 
     @classmethod
     def from_json(cls, body: bytes) -> Self:
@@ -52,7 +67,7 @@ class LinkRecord(msgspec.Struct, frozen=True):
 
 def merge_links(versions: Sequence[LinkRecord]) -> LinkRecord:
     """Merge concurrent links. An account that was linked to two users signs in as neither."""
-    return versions[0] if len(set(versions)) == 1 else LinkRecord(ROOT)
+    return versions[0] if len({link.user_id for link in versions}) == 1 else LinkRecord(ROOT)
 
 
 def choose_username(account: Account, account_id: UUID) -> str:

@@ -3,7 +3,6 @@
 Most commands load this module, so it must not import the cryptography of `core.auth.sso`.
 """
 
-from collections.abc import Collection
 from typing import Final, Literal
 from uuid import UUID
 
@@ -24,6 +23,11 @@ class GroupFolder(msgspec.Struct, frozen=True):
     role: GroupRole
     path: TreePath
 
+    @property
+    def name(self) -> str:
+        """What identifies this entry of the settings, whatever its role."""
+        return f"{self.group}={self.path}"
+
 
 class SsoSettings(msgspec.Struct, frozen=True, kw_only=True):
     """The settings for an OpenID Connect provider. URLs have no trailing slash."""
@@ -33,6 +37,7 @@ class SsoSettings(msgspec.Struct, frozen=True, kw_only=True):
     secret_file: str | None  # None for a public client
     url: str  # the origin at which browsers reach this node
     groups: tuple[GroupFolder, ...] = ()
+    admit: tuple[str, ...] = ()  # see `Account.matches`; empty for everyone
 
     @property
     def redirect_uri(self) -> str:
@@ -43,8 +48,3 @@ class SsoSettings(msgspec.Struct, frozen=True, kw_only=True):
         """Return the id of an account of this provider."""
         pair = f"{self.issuer}\0{subject}".encode()
         return UUID(bytes=blake3(pair, derive_key_context=_ID_CONTEXT).digest(16), version=4)
-
-    def folders_of(self, groups: Collection[str]) -> dict[TreePath, GroupRole]:
-        """Return the folders of a member of these groups, each with the highest role."""
-        by_role = sorted(self.groups, key=lambda folder: folder.role == "edit")
-        return {folder.path: folder.role for folder in by_role if folder.group in groups}

@@ -1,7 +1,14 @@
-"""Links a provider's accounts to users and signs them in (`core.auth.sso`), each in one commit."""
+"""Links a provider's accounts to users and signs them in (`core.auth.sso`), each in one commit.
 
-from collections.abc import Mapping
+The `label` of a share lists the entries of ``auth.oidc.groups`` that stand for its folder, so they
+follow that folder as the share does. A share that was made or changed by hand has no `is_sso`, but
+has the label while a group gives its person the same folder.
+"""
+
+from collections import defaultdict
+from collections.abc import Sequence
 from concurrent.futures import Future
+from contextlib import suppress
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -9,7 +16,7 @@ from msgspec.structs import replace
 from aeorsync.core.auth import devices, people
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.sso import Account, LinkRecord, choose_username
-from aeorsync.core.auth.sso_settings import GroupRole
+from aeorsync.core.auth.sso_settings import GroupFolder
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.equivalent_paths import to_nfc
@@ -33,11 +40,15 @@ class SsoAccounts:
         link = self._accounts.sso_links.get(str(account_id))
         return account_id if link is None else link.user_id
 
-    def is_linked(self, user_id: UUID) -> bool:
-        """Whether an account was linked to a user."""
-        return any(link.user_id == user_id for _, link in self._accounts.sso_links.all())
+    def link_of(self, user_id: UUID) -> LinkRecord | None:
+        """Return the link of an account to a user, if there is one."""
+        return next(
+            (link for _, link in self._accounts.sso_links.all() if link.user_id == user_id), None
+        )
 
-    def link(self, user_id: UUID, account_id: UUID | None, by: Intent) -> "Future[None]":
+    def link(
+        self, user_id: UUID, account_id: UUID | None, by: Intent, name: str | None
+    ) -> "Future[None]":
         """Replace or remove the linked account of a user, and end the logins that it made."""
         accounts = self._accounts
 
@@ -57,12 +68,12 @@ class SsoAccounts:
                         f"this account already signs in as {owner.username}; nothing was changed. "
                         "An administrator can unlink or remove that user"
                     )
-            if accounts.remove_sso_links(keys.draft, user_id):
+            if _remove_links(links, user_id):
                 logins = [key for key in keys.all() if key.is_sso and key.login]
                 own = [key.key_id for key in logins if key.user_id == user_id]
                 accounts.revoke_in(keys, own, keeps_made=True)
             if account_id is not None:
-                links.put(str(account_id), LinkRecord(user_id))
+                links.put(str(account_id), LinkRecord(user_id, name))
 
         return accounts.keys.commit(operation, by)
 
@@ -71,12 +82,12 @@ class SsoAccounts:
         account: Account,
         account_id: UUID,
         login: KeyRecord,
-        folders: Mapping[TreePath, GroupRole],
+        folders: Sequence[GroupFolder],
         by: Intent,
     ) -> "Future[list[TreePath]]":
         """Write a login, its user if that is new, and the shares of the account's groups.
 
-        The future returns the folders that could not be shared.
+        The future returns the folders that were taken from the user or could not be shared.
         """
         accounts, user_id = self._accounts, login.user_id
         accounts.check_key_limit(login)
@@ -88,7 +99,7 @@ class SsoAccounts:
             is_changed = user_id != (account_id if link is None else link.user_id)
             if is_changed or user_id == ROOT or (link is not None and user is None):
                 raise ConflictError(
-                    "the link between this account and its user is no longer valid. Ask an "
+                    "the user of this account was removed, or is no longer linked to it. Ask an "
                     f"administrator to link the subject {account.subject!r} again"
                 )
             if user is None:
@@ -106,34 +117,96 @@ class SsoAccounts:
                 raise DeniedError(f"{user.username} is suspended; ask an administrator")
             _reject_administrator(keys, user_id)
             accounts.put_new_key(keys, login, None)
-            return self._update_group_shares(keys, user_id, folders)
+            if account.groups is None:
+                return []
+            return self._update_group_shares(keys, user_id, account, folders)
 
         return accounts.keys.commit(operation, by)
 
     def _update_group_shares(
-        self, keys: RecordEditor[KeyRecord], user_id: UUID, folders: Mapping[TreePath, GroupRole]
+        self,
+        keys: RecordEditor[KeyRecord],
+        user_id: UUID,
+        account: Account,
+        folders: Sequence[GroupFolder],
     ) -> list[TreePath]:
-        """Make the shares from groups match ``folders``. Shares that people made are unchanged."""
+        """Make the shares from groups match an account. Other shares keep their terms."""
         accounts = self._accounts
-        stored = KeyLookup.in_draft(keys).valid_grants(user_id, keys.draft.now_ms)
-        wanted = {to_nfc(path): ShareTerms(user_id, path, role) for path, role in folders.items()}
-        unchanged, ended = set[str](), set[UUID]()
-        for share in map(accounts.bindings.current, stored):
-            path = to_nfc(devices.folder_of(share))
+        shares = [accounts.bindings.current(key) for key in keys.all() if key.is_share]
+        valid = [share for share in shares if share.is_usable(keys.draft.now_ms)]
+        replaced = {
+            _path_of(share)
+            for share in valid
+            if share.is_sso and accounts.bindings.suspensions(share)
+        }
+        wanted, labels = _resolve_folders(user_id, account, folders, shares)
+        unshared = []
+        missing = set(wanted)
+        for share in valid:
+            if share.user_id != user_id:
+                continue
+            path = _path_of(share)
             if share.is_sso and path not in wanted:
-                ended.add(share.key_id)
+                made = devices.dependent_ids(keys.all(), {share.key_id})
+                accounts.revoke_in(keys, [share.key_id, *sorted(made)])
+                unshared.append(devices.folder_of(share))
             elif not share.is_sso or people.role_of(share) == wanted[path].role:
-                unchanged.add(path)
-        if ended:
-            accounts.revoke_in(keys, sorted(ended | devices.dependent_ids(keys.all(), ended)))
-        failed = []
-        for path in sorted(wanted.keys() - unchanged):
-            try:
+                missing.discard(path)
+                if share.label != labels.get(path):
+                    keys.put(str(share.key_id), replace(share, label=labels.get(path)))
+        for path in sorted(missing - replaced):
+            with suppress(NotFoundError, ConflictError):
                 share = People(accounts).put_share(keys, wanted[path])
-                keys.put(str(share.key_id), replace(share, is_sso=True))
-            except (NotFoundError, ConflictError):
-                failed.append(wanted[path].path)
-        return failed
+                keys.put(str(share.key_id), replace(share, is_sso=True, label=labels[path]))
+                missing.remove(path)
+        return unshared + [wanted[path].path for path in missing]
+
+
+def _path_of(share: KeyRecord) -> str:
+    return to_nfc(devices.folder_of(share))
+
+
+def _resolve_folders(
+    user_id: UUID, account: Account, folders: Sequence[GroupFolder], shares: Sequence[KeyRecord]
+) -> tuple[dict[str, ShareTerms], dict[str, str]]:
+    """Return the terms and the labels of an account's shares, by their current paths."""
+    followed = {}
+    for share in sorted(shares, key=lambda share: (not share.is_revoked, share.created_at)):
+        for name in _entries_of(share, folders):
+            followed[name] = devices.folder_of(share)
+    configured = {(folder.group, folder.path) for folder in folders}
+    wanted = {}
+    names = defaultdict(list)
+    for folder in sorted(folders, key=lambda folder: folder.role == "edit"):
+        path = followed.get(folder.name, folder.path)
+        if (folder.group, path) in configured:  # with the new name listed, the old one is free
+            path = folder.path
+        names[to_nfc(path)].append(folder.name)
+        if account.is_in(folder.group):
+            wanted[to_nfc(path)] = ShareTerms(user_id, path, folder.role)
+    return wanted, {path: "\n".join(names[path]) for path in wanted}
+
+
+def _entries_of(share: KeyRecord, folders: Sequence[GroupFolder]) -> list[str]:
+    """Return the names of the entries that stand for the folder of a share."""
+    if share.label:
+        return share.label.split("\n")
+    if share.is_sso and not share.is_revoked and (item := share.rules[0].item):
+        # An older node made it. Its latest path that the settings name decides.
+        for path in (item.path, *(stay.path for stay in reversed(item.former))):
+            if names := [folder.name for folder in folders if folder.path == path]:
+                return names
+    return []
+
+
+def _remove_links(links: RecordEditor[LinkRecord], user_id: UUID) -> bool:
+    """Unlink the accounts of a user. Return whether there were any."""
+    names = [
+        name for name in links.names() if (link := links.get(name)) and link.user_id == user_id
+    ]
+    for name in names:
+        links.remove(name)
+    return bool(names)
 
 
 def _reject_administrator(keys: RecordEditor[KeyRecord], user_id: UUID) -> None:

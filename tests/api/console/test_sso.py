@@ -305,3 +305,95 @@ def test_a_node_without_a_provider_offers_nothing(start):
     browser = Browser(start())
     assert browser.json("GET", "/console/sso") is None
     assert browser("POST", "/console/sso", json={}).status_code == 409
+
+
+@pytest.mark.parametrize("link", [False, True])
+def test_the_provider_is_told_to_ask_who_is_there(call, link):
+    started = signed_in_by_code(call, "ada").json("POST", "/console/sso", json={"link": link})
+    assert "prompt=login" in started["url"]
+
+
+def test_only_its_person_is_shown_whose_account_was_linked(call):
+    ada = signed_in_by_code(call, "ada")
+    ada.sso("1", link=True, name="kim")
+    assert ada.json("GET", "/console/sso")["account"] == "kim"
+    for other in (Browser(call), signed_in_by_code(call, "bo")):
+        assert other.json("GET", "/console/sso")["account"] is None
+
+
+@pytest.mark.parametrize("is_linked", [False, True])
+def test_a_removed_person_stays_out_until_an_administrator_links_the_account(call, is_linked):
+    if is_linked:
+        signed_in_by_code(call, "ada").sso("1", link=True)
+    signed_in(call, "1", name="ada")
+    call.json("DELETE", f"/system/users/{user_ids(call)['ada']}")
+    reply = Browser(call).sso("1", name="ada", group="family")
+    assert (reply.status_code, user_ids(call)) == (409, {})
+    user = call.json("POST", "/system/users", json={"username": "ada"})
+    call.json("PUT", "/auth/sso-link", json={"user_id": user["user_id"], "subject": "1"})
+    assert signed_in(call, "1").username == "ada"
+
+
+def rename_and_reuse_the_name(call):
+    call.json("PATCH", "/files/Family", json={"to": "/Home"})
+    call.json("PUT", "/files/Family/plan.txt", content="another plan")
+
+
+def readable_folders(call, name, group):
+    browser = signed_in(call, name, group=group)
+    return [
+        top for top in ("Family", "Home") if browser("GET", f"/files/{top}/plan.txt").is_success
+    ]
+
+
+@pytest.mark.parametrize("share", ["kept", "stopped", "changed", "older"])
+def test_a_group_follows_its_renamed_folder(call, share):
+    signed_in(call, "ada", group="family")
+    if share == "stopped":
+        call.json("DELETE", "/auth/shares?path=/Family&person=ada")
+    elif share == "changed":
+        call.json("POST", "/auth/shares", json={"path": "/Family", "person": "ada"})
+    elif share == "older":
+        accounts = call.here.node.accounts
+        [record] = [key for key in accounts.all() if key.is_share]
+        accounts.save(replace(record, label=None)).result(30)
+    call.here.wait(1000)
+    rename_and_reuse_the_name(call)
+    for name, group in (("bo", "guests"), ("ada", "family"), ("cy", "family")):
+        assert readable_folders(call, name, group) == ["Home"]
+    assert readable_folders(call, "cy", "strangers") == []
+
+
+@pytest.mark.parametrize(
+    ("group", "expected"), [("new", ["Family"]), ("family", ["Family", "Home"])]
+)
+def test_the_setting_can_give_out_the_next_folder_of_a_name(call, settings, group, expected):
+    signed_in(call, "ada", group="family")
+    rename_and_reuse_the_name(call)
+    groups = GroupFolder("family", "edit", "/Home"), GroupFolder(group, "edit", "/Family")
+    object.__setattr__(call.here.node, "sso", replace(settings, groups=groups))
+    for _ in range(2):
+        assert readable_folders(call, "bo", group) == expected
+
+
+def test_a_folder_that_replaces_that_of_a_group_is_not_shared(call):
+    signed_in(call, "ada", group="family")
+    call.json("DELETE", "/files/Family/plan.txt")
+    call.json("DELETE", "/files/Family")
+    call.here.wait(1000)
+    call.json("PUT", "/files/Family/plan.txt", content="another plan")
+    assert readable_folders(call, "bo", "family") == readable_folders(call, "ada", "guests") == []
+
+
+def test_a_group_matches_by_its_path_and_the_log_explains_the_rest(call):
+    assert readable_folders(call, "ada", "/family") == ["Family"]
+    with capture_logs() as logs:
+        assert readable_folders(call, "ada", "/other/family") == []
+    assert_mentions(str(logs), "/other/family", "/Family")
+
+
+def test_only_admitted_accounts_become_people(start_node):
+    call = start_node(admit=("family",), groups=())
+    assert Browser(call).sso("eve", group="strangers").status_code == 403
+    signed_in(call, "ada", group="/family")
+    assert list(user_ids(call)) == ["ada"]

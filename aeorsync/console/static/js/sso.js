@@ -2,7 +2,7 @@
 import { getJson, requestJson } from "./parts/api.js";
 import { t } from "./parts/translation.js";
 
-/** @typedef {{provider: string, url: string, is_linked: boolean}} SsoOffer */
+/** @typedef {{provider: string, url: string, is_linked: boolean, account?: string | null}} SsoOffer */
 
 /** The query that starts a sign-in, from another address of the node or in a new window. */
 const START_QUERY = "?sso";

@@ -43,12 +43,15 @@ function passwordSection(onSet) {
 }
 
 /** @param {import("../sso.js").SsoOffer} offer @param {() => unknown} onUnlinked */
-function ssoSection({ provider, url, is_linked: isLinked }, onUnlinked) {
+function ssoSection({ provider, url, account, is_linked: isLinked }, onUnlinked) {
   const card = (/** @type {string} */ text, /** @type {HTMLElement[]} */ ...action) => cardSection(t`Single sign-on`, [], h("div", { class: "stack settings" }, h("p", null, text), action));
   if (currentSession().person?.is_sso) return card(t`You signed in through ${provider}. This browser stays signed in for a day.`);
   if (isLinked) {
     const unlink = () => requestJson("PUT", "/auth/sso-link", { json: { subject: null } }).then(onUnlinked);
-    return card(t`You can also sign in with your account at ${provider}.`, h("button", { "data-key": "sso", onclick: withBusyButton(unlink) }, t`Unlink account`));
+    const text = account
+      ? t`The account “${displayName(account)}” at ${provider} signs in as you. If it is not yours, unlink it.`
+      : t`An account at ${provider} signs in as you. To be sure that it is yours, unlink it and link it again.`;
+    return card(text, h("button", { "data-key": "sso", onclick: withBusyButton(unlink) }, t`Unlink account`));
   }
   const link = async () => location.assign(await startSso({ link: true }));
   const action =
