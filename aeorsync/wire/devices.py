@@ -102,6 +102,20 @@ class RevokedItem(msgspec.Struct, frozen=True, kw_only=True):
     path: str | None = None
 
 
+class Ending(msgspec.Struct, frozen=True, kw_only=True):
+    """What ends with a user or a device, and what is deliberately kept.
+
+    Attributes:
+        made: What ends. The name of another user's item is followed by that user's name.
+        hidden: Number of further such items, which the caller may not see.
+        kept: What was added for people, and stays.
+    """
+
+    made: tuple[RevokedItem, ...]
+    hidden: int
+    kept: tuple[RevokedItem, ...]
+
+
 class DeviceRevoked(msgspec.Struct, frozen=True, kw_only=True):
     """The result of revoking a device or one of its folders, or the preview of a dry run.
 
@@ -117,6 +131,7 @@ class DeviceRevoked(msgspec.Struct, frozen=True, kw_only=True):
         hidden: Number of further such items, which the caller may not see.
         keeps_made: Whether the items in ``made`` stay valid.
         kept: The shares and logins that were made on the device. They belong to people, and stay.
+        ends_password: Whether the person's password was set on the device, and ends with it.
     """
 
     revoked: bool
@@ -129,3 +144,4 @@ class DeviceRevoked(msgspec.Struct, frozen=True, kw_only=True):
     hidden: int
     keeps_made: bool
     kept: tuple[RevokedItem, ...] = ()
+    ends_password: bool = False

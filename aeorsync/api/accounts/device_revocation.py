@@ -4,9 +4,11 @@ A caller may revoke the devices that it may revoke as keys (`api.accounts.keys`)
 folder of such a device, or a folder that it granted itself.
 """
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from uuid import UUID
+
+import msgspec
 
 from aeorsync.api.accounts.key_visibility import (
     manager_of,
@@ -31,11 +33,10 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.core import paths
 from aeorsync.core.auth import devices
 from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.management import Manager
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking
-from aeorsync.wire.devices import DeviceRevoked, RevokedItem
+from aeorsync.wire.devices import DeviceRevoked, Ending, RevokedItem
 
 _FLAG = {"type": "boolean", "default": False}
 _PARAMETERS = (
@@ -91,9 +92,7 @@ def _prepare(
     """Check the caller's rights. Return the grants to revoke (None for all) and the response."""
     manager = manager_of(node, caller)
     known = manager.records
-    revocable = {key.key_id for key in known if manager.may("revoke", key)}
-    visible = visible_device_keys(manager)
-    device = visible.get(request.device_id)
+    device = visible_device_keys(manager).get(request.device_id)
     if device is None:
         raise NotFoundError("there is no such device")
     if request.keeps_made and device.key_id == caller.key_id:
@@ -105,38 +104,41 @@ def _prepare(
     grant_ids = None
     if request.folder is not None:
         grant_ids = _grants_of_folder(known, caller, device, request.folder)
-    if device.key_id not in revocable and (grant_ids is None or not grant_ids & revocable):
-        raise DeniedError("a limited key can revoke only itself and what was made with it")
-    if device.key_id not in revocable and grant_ids is not None:
-        grant_ids &= revocable
-    plan = devices.plan_revocation(known, device.key_id, grant_ids, node.wall.now_ms())
-    made = _without_grants_of_ending_devices(plan.made)
-    items = tuple(_describe(made, caller, revocable, visible))
-    return grant_ids, DeviceRevoked(
+    if not manager.may("revoke", device):
+        revocable = {key.key_id for key in known if manager.may("revoke", key)}
+        grant_ids = revocable.intersection(grant_ids or ())
+        if not grant_ids:
+            raise DeniedError("a limited key can revoke only itself and what was made with it")
+    start = grant_ids or {device.key_id}
+    plan = devices.plan_revocation(known, start, node.wall.now_ms())
+    return grant_ids, _describe_revocation(node, caller, request, device, plan)
+
+
+def _describe_revocation(
+    node: Node, caller: Caller, request: _Request, device: KeyRecord, plan: devices.Revocation
+) -> DeviceRevoked:
+    accounts = node.accounts
+    made = [key for key in plan.ended if key.device != device.key_id]
+    ending = describe_ending(node, caller, device.user_id, made, plan.kept)
+    ended_ids = {key.key_id for key in plan.ended}
+    grants = accounts.grants_of(device.key_id)
+    lost = [grant for grant in grants if grant.key_id in ended_ids]
+    remaining = [grant for grant in grants if grant.key_id not in ended_ids]
+    setter_ids = {login.key_id for login in accounts.password_setters(device.user_id)}
+    ends_key = request.folder is None
+    was_revoked = device.is_revoked and not device.keeps_made
+    ends_made = ends_key and not request.keeps_made and not was_revoked
+    return DeviceRevoked(
         revoked=not request.is_dry_run,
         id=device.key_id,
         name=device.label or str(device.key_id),
-        ends_key=grant_ids is None,
-        folders=visible_folders(node.accounts, caller, plan.lost),
-        remaining=visible_folders(node.accounts, caller, plan.remaining),
-        made=items,
-        hidden=len(made) - len(items),
+        ends_key=ends_key,
+        folders=visible_folders(accounts, caller, lost),
+        remaining=visible_folders(accounts, caller, remaining),
         keeps_made=request.keeps_made,
-        kept=tuple(_describe_kept(node, manager, plan.kept)),
+        ends_password=ends_made and device.key_id in setter_ids,
+        **msgspec.structs.asdict(ending),
     )
-
-
-def _describe_kept(
-    node: Node, manager: Manager, kept: Sequence[KeyRecord]
-) -> Iterator[RevokedItem]:
-    """Yield the shares and logins that the caller may see."""
-    names = usernames(node.accounts)
-    for key in kept:
-        person = names.get(key.user_id)
-        if key.is_share and manager.may("see", key):
-            yield RevokedItem(kind="share", id=key.key_id, name=person, path=key.folder or None)
-        elif key.login and manager.may("revoke", key):
-            yield RevokedItem(kind="device", id=key.key_id, name=f"{key.label} ({person})")
 
 
 def _grants_of_folder(
@@ -156,28 +158,47 @@ def _grants_of_folder(
     return found
 
 
-def _without_grants_of_ending_devices(made: Sequence[KeyRecord]) -> list[KeyRecord]:
-    ending = {one.key_id for one in made}
-    return [one for one in made if not (one.is_grant and one.device in ending)]
-
-
-def _describe(
-    made: Sequence[KeyRecord],
+def describe_ending(
+    node: Node,
     caller: Caller,
-    revocable: Collection[UUID],
-    visible_devices: dict[UUID, KeyRecord],
-) -> Iterator[RevokedItem]:
-    """Yield the items that the caller may see."""
-    for one in made:
-        if one.key_id not in revocable:
-            continue
-        if one.public_link is not None:
-            path = None if is_link_path_hidden(one, caller.access) else one.public_link.path
-            yield RevokedItem(kind="link", id=one.key_id, name=one.label, path=path)
-        elif not one.is_grant:
-            yield RevokedItem(
-                kind="device" if one.is_device else "key", id=one.key_id, name=one.label
-            )
-        elif one.device and (holder := visible_devices.get(one.device)):
-            path = devices.folder_of(one) if may_see_grant(caller, one) else None
-            yield RevokedItem(kind="folder", id=holder.key_id, name=holder.label, path=path)
+    user_id: UUID,
+    ended: Sequence[KeyRecord],
+    kept: Sequence[KeyRecord],
+) -> Ending:
+    """Describe an ending that concerns a user, as far as the caller may see it. Blocking.
+
+    It includes what reaches nothing today but could again, such as the keys of a suspended user.
+    """
+    manager = manager_of(node, caller)
+    names = usernames(node.accounts)
+    ended_ids = {key.key_id for key in ended}
+    # A device that ends stands for its grants.
+    listed = [key for key in ended if key.is_device or key.device not in ended_ids]
+
+    def describe(keys: Sequence[KeyRecord], implied_user: UUID | None) -> Iterator[RevokedItem]:
+        for key in map(node.accounts.bindings.current, keys):
+            if not manager.may("see" if key.is_share else "revoke", key):
+                continue
+            item = _describe(node, caller, key)
+            person = names.get(key.user_id)
+            if key.is_share:
+                item = msgspec.structs.replace(item, name=person)
+            elif key.user_id != implied_user:
+                item = msgspec.structs.replace(item, name=f"{item.name or item.id} ({person})")
+            yield item
+
+    made = tuple(describe(listed, user_id))
+    return Ending(made=made, hidden=len(listed) - len(made), kept=tuple(describe(kept, None)))
+
+
+def _describe(node: Node, caller: Caller, key: KeyRecord) -> RevokedItem:
+    if key.public_link is not None:
+        path = None if is_link_path_hidden(key, caller.access) else key.public_link.path
+        return RevokedItem(kind="link", id=key.key_id, name=key.label, path=path)
+    if key.is_share:
+        return RevokedItem(kind="share", id=key.key_id, name=None, path=devices.folder_of(key))
+    if key.device and key.is_grant:
+        holder = node.accounts.by_id(key.device) or key
+        path = devices.folder_of(key) if may_see_grant(caller, key) else None
+        return RevokedItem(kind="folder", id=key.device, name=holder.label, path=path)
+    return RevokedItem(kind="device" if key.is_device else "key", id=key.key_id, name=key.label)

@@ -8,6 +8,7 @@ from uuid import UUID
 
 import msgspec
 
+from aeorsync.api.accounts.device_revocation import describe_ending
 from aeorsync.api.accounts.new_devices import Machine, sign_in_machine
 from aeorsync.api.accounts.people import describe_person
 from aeorsync.api.request import credentials, permissions
@@ -25,10 +26,13 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord, normalize_username
 from aeorsync.errors import ConflictError, DeniedError, RateLimitedError, UnauthorizedError
 from aeorsync.runtime import blocking
+from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.wire import limits
+from aeorsync.wire.devices import RevokedItem
 from aeorsync.wire.invitations import MAX_DEVICE_KEYS
 
+_log = get_logger(__name__)
 routes = Routes()
 
 
@@ -79,14 +83,18 @@ class PasswordRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     sign_out_others: bool = False
 
 
-class PasswordSet(msgspec.Struct, frozen=True):
+class PasswordSet(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of setting a password.
 
     Attributes:
         signed_out: Number of other logins and app passwords that were revoked.
+        made: The links, keys and guests that ended with them, if any.
+        kept: The shares and other people's logins that were made on them and stay, if any.
     """
 
     signed_out: int
+    made: tuple[RevokedItem, ...] = ()
+    kept: tuple[RevokedItem, ...] = ()
 
 
 @routes.add(
@@ -138,7 +146,11 @@ async def set_password(call: Call) -> Json[PasswordSet]:
     record = PasswordRecord(await node.limits.hasher.hash(password))
     by = Intent(author=caller.author_mark)
     setting = node.people.set_password(login, record, by, signs_out_others=request.sign_out_others)
-    return json_response(PasswordSet(await blocking.await_result(setting)), headers=NO_STORE)
+    plan = await blocking.await_result(setting)
+    made = [key for key in plan.ended if not key.login]
+    ending = await blocking.run(describe_ending, node, caller, user.user_id, made, plan.kept)
+    reply = PasswordSet(len(plan.ended) - len(made), ending.made, ending.kept)
+    return json_response(reply, headers=NO_STORE)
 
 
 async def sign_in_with_password(
@@ -155,6 +167,11 @@ async def sign_in_with_password(
             "the name or the password is wrong. If you have lost your password, ask an "
             "administrator for a new code"
         )
+    if await blocking.run(call.node.accounts.is_password_revoked, user.user_id):
+        raise UnauthorizedError(
+            "this password was set on a device that has been revoked. Set a new one on another "
+            "device, or ask an administrator for a new code"
+        )
     return await sign_in_machine(call.node, machine, user.user_id, verified)
 
 
@@ -164,11 +181,17 @@ async def _verify(
     """Return the record of a user's password if it matches, and count a failure otherwise."""
     node, address = call.node, credentials.client_address(call.request.scope)
     stored = await blocking.run(node.accounts.passwords.get, str(user.user_id if user else ROOT))
-    is_correct = await node.limits.person_passwords.check(
-        normalize_username(name),
-        stored.hash if stored else None,
-        password,
-        address,
-        node.wall.monotonic(),
+    hashes = stored.hashes if stored else ()
+    matches = await node.limits.person_passwords.check(
+        normalize_username(name), hashes, password, address, node.wall.monotonic()
     )
-    return stored if is_correct else None
+    if not matches:
+        # An unknown name may be a password that was typed into the wrong field.
+        _log.warning("wrong password", user=user.username if user else None, address=address)
+        return None
+    if matches < len(hashes):
+        raise DeniedError(
+            "different passwords were set on two nodes while they were disconnected, so neither "
+            "is valid. Ask an administrator for a new code"
+        )
+    return stored

@@ -5,12 +5,14 @@ or deleted, every node rejects those keys from the next request on.
 """
 
 from collections.abc import Container
+from contextlib import suppress
 from uuid import UUID
 
 import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.accounts.bound_paths import followed_paths, read_bound_rules
+from aeorsync.api.accounts.device_revocation import describe_ending
 from aeorsync.api.accounts.keys import uuid_path_parameter
 from aeorsync.api.accounts.replies import (
     UserDeleted,
@@ -20,15 +22,19 @@ from aeorsync.api.accounts.replies import (
     UsersReply,
 )
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
-from aeorsync.api.state.node import Node
+from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
-from aeorsync.core.auth.api_keys import KeyRule, without_items
+from aeorsync.core import paths
+from aeorsync.core.auth.access import subtree_rules
+from aeorsync.core.auth.api_keys import NO_FLAGS, KeyRule, without_items
+from aeorsync.core.auth.devices import plan_revocation
 from aeorsync.core.auth.users import (
     UserRecord,
     check_email,
     check_tags,
     check_username,
     duplicate_user_ids,
+    reduced_paths,
 )
 from aeorsync.errors import (
     BadRequestError,
@@ -38,6 +44,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.records.accounts import user_not_found_error
 from aeorsync.storage.records.bound_rules import keep_bindings
+from aeorsync.wire.devices import Ending
 
 routes = Routes()
 
@@ -98,19 +105,33 @@ async def update_user(call: Call) -> Json[UserReply]:
     """Update a user's name, email address, tags, rules or active state."""
     patch = await call.body(UserPatch)
     rules = await read_bound_rules(call.node, patch.rules or (), patch.follow)
+    hidden = [
+        {glob: flags}
+        for path in patch.hide
+        for glob, flags in subtree_rules(paths.to_names(paths.parse(path)), NO_FLAGS)
+    ]
+    denials = await read_bound_rules(call.node, hidden, patch.hide)
     changes = _patched_fields(patch, rules)
     user_id = uuid_path_parameter(call, "user_id")
     users = call.node.accounts.users
     others = [user for user in await blocking.run(users.all) if user.user_id != user_id]
+    shares = await blocking.run(call.node.accounts.grants_of, user_id)
+    reduced: list[str] = []
 
     def apply_changes(stored: UserRecord) -> UserRecord:
         old = call.node.accounts.bindings.current(stored)
         new = msgspec.structs.replace(old, **changes)
-        return msgspec.structs.replace(new, rules=keep_bindings(new.rules, old.rules))
+        new = msgspec.structs.replace(new, rules=keep_bindings(new.rules, old.rules))
+        new = new.with_denials(denials)
+        with suppress(BadRequestError):  # rules that cannot be read must stay replaceable
+            reduced[:] = reduced_paths(old, new, shares)
+        return new
 
     return await call.commit(
         lambda by: users.update(user_id, apply_changes, by),
-        lambda changed: json_response(_user_reply(changed, others)),
+        lambda changed: json_response(
+            msgspec.structs.replace(_user_reply(changed, others), reduced=reduced or UNSET)
+        ),
     )
 
 
@@ -124,6 +145,29 @@ async def delete_user(call: Call) -> Json[UserDeleted]:
         lambda by: call.node.accounts.remove_user(user_id, by),
         lambda _: json_response(UserDeleted(deleted=True, user_id=user_id)),
     )
+
+
+@routes.add("GET", "/system/users/{user_id}/removal", errors=(NotFoundError,))
+async def preview_removal(call: Call) -> Json[Ending]:
+    """List what deleting a user would end, and what it would keep."""
+    user_id = uuid_path_parameter(call, "user_id")
+    return json_response(await blocking.run(_plan_removal, call.node, call.caller, user_id))
+
+
+def _plan_removal(node: Node, caller: Caller, user_id: UUID) -> Ending:
+    if node.accounts.users.get(user_id) is None:
+        raise user_not_found_error()
+    known = node.accounts.all()
+    own = {key.key_id for key in known if key.user_id == user_id}
+    plan = plan_revocation(known, own, node.wall.now_ms())
+    ended = []
+    for key in plan.ended:
+        is_transferred = key.public_link and key.made_by in own and key.user_id != user_id
+        if is_transferred:
+            plan.kept.append(key)
+        else:
+            ended.append(key)
+    return describe_ending(node, caller, user_id, ended, plan.kept)
 
 
 def _patched_fields(patch: UserPatch, rules: tuple[KeyRule, ...]) -> dict[str, object]:
@@ -140,7 +184,7 @@ def _patched_fields(patch: UserPatch, rules: tuple[KeyRule, ...]) -> dict[str, o
         changes["bounds"] = ()
     if patch.is_active is not UNSET:
         changes["is_active"] = patch.is_active
-    if not changes:
+    if not (changes or patch.hide):
         raise BadRequestError("specify what to change: username, email, tags, rules or is_active")
     return changes
 

@@ -5,7 +5,7 @@ The counters are in memory, because strangers must not cause commits. So each no
 
 import asyncio
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from ipaddress import IPv6Address, IPv6Network
 from typing import Final, TypeVar
@@ -122,14 +122,15 @@ class PersonPasswords:
         }
 
     async def check(
-        self, name: str, stored: str | None, password: str, address: str, now: float
-    ) -> bool:
-        """Whether a password matches a ``stored`` hash. ``now`` is in monotonic seconds.
+        self, name: str, stored: Sequence[str], password: str, address: str, now: float
+    ) -> int:
+        """Count the ``stored`` hashes that a password matches. ``now`` is in monotonic seconds.
 
         Raises:
             RateLimitedError: There were too many failures.
         """
-        name, network = name[:_MAX_NAME], _network_of(address)
+        name = f"{name[:_MAX_NAME]} {stored}"  # a new password starts without failures
+        network = _network_of(address)
         by_name, by_both = self._by_name[bool(stored)]
         counters = (self._by_address, network), (by_name, name), (by_both, f"{network} {name}")
         for limit, key in counters:
@@ -139,11 +140,14 @@ class PersonPasswords:
             limit.count_attempt(key, now)
         if not stored:
             await self._hasher.hash(password)
-            return False
-        is_correct = await self._hasher.run(lambda: passwords.verify_password(password, stored))
-        for limit, key in counters if is_correct else ():
-            limit.cancel_attempt(key, now)
-        return is_correct
+            return 0
+        matches = await self._hasher.run(
+            lambda: sum(passwords.verify_password(password, text) for text in stored)
+        )
+        if matches == len(stored):
+            for limit, key in counters:
+                limit.cancel_attempt(key, now)
+        return matches
 
 
 def _network_of(address: str) -> str:

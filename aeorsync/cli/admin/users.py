@@ -13,11 +13,18 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
+from aeorsync.cli.admin.rules import (
+    AccessOptions,
+    format_rules,
+    patch_user,
+    warn_of_unmatched_denials,
+)
+from aeorsync.cli.admin.sso import warn_of_lost_sso
 from aeorsync.cli.commands import Commands
+from aeorsync.cli.devices.revocation import describe_ending
 from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import make_table
+from aeorsync.cli.output.text import make_table, print_lines
 from aeorsync.cli.people.requests import send_person_request
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
@@ -26,7 +33,9 @@ from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.api.accounts.replies import KeyMade, UserNames, UserReply, UsersReply
+    from aeorsync.api.accounts.shares import ShareEnded
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.devices import Ending
 
 EPILOG: Final = """\
 Examples:
@@ -143,22 +152,23 @@ def change(  # noqa: PLR0913  # its options
     ] = False,
     caller: RequestOptions,
 ) -> None:
-    """Change a user. Any rules given replace all existing rules."""
+    """Change a user. Rules replace all existing rules, but --deny alone only hides a path."""
     node = caller.node
     api_rules = rules.to_api_rules()
     if no_rules:
         if api_rules is not None:
             raise CommandError("give rules, or --no-rules, not both", Exit.USAGE)
         api_rules = []
-    body = _request_fields(notes, api_rules) | rules.follow_field(node)
+    body = _request_fields(notes, [] if no_rules else None) | rules.patch_fields(node)
     body.update({} if name is None else {"username": name})
     body.update({} if enable is None else {"is_active": enable})
     if not body and admin is None and sso_subject is None:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     url_path = f"/system/users/{find_user_id(node, user)}"
-    reply = cast(
-        "JsonOf[UserReply]", caller.request("PATCH" if body else "GET", url_path, body or None)
-    )
+    if body:
+        reply = patch_user(node, url_path, body)
+    else:
+        reply = cast("JsonOf[UserReply]", caller.request("GET", url_path))
     lines = [] if admin is None else [_set_administrator(node, reply["username"], is_admin=admin)]
     if sso_subject is not None:
         link = {"user_id": reply["user_id"], "subject": sso_subject or None}
@@ -174,22 +184,33 @@ def _set_administrator(node: TargetNode, name: str, *, is_admin: bool) -> Text:
     share = {"path": "/", "person": name}
     if is_admin:
         send_person_request(node, "POST", "/auth/shares", {**share, "role": "own"})
-    else:
-        send_person_request(node, "DELETE", f"/auth/shares?{urlencode(share)}")
-    return Text(
-        escape_unprintable(f"{name} is {'now' if is_admin else 'no longer'} an administrator.")
-    )
+        warn_of_lost_sso(node, name)
+        return Text(escape_unprintable(f"{name} is now an administrator."))
+    reply = send_person_request(node, "DELETE", f"/auth/shares?{urlencode(share)}")
+    text = f"{name} is no longer an administrator."
+    if count := cast("JsonOf[ShareEnded]", reply)["others"]:
+        text += f" Links, keys and guests that ended with that role: {count}."
+    return Text(escape_unprintable(text))
 
 
 @users.command("remove", epilog=EPILOG)
 def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Delete a user and revoke all their keys. Their files are kept.
 
+    The command first lists what ends and what is kept, also for other users.
     To suspend a user instead, use aeorsync users set --disable.
     """
-    found = find_user_id(caller.node, user)
+    url_path = f"/system/users/{find_user_id(caller.node, user)}"
+    try:
+        plan = cast("JsonOf[Ending]", send_request(caller.node, "GET", f"{url_path}/removal"))
+        lines = describe_ending(plan, "This ends:")
+    except CommandError as error:
+        if error.exit_code != Exit.NOT_FOUND:
+            raise
+        lines = ["The node cannot list what ends. Keys that this user made for others end too."]
+    print_lines(*map(Text, lines), err=caller.as_json)
     confirm(f"Delete the user {user} and permanently revoke all their keys?", assume_yes=yes)
-    reply = caller.request("DELETE", f"/system/users/{found}")
+    reply = caller.request("DELETE", url_path)
     caller.show(reply, lambda _: [Text(f"deleted user {user} and revoked all their keys")])
     warn_of_disconnected_peers(caller.node)
 
@@ -253,8 +274,8 @@ def _users_table(users: "list[JsonOf[UserReply]]") -> Table:
         notes = [one["user_id"], one["email"], ", ".join(one["tags"])]
         for note in filter(None, notes):
             name.append(f"\n{note}", "not bold")
-        lists = [one["rules"], *one["bounds"]]
-        permissions = "\nand within\n".join(map(format_rules, filter(None, lists)))
+        granted = format_rules(one["rules"]) or "set by shares and by each key's rules"
+        permissions = "\nand within\n".join([granted, *map(format_rules, one["bounds"])])
         state = Text("active", "green") if one["is_active"] else Text("disabled", "red")
-        rows.add_row(name, state, Text(permissions or "set by shares and by each key's rules"))
+        rows.add_row(name, state, Text(permissions))
     return rows

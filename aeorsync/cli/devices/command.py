@@ -113,29 +113,39 @@ def fetch_devices(node: TargetNode) -> "JsonOf[DevicesReply]":
 
 class _NamedDevice(NamedTuple):
     id: str
+    person: str | None
     is_current: bool = False
     has_ended: bool = False
 
 
 def _find_device(node: TargetNode, name: str) -> _NamedDevice:
+    matches = _find_listed_devices(node, name) or _find_ended_devices(node, name)
+    if len(matches) > 1:
+        choices = [f"{device.id} ({device.person or 'deleted user'})" for device in matches]
+        raise ambiguous_name_error(name, choices, "devices")
+    return matches[0]
+
+
+def _find_listed_devices(node: TargetNode, name: str) -> list[_NamedDevice]:
     known = fetch_devices(node)["items"]
-    listed = [one for one in known if one["id"] == name.lower()] or [
-        one for one in known if one["name"] == name or is_id_prefix(name, one["id"])
+    listed = [item for item in known if item["id"] == name.lower()]
+    if not listed:
+        listed = [item for item in known if item["name"] == name or is_id_prefix(name, item["id"])]
+    return [_NamedDevice(item["id"], item["username"], item["is_current"]) for item in listed]
+
+
+def _find_ended_devices(node: TargetNode, name: str) -> list[_NamedDevice]:
+    """Return the retired or expired devices that have left access behind, or raise."""
+    keys = list_visible_keys(node)["items"]
+    matches = [
+        _NamedDevice(key["key_id"], key["username"], has_ended=True)
+        for key in keys
+        if key.get("is_device")
+        and (key["label"] == name or is_id_prefix(name, key["key_id"]))
+        and has_left_access(node, key["key_id"])
     ]
-    found = [_NamedDevice(device["id"], device["is_current"]) for device in listed]
-    keys = [] if found else list_visible_keys(node)["items"]
-    # A retired or expired device is not listed, but what it made may still work.
-    found += [
-        _NamedDevice(one["key_id"], has_ended=True)
-        for one in keys
-        if one.get("is_device")
-        and (one["label"] == name or is_id_prefix(name, one["key_id"]))
-        and has_left_access(node, one["key_id"])
-    ]
-    if len(found) == 1:
-        return found[0]
-    if found:
-        raise ambiguous_name_error(name, [device.id for device in found], "devices")
+    if matches:
+        return matches
     if any(one["label"] == name and not (one["is_revoked"] or "is_device" in one) for one in keys):
         command = node_command(node, "keys", "revoke", name, "--with-descendants")
         text = f"{name} is an ordinary key, not a device; nothing was changed. To revoke it:"

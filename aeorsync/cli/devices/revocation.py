@@ -16,7 +16,7 @@ from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
-    from aeorsync.wire.devices import DeviceFolder, DeviceRevoked, RevokedItem
+    from aeorsync.wire.devices import DeviceFolder, DeviceRevoked, Ending, RevokedItem
 
 
 def revoke_device(
@@ -57,10 +57,10 @@ def revoke_device(
 
 
 def has_left_access(node: TargetNode, device_id: str) -> bool:
-    """Whether any link, key or device that a device made still works."""
+    """Whether any link, key, device or password that a device made still works."""
     url_path = f"/devices/{device_id}?dry_run=true"
     plan = cast("JsonOf[DeviceRevoked]", send_request(node, "DELETE", url_path))
-    return bool(plan["made"] or plan["hidden"])
+    return bool(plan["made"] or plan["hidden"] or plan.get("ends_password"))
 
 
 def format_access(folder: "JsonOf[DeviceFolder]") -> str:
@@ -80,15 +80,27 @@ def _describe_plan(plan: "JsonOf[DeviceRevoked]", *, has_ended: bool) -> list[st
     )
     lost += [f"  {one['path']} ({format_access(one)})" for one in plan["folders"]]
     lines = [f"{plan['name']} {'loses:' if lost else 'has already lost this access.'}", *lost]
-    if plan["made"] or plan["hidden"]:
-        fate = "stays valid" if plan["keeps_made"] else "is revoked too"
-        lines += [f"What it made {fate}:", *map(_describe_made, plan["made"])]
-    if plan["hidden"]:
-        lines.append(f"  {format_count(plan['hidden'], 'item')} that your key may not see")
-    if kept := plan.get("kept"):
-        lines.append("Added on it, and kept; remove any that you do not know:")
-        lines += map(_describe_made, kept)
+    fate = "stays valid" if plan["keeps_made"] else "is revoked too"
+    lines += describe_ending(plan, f"What it made {fate}:")
+    if plan.get("ends_password"):
+        lines.append(
+            "The account's password was set on it, and ends too. Set a new one on another"
+        )
+        lines.append("device: aeorsync password. Without one, ask an administrator for a code.")
     return lines
+
+
+def describe_ending(ending: "JsonOf[Ending] | JsonOf[DeviceRevoked]", heading: str) -> list[str]:
+    """Return printable lines about what ends, below a heading, and about what is kept."""
+    lines = list(map(_describe_made, ending.get("made", ())))
+    if hidden := ending.get("hidden"):
+        lines.append(f"  {format_count(hidden, 'item')} that your key may not see")
+    if lines:
+        lines.insert(0, heading)
+    if kept := ending.get("kept"):
+        lines.append("Added with this access, and kept; remove any that you do not know:")
+        lines += map(_describe_made, kept)
+    return list(map(escape_unprintable, lines))
 
 
 def _describe_made(item: "JsonOf[RevokedItem]") -> str:
@@ -107,6 +119,8 @@ def _describe_result(
     late = [one for one in result["made"] if one not in plan["made"]]
     if late and not result["keeps_made"]:
         lines += ["Made in the meantime, and revoked too:", *map(_describe_made, late)]
+    if kept := [item for item in result.get("kept", ()) if item not in plan["kept"]]:
+        lines += ["Added in the meantime, and kept:", *map(_describe_made, kept)]
     if result["ends_key"]:
         lines.append(f"{result['name']} is revoked. The files on it are not deleted.")
     else:

@@ -10,6 +10,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands
+from aeorsync.cli.devices.revocation import describe_ending
 from aeorsync.cli.node_requests import CommandError, error_text
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import format_count, print_lines
@@ -26,6 +27,7 @@ from aeorsync.wire.invitations import MAX_DEVICE_KEYS
 if TYPE_CHECKING:
     from aeorsync.api.accounts.passwords import LoginMade, PasswordSet
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.devices import Ending
 
 EPILOG: Final = """\
 Examples:
@@ -75,7 +77,8 @@ def password(
     text = escape_unprintable(f"The password of {person['name']} is set.")
     if sign_out_others:
         text += f" {format_count(reply['signed_out'], 'other device')} signed out."
-    caller.show(reply, lambda _: [Text(text)])
+    lines = describe_ending(cast("JsonOf[Ending]", reply), "Revoked too:")
+    caller.show(reply, lambda _: map(Text, [text, *lines]))
 
 
 def offer_password(node: TargetNode) -> None:

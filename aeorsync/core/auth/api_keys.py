@@ -30,6 +30,7 @@ from blake3 import blake3
 from msgspec import UNSET, UnsetType
 
 from aeorsync.core.auth.access import MAX_RULES, NOTHING, Access, parse_flags
+from aeorsync.core.auth.expiry import NEVER_MS, has_former_default
 from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.globs import Glob, check_match_cost, parse_user_glob
@@ -177,6 +178,7 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     # once the user has no rules.
     leans_on_user: bool = False
     public_link: PublicLink | None = None  # set only if the key is a public link
+    is_expiry_chosen: bool | UnsetType = UNSET  # stored if it looks like the former default
     # For the remaining fields, see `core.auth.devices`. Other keys are stored without them.
     device: UUID | UnsetType = UNSET  # the id of the device, in its key and in its grants
     folder: str | UnsetType = UNSET  # the folder of a grant
@@ -189,6 +191,9 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     made_on: UUID | UnsetType = UNSET  # the login on which it was made
     may_reset_until: int | UnsetType = UNSET  # until when a login may replace a lost password
     is_sso: bool | UnsetType = UNSET  # whether single sign-on made this login or share
+    generation: UUID | UnsetType = UNSET  # of a login; see `core.auth.people.generation_id`
+    # The shares and logins that outlive this revoked login or generation. Absent means all.
+    spared: tuple[UUID, ...] | UnsetType = UNSET
 
     @property
     def kind(self) -> KeyKind:
@@ -214,6 +219,11 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
         return None if self.is_share or self.login == "person" else self.made_on or None
 
     @property
+    def is_generation(self) -> bool:
+        """Whether this is no credential, but marks the end of a generation of logins."""
+        return self.generation == self.key_id
+
+    @property
     def is_device(self) -> bool:
         """Whether this is the key of a device."""
         return self.device == self.key_id
@@ -231,11 +241,20 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     @classmethod
     def from_json(cls, body: bytes) -> "KeyRecord":
         """Parse a record from JSON."""
-        return read_record(cls, body, "A key record")
+        return read_record(cls, body, "A key record").upgraded()
+
+    def upgraded(self) -> "KeyRecord":
+        """Return a stored record without the expiry that older versions set by default."""
+        if self.is_expiry_chosen:
+            return msgspec.structs.replace(self, is_expiry_chosen=UNSET)
+        if has_former_default(self):
+            return msgspec.structs.replace(self, expires_at=NEVER_MS)
+        return self
 
     def to_json(self) -> bytes:
         """Return the record as JSON; equal records have equal bytes."""
-        return msgspec.json.encode(self)
+        is_chosen = has_former_default(self) or UNSET
+        return msgspec.json.encode(msgspec.structs.replace(self, is_expiry_chosen=is_chosen))
 
     def matches_key(self, key: ApiKey) -> bool:
         """Whether ``key`` matches this record. The comparison takes constant time."""
@@ -320,7 +339,9 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
         login=of_device.login,
         is_owner=all(version.is_owner for version in versions) or UNSET,
         is_sso=any(version.is_sso for version in versions) or UNSET,
-        made_on=next((version.made_on for version in versions if version.made_on), UNSET),
+        made_on=_first_id(version.made_on for version in versions),
+        generation=_first_id(version.generation for version in versions),
+        spared=_spared_by_all(versions),
         keeps_made=(bool(revoked) and all(one.keeps_made for one in revoked)) or UNSET,
         is_revoked=any(one.is_revoked for one in versions),
         expires_at=min(one.expires_at for one in versions),
@@ -328,6 +349,15 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
         bounds=tuple(bounds),
         leans_on_user=any(one.leans_on_user for one in versions),
     )
+
+
+def _first_id(ids: Iterable[UUID | UnsetType]) -> UUID | UnsetType:
+    return next(filter(None, ids), UNSET)
+
+
+def _spared_by_all(versions: Sequence[KeyRecord]) -> tuple[UUID, ...] | UnsetType:
+    lists = [set(version.spared) for version in versions if version.spared is not UNSET]
+    return tuple(sorted(set.intersection(*lists))) if lists else UNSET
 
 
 def merge_rule_lists(lists: Iterable[tuple[KeyRule, ...]]) -> list[tuple[KeyRule, ...]]:

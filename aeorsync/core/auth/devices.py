@@ -11,16 +11,18 @@ No key text matches a grant. An older node ignores `device`, and sees a key that
 
 Revoking a device or a grant also ends what was made with it, unless it has `keeps_made`. Records
 that another node made in the meantime cannot be rewritten in that commit, so `effective_record`
-applies the revocation whenever a record is read.
+applies the revocation whenever a record is read. Shares and logins belong to people, and stay if
+the revoking node knew them and could therefore list them (`spared`).
 """
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, Protocol
 from uuid import UUID
 
 import msgspec
 from blake3 import blake3
+from msgspec import UNSET, UnsetType
 
 from aeorsync.core.auth.access import Access, Op, subtree_rules
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
@@ -104,10 +106,8 @@ def effective_record(
     Pass the same ``cleared`` for many records, so that each chain of makers is followed only once.
     It collects the keys that were found not to descend from a revoked device.
     """
-    if record.is_share:
-        return record
     cleared = set() if cleared is None else cleared
-    if record.device and record.is_grant:
+    if record.device and record.kind == "grant":
         device = stored.get(record.device)
         if device is None or device.is_revoked or device.user_id != record.user_id:
             return msgspec.structs.replace(record, is_revoked=True)
@@ -119,36 +119,51 @@ def effective_record(
             last = max((one.expires_at for one in grants), default=record.created_at)
             expires_at = min(record.expires_at, last)
             record = msgspec.structs.replace(record, device=record.key_id, expires_at=expires_at)
-    if not record.is_revoked and _was_made_by_revoked_device(record, stored, cleared):
+    if not record.is_revoked and has_ended_origin(record, stored, cleared):
         return msgspec.structs.replace(record, is_revoked=True)
     return record
 
 
-def _was_made_by_revoked_device(record: KeyRecord, stored: StoredKeys, cleared: set[UUID]) -> bool:
+def has_ended_origin(record: KeyRecord, stored: StoredKeys, cleared: set[UUID]) -> bool:
+    """Whether a revocation reaches a record through its ancestors; see `effective_record`."""
     if not (record.bounds or record.device or record.made_on):
         return False  # whatever else a device makes inherits the rules of a grant
-    seen, waiting = {record.key_id}, [record]
+    seen = {record.key_id}
+    waiting = [record]
     while waiting:
         child = waiting.pop()
-        for parent_id in _parent_ids(child):
-            parent = stored.get(parent_id)
-            # A link that was transferred to another user outlives its creator's account.
-            if parent is None or (child.public_link and parent.user_id != child.user_id):
-                continue
-            is_part_of_device = bool(parent.device) or child.device == parent_id
+        for parent in _parents(child, stored, cleared):
+            is_part_of_device = parent.device or child.device == parent.key_id
             if is_part_of_device and parent.is_revoked and not parent.keeps_made:
                 return True
-            if parent_id not in seen and parent_id not in cleared:
-                seen.add(parent_id)
+            if parent.key_id not in seen and parent.key_id not in cleared:
+                seen.add(parent.key_id)
                 waiting.append(parent)
     cleared |= seen
     return False
 
 
-def _parent_ids(record: KeyRecord) -> list[UUID]:
-    """Return the key and the login that made a record and, for a grant, its device."""
-    parents = record.made_by, record.ends_with, record.device
-    return [parent for parent in parents if parent and parent != record.key_id]
+def _parents(child: KeyRecord, stored: StoredKeys, cleared: set[UUID]) -> Iterator[KeyRecord]:
+    """Yield the records whose end also ends this one."""
+    if child.kind in {"share", "login"}:
+        for origin in _load({child.made_on, child.generation} - cleared, stored):
+            if not _spares(origin, child):
+                yield origin
+        return
+    for parent in _load({child.made_by, child.made_on, child.device} - {child.key_id}, stored):
+        # A link that was transferred to another user outlives its creator's account.
+        if not child.public_link or parent.user_id == child.user_id:
+            yield parent
+
+
+def _load(key_ids: Iterable[UUID | UnsetType | None], stored: StoredKeys) -> Iterator[KeyRecord]:
+    return filter(None, (stored.get(key_id) for key_id in key_ids if key_id))
+
+
+def _spares(origin: KeyRecord, child: KeyRecord) -> bool:
+    if origin.spared is UNSET:  # an older node lists nothing when it revokes
+        return origin.is_revoked and not origin.keeps_made
+    return child.key_id in origin.spared
 
 
 def dependent_ids(records: Sequence[KeyRecord], key_ids: Collection[UUID]) -> set[UUID]:
@@ -168,29 +183,25 @@ def made_ids(records: Sequence[KeyRecord], key_id: UUID) -> set[UUID]:
 
 @dataclass(frozen=True, slots=True)
 class Revocation:
-    """What ends when a device, or some of its grants, is revoked. Lists only valid records."""
+    """The effect of revoking some records. Lists only valid records."""
 
-    lost: list[KeyRecord]  # the grants that the device loses
-    made: list[KeyRecord]  # what was made with them
-    remaining: list[KeyRecord]  # the grants that the device keeps
-    kept: list[KeyRecord]  # the shares and logins that were made on it, which belong to people
+    ended: list[KeyRecord]  # these records, and what was made with them
+    kept: list[KeyRecord]  # the shares and logins that were made on them, which belong to people
 
 
-def plan_revocation(
-    records: Sequence[KeyRecord], device_id: UUID, grant_ids: Collection[UUID] | None, now_ms: int
-) -> Revocation:
-    """Return the effect of revoking grants of a device, or the whole device for None.
-
-    A grant that the device obtained for itself with a lost grant is lost too.
-    """
-    start = {device_id} if grant_ids is None else set(grant_ids)
-    ending = start | dependent_ids(records, start)
-    valid = [one for one in records if one.is_usable(now_ms) and one.key_id != device_id]
+def plan_revocation(records: Sequence[KeyRecord], key_ids: set[UUID], now_ms: int) -> Revocation:
+    """Return the effect of revoking keys, devices or grants. ``records`` are oldest first."""
+    ending = key_ids | dependent_ids(records, key_ids)
+    origins = set(key_ids)
+    valid = []
+    for key in records:
+        if key.is_usable(now_ms):
+            valid.append(key)
+        elif key.made_on in origins:  # such as a browser that has signed out
+            origins.add(key.key_id)
     return Revocation(
-        lost=[one for one in valid if one.device == device_id and one.key_id in ending],
-        made=[one for one in valid if one.device != device_id and one.key_id in ending],
-        remaining=[one for one in valid if one.device == device_id and one.key_id not in ending],
-        kept=[key for key in valid if key.made_on in start and key.key_id not in ending],
+        ended=[key for key in valid if key.key_id in ending],
+        kept=[key for key in valid if key.made_on in origins and key.key_id not in ending],
     )
 
 

@@ -16,9 +16,9 @@ A link, key or guest that a login makes inherits one share, and ends with either
 older node finds no device for a share and no grant for a login, so neither allows anything there.
 """
 
-import unicodedata
 from collections.abc import Sequence
 from typing import Final, Literal, Self
+from uuid import UUID, uuid5
 
 import msgspec
 
@@ -26,6 +26,7 @@ from aeorsync.core.auth import devices
 from aeorsync.core.auth.access import LETTERS, subtree_rules
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, read_record
 from aeorsync.core.paths import ROOT, TreePath, to_names
+from aeorsync.core.unicode import normalize
 from aeorsync.errors import BadRequestError
 
 Role = Literal["view", "edit", "own"]
@@ -37,10 +38,16 @@ RESET_WINDOW_MS: Final = 3_600_000
 _EDIT_FILE_FLAGS: Final = "-ru-l---"
 
 
-class PasswordRecord(msgspec.Struct, frozen=True):
+class PasswordRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     """The password of a person. It is no field of the user, because older nodes would drop it."""
 
-    hash: str  # Argon2id; empty if no password is valid
+    hash: str  # Argon2id; empty after concurrent changes
+    concurrent: tuple[str, ...] = ()  # the hashes of those changes; never stored
+
+    @property
+    def hashes(self) -> tuple[str, ...]:
+        """The hashes that a password must all match."""
+        return self.concurrent or (self.hash,)
 
     @classmethod
     def from_json(cls, body: bytes) -> Self:
@@ -53,13 +60,26 @@ class PasswordRecord(msgspec.Struct, frozen=True):
 
 
 def merge_passwords(versions: Sequence[PasswordRecord]) -> PasswordRecord:
-    """Merge concurrent changes. One of them may be a thief's, so neither password is valid."""
-    return versions[0] if len(set(versions)) == 1 else PasswordRecord("")
+    """Merge concurrent changes. One of them may be a thief's, so none of them wins."""
+    hashes = sorted({version.hash for version in versions})
+    return versions[0] if len(hashes) == 1 else PasswordRecord("", tuple(hashes))
+
+
+def generation_id(user_id: UUID, stored: devices.StoredKeys) -> UUID:
+    """Return the generation of a person's new logins, which is the first one without a record.
+
+    Signing out all others stores a revoked record with this id. A node that has missed that still
+    gives the id to new logins, which therefore end when the nodes sync. No clock is involved.
+    """
+    generation = uuid5(user_id, "next")
+    while stored.get(generation):
+        generation = uuid5(generation, "next")
+    return generation
 
 
 def check_password(password: str) -> str:
     """Check the length of a new password, and return it."""
-    length = len(unicodedata.normalize("NFC", password))
+    length = len(normalize("NFC", password))
     if not MIN_PASSWORD_LENGTH <= length <= MAX_PASSWORD_LENGTH:
         raise BadRequestError(
             f"a password must have {MIN_PASSWORD_LENGTH} to {MAX_PASSWORD_LENGTH} characters; "

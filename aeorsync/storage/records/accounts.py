@@ -11,6 +11,7 @@ The records are files in the system namespace, so they replicate to every node l
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import Future
 from contextlib import suppress
+from functools import cache
 from uuid import UUID
 
 import msgspec
@@ -19,6 +20,7 @@ from aeorsync.core.auth import api_keys, delegation, devices, people, users
 from aeorsync.core.auth.access import EVERYTHING, Access
 from aeorsync.core.auth.access_union import unite
 from aeorsync.core.auth.api_keys import ApiKey, KeyRecord, KeyRule
+from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.auth.people import PasswordRecord
 from aeorsync.core.auth.refresh_tokens import RefreshToken
 from aeorsync.core.auth.sso import LinkRecord, merge_links
@@ -27,7 +29,6 @@ from aeorsync.core.auth.users import UserRecord, are_confusable, normalize_usern
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.runtime import randomness
-from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.bindings import Bindings
@@ -45,8 +46,8 @@ KEYS = KEY_SCHEMA.path
 MAX_KEYS = 1000
 """Maximum number of keys per user.
 
-Expired and revoked keys count until `Accounts.remove_expired` removes them, except links and
-shares. Root's keys count only if they were created with a limited key."""
+Expired and revoked keys count until `Accounts.remove_expired` removes them, except links. Shares
+never count. Root's keys count only if they were created with a limited key."""
 MAX_NEW_RECORD_BYTES = api_keys.MAX_RECORD // 4
 """Maximum size of a new record in bytes. Concurrent changes on two nodes may exceed it."""
 DAY_MS = 86_400_000
@@ -70,7 +71,7 @@ class Accounts:
         """``given`` are the keys of the identity file, valid on this node only."""
         self.keys = RecordStore(repository, KEY_SCHEMA)
         self._lookup = KeyLookup.in_store(self.keys)
-        self._identity_keys = given
+        self._identity_keys = [key.upgraded() for key in given]
         self.tombstone_retention_ms = 30 * DAY_MS  # a server sets it from its settings
         self.users = Users(repository)
         self.passwords = RecordStore(repository, PASSWORD_SCHEMA)
@@ -102,8 +103,30 @@ class Accounts:
 
     def all(self) -> list[KeyRecord]:
         """Return all keys and grants, expired and revoked ones included, oldest first."""
-        found = [*self._identity_keys, *map(self._current_if_usable, self._lookup.all_effective())]
-        return sorted(found, key=lambda record: (record.created_at, record.key_id))
+        stored = (key for key in self._lookup.all_effective() if not key.is_generation)
+        records = [*self._identity_keys, *map(self._current_if_usable, stored)]
+        return sorted(records, key=lambda record: (record.created_at, record.key_id))
+
+    def password_setters(self, user_id: UUID) -> list[KeyRecord]:
+        """Return the stored logins on which the current versions of a password were set."""
+        with self.keys.repository.view() as view:
+            entry = view.live_entry(PASSWORD_SCHEMA.record_path(str(user_id)))
+        if entry is None:
+            return []
+        return [
+            key
+            for version in entry.versions
+            for _, key in self.keys.all(f"{version.author:08x}")
+            if key.user_id == user_id
+        ]
+
+    def is_password_revoked(self, user_id: UUID) -> bool:
+        """Whether a password has ended with the login on which it was set."""
+        return any(
+            login.spared is not msgspec.UNSET
+            or devices.has_ended_origin(login, self._lookup, set())
+            for login in self.password_setters(user_id)
+        )
 
     def _current_if_usable(self, record: KeyRecord) -> KeyRecord:
         is_usable = record.is_usable(self.keys.repository.now_ms())
@@ -235,6 +258,9 @@ class Accounts:
         login = self._require_parent_key(keys, record.made_on or None)
         if login is not None and made.ends_with and not login.is_sso:
             made = msgspec.structs.replace(made, expires_at=min(made.expires_at, login.expires_at))
+        if made.kind == "login" and not made.generation:
+            generation = people.generation_id(made.user_id, KeyLookup.in_draft(keys))
+            made = msgspec.structs.replace(made, generation=generation)
         if len(made.to_json()) > MAX_NEW_RECORD_BYTES:
             text = "the rules of this key, combined with those of its parent keys, are too long"
             raise BadRequestError(text)
@@ -338,18 +364,11 @@ class Accounts:
             passwords = self.passwords.edit(keys.draft)
             if passwords.get(str(user_id)) is not None:
                 passwords.remove(str(user_id))
-            self.remove_sso_links(keys.draft, user_id)
+            # A link to a missing user keeps a provider's account from signing up again.
+            self.sso_links.edit(keys.draft).put(str(user_id), LinkRecord(user_id))
             self.revoke_in(keys, _key_ids_of_user(keys, user_id))
 
         return self.keys.commit(operation, by)
-
-    def remove_sso_links(self, draft: Draft, user_id: UUID) -> bool:
-        """Unlink the provider's accounts of a user in a draft. Return whether there were any."""
-        links = self.sso_links.edit(draft)
-        names = [name for name in links.names() if links.get(name) == LinkRecord(user_id)]
-        for name in names:
-            links.remove(name)
-        return bool(names)
 
     def reset_root(self, now_ms: int) -> tuple[str, int]:
         """Revoke all root keys and administrators' shares, and create a new root key. Blocking.
@@ -381,14 +400,14 @@ class Accounts:
         expired_sessions = [
             name for name, chain in self.sessions.records.all() if is_expired(chain, now_ms)
         ]
-        unusable_keys = [
-            str(one.key_id) for one in self._lookup.all_effective() if not one.is_usable(now_ms)
-        ]
+        records = self._lookup.all_effective()
+        unusable_keys = [str(key.key_id) for key in records if not key.is_usable(now_ms)]
+        removable = set(unusable_keys) - self._needed_origins(records, now_ms)
 
         def operation(keys: RecordEditor[KeyRecord]) -> tuple[int, int]:
             self.bindings.store_all(keys.draft)
             self._store_inherited_revocations(keys, unusable_keys)
-            idle = [name for name in unusable_keys if _is_past_retention(keys, name, now_ms)]
+            idle = [name for name in removable if _is_past_retention(keys, name, now_ms)]
             if idle:
                 self._store_inherited_revocations(keys, keys.names())
                 idle = sorted(set(idle) - _intermediate_keys(keys.all(), set(idle)))
@@ -405,6 +424,14 @@ class Accounts:
             return len(ended), len(idle)
 
         return self.keys.commit(operation)
+
+    def _needed_origins(self, records: Sequence[KeyRecord], now_ms: int) -> set[str]:
+        """Return the records through which an ending finds passwords and other records."""
+        needed = {str(key.made_on) for key in records if key.is_usable(now_ms)}
+        needed.update(str(key.key_id) for key in records if key.is_generation)
+        for user in self.users.all():
+            needed.update(str(login.key_id) for login in self.password_setters(user.user_id))
+        return needed
 
     def sign_out(self, token: RefreshToken, key_id: UUID) -> "Future[None]":
         """End a browser's session, and with it the browser's login."""
@@ -433,7 +460,7 @@ class Accounts:
                 continue
             device = lookup.get(stored.device) if stored.device else None
             # A grant can arrive before its device, and is then only not valid yet.
-            if device is not None or not stored.is_grant:
+            if device is not None or stored.kind != "grant":
                 keeps_made = device is not None and bool(device.keeps_made)
                 self.revoke_in(keys, [stored.key_id], keeps_made=keeps_made)
 
@@ -442,12 +469,15 @@ class Accounts:
     ) -> set[UUID]:
         """Revoke exactly these records in a draft. Return the newly revoked keys."""
         revoked = set()
+        load_all = cache(keys.all)
         for key_id in key_ids:
             old = keys.get(str(key_id))
             # Revoking again can end what was spared the first time, but cannot spare anything.
             if old is not None and (not old.is_revoked or (old.keeps_made and not keeps_made)):
                 spares = keeps_made or msgspec.UNSET
                 new = msgspec.structs.replace(old, is_revoked=True, keeps_made=spares)
+                if old.kind == "login" and not keeps_made:
+                    new = msgspec.structs.replace(new, spared=_spared_ids(keys, load_all(), old))
                 keys.put(str(key_id), new)
                 if not (old.is_revoked or old.is_grant):
                     revoked.add(key_id)
@@ -470,7 +500,8 @@ class Accounts:
             record
             for record in self.all()
             if record.user_id == new.user_id
-            and (not (record.public_link or record.is_share) or record.is_usable(new.created_at))
+            and not record.is_share
+            and (not record.public_link or record.is_usable(new.created_at))
         ]
         if sum(new.user_id != ROOT or bool(record.bounds) for record in keys) >= MAX_KEYS:
             raise ConflictError(
@@ -486,6 +517,17 @@ class Accounts:
 
     def _find_identity_key(self, key_id: UUID) -> KeyRecord | None:
         return next((record for record in self._identity_keys if record.key_id == key_id), None)
+
+
+def _spared_ids(
+    keys: RecordEditor[KeyRecord], records: Sequence[KeyRecord], login: KeyRecord
+) -> tuple[UUID, ...]:
+    """Return the shares and logins that were made on a login, unless they have ended with it."""
+    if devices.has_ended_origin(login, KeyLookup.in_draft(keys), set()):
+        return ()
+    return tuple(
+        key.key_id for key in records if key.made_on == login.key_id and not key.ends_with
+    )
 
 
 def _key_ids_of_user(keys: RecordEditor[KeyRecord], user_id: UUID) -> list[UUID]:
@@ -576,7 +618,7 @@ def new_root_key(now_ms: int, label: str = "root") -> tuple[str, KeyRecord]:
         key_hash="0" * 64,
         user_id=ROOT,
         created_at=now_ms,
-        expires_at=delegation.expiry_ms(now_ms, delegation.MAX_DAYS),
+        expires_at=NEVER_MS,
         label=label,
     )
     return new_key(record)

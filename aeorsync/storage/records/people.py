@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from aeorsync.core.auth import delegation, devices, people
 from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
+from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.auth.people import PasswordRecord, Role
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.equivalent_paths import to_nfc
@@ -35,7 +36,7 @@ class ShareTerms:
     user_id: UUID
     path: TreePath
     role: Role
-    days: int | None = None  # None for the maximum
+    days: int | None = None  # 0 for no expiry; None keeps that of an existing share
     with_history: bool = False  # whether it shows what the folder held before the share
     made_on: UUID | None = None
     bounds: tuple[tuple[KeyRule, ...], ...] = ()  # the rules that limit the person who shares
@@ -99,19 +100,35 @@ class People:
         new = _new_share(keys, terms)
         existing = self._shares_at(keys, terms.user_id, terms.path)
         if not existing:
-            shares = KeyLookup.in_draft(keys).valid_grants(terms.user_id, keys.draft.now_ms)
-            if len(shares) >= devices.MAX_GRANTS:
-                raise ConflictError(
-                    f"this person already has {devices.MAX_GRANTS} shares; nothing was shared. "
-                    "Share one folder that contains several of them instead"
-                )
+            self._require_room(keys, terms)
             return self._accounts.put_new_key(keys, new, None)
+        if terms.days is None and terms.role != "own":
+            new = replace(new, expires_at=max(share.expires_at for share in existing))
         # A share keeps its id, so that unsharing it on another node at the same time ends it.
         changed = [_change_share(old, new) for old in existing]
         for share in changed:
             keys.put(str(share.key_id), share)
         self._limit_made(keys, changed)
         return changed[0]
+
+    def _require_room(self, keys: RecordEditor[KeyRecord], terms: ShareTerms) -> None:
+        """Limit a person's shares for each owner, so that no owner can crowd out the others."""
+        now_ms = keys.draft.now_ms
+        shares = KeyLookup.in_draft(keys).valid_grants(terms.user_id, now_ms)
+        if len(shares) < devices.MAX_GRANTS:
+            return
+        current = self._accounts.bindings.current
+        owned = [current(key) for key in keys.all() if key.is_owner and key.is_usable(now_ms)]
+
+        def owners_of(path: TreePath) -> set[UUID]:
+            return {share.user_id for share in owned if devices.covers(share, path)}
+
+        owners = [owners_of(devices.folder_of(current(share))) for share in shares]
+        if owners.count(owners_of(terms.path)) >= devices.MAX_GRANTS:
+            raise ConflictError(
+                f"this person already has {devices.MAX_GRANTS} shares from this owner; nothing "
+                "was shared. Share one folder that contains several of them instead"
+            )
 
     def _limit_made(self, keys: RecordEditor[KeyRecord], shares: Sequence[KeyRecord]) -> None:
         """End or shorten what was made with a share, where it now exceeds the share."""
@@ -135,43 +152,73 @@ class People:
         accounts = self._accounts
         if accounts.by_id(login.key_id) is None:
             accounts.check_key_limit(login)
+        origin = login.made_on
+        if password and (setters := accounts.password_setters(login.user_id)):
+            origin = setters[0].key_id
 
         def operation(keys: RecordEditor[KeyRecord]) -> KeyRecord:
             current = accounts.passwords.edit(keys.draft).get(str(login.user_id))
             device = KeyLookup.in_draft(keys).effective(login.key_id)
             if (password and password != current) or (device and device.is_revoked):
                 raise UnauthorizedError("the account has just changed; sign in again")
-            if device is not None and not device.login:
+            written = replace(accounts.put_new_key(keys, login, None), made_on=origin)
+            if device is not None and device.login:
+                # All that it has made so far depends on its first origin.
+                written = replace(written, made_on=device.made_on)
+            elif device is not None:
                 # Its browsers may belong to others, who would get this person's shares.
                 accounts.sessions.remove_all(keys.draft, device.key_id)
-            return accounts.put_new_key(keys, login, None)
+            keys.put(str(login.key_id), written)
+            return written
 
         return accounts.keys.commit(operation, by)
 
     def set_password(
         self, login: KeyRecord, password: PasswordRecord, by: Intent, *, signs_out_others: bool
-    ) -> "Future[int]":
-        """Set the password of a login's person. The future returns how many others signed out."""
+    ) -> "Future[devices.Revocation]":
+        """Set the password of a login's person."""
         accounts = self._accounts
 
-        def operation(keys: RecordEditor[KeyRecord]) -> int:
+        def operation(keys: RecordEditor[KeyRecord]) -> devices.Revocation:
             own = KeyLookup.in_draft(keys).effective(login.key_id)
             if own is None or own.is_revoked:
                 raise UnauthorizedError("You are not signed in any more")
             accounts.passwords.edit(keys.draft).put(str(login.user_id), password)
             if own.may_reset_until:
                 keys.put(str(own.key_id), replace(own, may_reset_until=UNSET))
-            known = keys.all() if signs_out_others else []
-            others = {
-                key.key_id
-                for key in known
-                if key.login and key.user_id == login.user_id and key.key_id != login.key_id
-                if not key.is_revoked
-            }
-            accounts.revoke_in(keys, sorted(others | devices.dependent_ids(known, others)))
-            return len(others)
+            if signs_out_others:
+                return self._sign_out_others(keys, own)
+            return devices.Revocation([], [])
 
         return accounts.keys.commit(operation, by)
+
+    def _sign_out_others(
+        self, keys: RecordEditor[KeyRecord], own: KeyRecord
+    ) -> devices.Revocation:
+        """Revoke a person's other logins, even retired and unknown ones, and what they made."""
+        lookup = KeyLookup.in_draft(keys)
+        known = lookup.all_effective()
+        of_person = [key for key in known if key.user_id == own.user_id]
+        logins = {key.key_id for key in of_person if key.login}
+        # Older nodes delete the record of a retired login.
+        deleted = {key.ends_with for key in of_person if key.ends_with}
+        deleted -= {key.key_id for key in known}
+        others = (logins | deleted) - {own.key_id}
+        self._accounts.revoke_in(keys, sorted(others | devices.dependent_ids(known, others)))
+        generation = people.generation_id(own.user_id, lookup)
+        end = KeyRecord(
+            key_id=generation,
+            key_hash="0" * 64,
+            user_id=own.user_id,
+            created_at=keys.draft.now_ms,
+            expires_at=keys.draft.now_ms,
+            is_revoked=True,
+            generation=generation,
+            spared=tuple(sorted(logins)),
+        )
+        keys.put(str(generation), devices.as_device_key(end))
+        rest = [key for key in known if key.key_id != own.key_id]
+        return devices.plan_revocation(rest, others, keys.draft.now_ms)
 
 
 def _new_share(keys: RecordEditor[KeyRecord], terms: ShareTerms) -> KeyRecord:
@@ -189,7 +236,7 @@ def _new_share(keys: RecordEditor[KeyRecord], terms: ShareTerms) -> KeyRecord:
         key_hash="0" * 64,
         user_id=terms.user_id,
         created_at=draft.now_ms,
-        expires_at=delegation.expiry_ms(draft.now_ms, terms.days or delegation.MAX_DAYS),
+        expires_at=delegation.expiry_ms(draft.now_ms, terms.days) if terms.days else NEVER_MS,
         rules=bound_rules.bind(rules, {path}, draft, now_ms, since_ms),
         bounds=terms.bounds,
         is_owner=terms.role == "own" or UNSET,
@@ -205,7 +252,10 @@ def _change_share(old: KeyRecord, new: KeyRecord) -> KeyRecord:
         since_ms = min(before.history_since, after.history_since)
         item = replace(after, history_since=since_ms, former=before.former)
         rules = tuple(replace(rule, item=item) if rule.item else rule for rule in rules)
-    return replace(new, key_id=old.key_id, created_at=old.created_at, rules=rules)
+    label = old.label
+    if old.is_sso and not label:
+        label = "group"  # an older node made it; see `storage.records.sso`
+    return replace(new, key_id=old.key_id, created_at=old.created_at, rules=rules, label=label)
 
 
 def _may_change_files(key: KeyRecord) -> bool:

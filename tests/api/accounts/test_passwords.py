@@ -106,7 +106,7 @@ def checker(monkeypatch):
 
 def test_guesses_are_limited_per_network_and_per_name(loop, checker):
     def check(password, address, now=0.0):
-        return loop.run(checker.check("ada", PASSWORD, password, address, now))
+        return loop.run(checker.check("ada", [PASSWORD], password, address, now))
 
     for host in range(5):
         assert not check("guess", f"2001:db8::{host}")

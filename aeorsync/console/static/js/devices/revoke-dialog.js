@@ -1,4 +1,4 @@
-/** Revokes a device or one of its folders, after listing everything that ends. */
+/** Revokes a device or one of its folders, or removes a user, after listing everything that ends. */
 import { displayName } from "../files/names.js";
 import { requestJson } from "../parts/api.js";
 import { openFormDialog } from "../parts/dialogs.js";
@@ -9,7 +9,7 @@ import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
 import { otherNodesNote } from "../sharing/shares.js";
 
-/** @typedef {import("../api-types.js").DeviceRevoked} DeviceRevoked */
+/** @typedef {import("../api-types.js").DeviceRevoked & {ends_password: boolean}} DeviceRevoked */
 
 /** @param {string} id @param {() => unknown} onRevoked @param {string} [path] the only folder to revoke */
 export async function openRevokeDeviceDialog(id, onRevoked, path) {
@@ -21,7 +21,9 @@ export async function openRevokeDeviceDialog(id, onRevoked, path) {
   const name = displayName(preview.name);
   const madeHeading = h("h3", { "aria-live": "polite" });
   const keepMade = h("input", { type: "checkbox" });
+  const passwordNote = h("p", null, t`The account's password was set on this device, and ends too. Set a new one under Settings on another device.`);
   const drawMadeHeading = () => {
+    passwordNote.hidden = keepMade.checked;
     madeHeading.textContent = keepMade.checked ? t`Created with this access, and kept` : t`Created with this access, and also revoked`;
   };
   keepMade.onchange = drawMadeHeading;
@@ -35,8 +37,9 @@ export async function openRevokeDeviceDialog(id, onRevoked, path) {
       h("p", null, describeKeyOutcome(preview)),
       enclosing && h("p", { class: "hint" }, t`The device can still access these files through ${describeFolder(enclosing)}.`),
       made.length ? titledList(madeHeading, made) : h("p", null, t`No links or guests that were added with this access are known.`),
-      made.length > 0 && h("label", { class: "check" }, keepMade, t`Keep these. Do not select this if the device was lost or stolen.`),
-      preview.kept.length > 0 && titledList(h("h3", null, t`Added on this device, and kept. Remove any that you do not know.`), preview.kept.map(describeMadeItem)),
+      (made.length > 0 || preview.ends_password) && h("label", { class: "check" }, keepMade, t`Keep these. Do not select this if the device was lost or stolen.`),
+      preview.ends_password && passwordNote,
+      keptList(preview.kept),
       h("p", { class: "soft" }, t`Files that are already on the device stay there. This cannot be undone.`),
     ],
     t`Revoke`,
@@ -47,6 +50,25 @@ export async function openRevokeDeviceDialog(id, onRevoked, path) {
     { danger: true },
   );
 }
+
+/** @param {string} id @param {string} name @param {() => unknown} onRemoved */
+export async function openRemoveUserDialog(id, name, onRemoved) {
+  const page = location.hash;
+  const preview = await requestJson("GET", `/system/users/${id}/removal`);
+  if (location.hash !== page) return;
+  const parts = [...endingLists(preview, t`This ends`), h("p", { class: "soft" }, t`Their files are kept. This cannot be undone.`)];
+  const remove = async () => {
+    await requestJson("DELETE", `/system/users/${id}`);
+    await onRemoved();
+  };
+  openFormDialog(t`Remove ${name}?`, parts, t`Remove`, remove, { danger: true });
+}
+
+/** @param {Partial<DeviceRevoked>} ending @param {string} heading */
+export const endingLists = ({ made = [], kept = [] }, heading) => [made.length > 0 && titledList(h("h3", null, heading), made.map(describeMadeItem)), keptList(kept)];
+
+/** @param {DeviceRevoked["kept"]} kept */
+const keptList = (kept) => kept.length > 0 && titledList(h("h3", null, t`Added with this access, and kept. Remove any that you do not know.`), kept.map(describeMadeItem));
 
 /** @param {HTMLElement} heading @param {string[]} lines */
 const titledList = (heading, lines) =>

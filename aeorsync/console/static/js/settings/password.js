@@ -1,7 +1,7 @@
 /** Sets the password of a person, and creates the first account. */
 import { USERNAME_HINT, typedName, usernameInput } from "../access/key-dialogs.js";
 import { requestJson } from "../parts/api.js";
-import { formField, openFormDialog } from "../parts/dialogs.js";
+import { formField, openDialog, openFormDialog } from "../parts/dialogs.js";
 import { h } from "../parts/dom.js";
 import { formatCount } from "../parts/formatting.js";
 import { createInvitation } from "../parts/invitation.js";
@@ -29,10 +29,14 @@ export async function openPasswordDialog({ isOffer, onSet }) {
   ];
   const save = async () => {
     const json = { password: password.value, current: current?.value, sign_out_others: signsOutOthers.checked };
-    const { signed_out: count } = await requestJson("PUT", "/auth/password", { json });
+    const { signed_out: count, made, kept } = await requestJson("PUT", "/auth/password", { json });
     showNotice(count ? t`Your password is set. ${formatCount(count, "other device")} signed out.` : t`Your password is set.`);
     await resumeSession();
     onSet?.();
+    if (made || kept) {
+      const { endingLists } = await import("../devices/revoke-dialog.js");
+      openDialog(t`Other devices signed out`, (close) => [...endingLists({ made, kept }, t`Also revoked`), h("footer", null, h("button", { onclick: close }, t`Done`))]);
+    }
   };
   const options = isOffer ? { survivesNavigation: true, cancelLabel: t`Not now` } : {};
   openFormDialog(person?.has_password ? t`Change your password` : t`Choose a password`, fields, t`Save`, save, options);
