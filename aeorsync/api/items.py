@@ -4,7 +4,7 @@ A synced folder uses them to rename a directory as a whole, on its disk or on th
 learns only of moves between paths that it may see, and where a folder that is shared with it went.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sized
 from functools import cache, partial
 
 from msgspec.structs import replace
@@ -33,6 +33,7 @@ from aeorsync.storage.changes.expectations import is_newer_than_tree
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records import readers
 from aeorsync.storage.records.bindings import shared_paths
+from aeorsync.storage.records.reach import find_routes
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Fate, Reference
 from aeorsync.storage.tree.views import View
@@ -61,8 +62,7 @@ async def locate_items(call: Call) -> Json[LocateReply]:
     permissions.require_login(call)
     await require_may_sync(call)
     request = await call.body(LocateRequest, limits.MAX_BLOBS_JSON)
-    if len(request.items) > MAX_LOCATED:
-        raise TooLargeError(f"a request may list at most {MAX_LOCATED} items")
+    _check_count(request.items)
     return json_response(await blocking.run(_locate_all, call.node, call.caller, request.items))
 
 
@@ -78,8 +78,7 @@ async def find_exposing_moves(call: Call) -> Json[ExposureReply]:
     permissions.require_login(call)
     await require_may_sync(call)
     request = await call.body(ExposureRequest, limits.MAX_BLOBS_JSON)
-    if len(request.moves) > MAX_LOCATED:
-        raise TooLargeError(f"a request may list at most {MAX_LOCATED} items")
+    _check_count(request.moves)
     return json_response(await blocking.run(_find_exposing, call.node, call.caller, request.moves))
 
 
@@ -127,8 +126,7 @@ async def announce_copies(call: Call) -> Json[CopiesReply]:
     """Extend the denials of files and folders to the paths at which they will be uploaded."""
     permissions.require_login(call)
     request = await call.body(CopiesRequest, limits.MAX_BLOBS_JSON)
-    if len(request.items) > MAX_LOCATED:
-        raise TooLargeError(f"a request may list at most {MAX_LOCATED} items")
+    _check_count(request.items)
     originals = await blocking.run(_permitted_copies, call.caller.access, request)
 
     def operation(draft: Draft) -> None:
@@ -145,6 +143,11 @@ async def announce_copies(call: Call) -> Json[CopiesReply]:
         lambda by: call.node.repository.commit(operation, by),
         lambda _: json_response(CopiesReply(len(originals))),
     )
+
+
+def _check_count(listed: Sized) -> None:
+    if len(listed) > MAX_LOCATED:
+        raise TooLargeError(f"a request may list at most {MAX_LOCATED} items")
 
 
 def _permitted_copies(
@@ -174,8 +177,10 @@ def _find_exposing(node: Node, caller: Caller, moves: Mapping[str, str]) -> Expo
                 sources[target] = source
             else:
                 unknown.append(target)
-        keys = _keys_of_others(node, caller)
-        exposing = readers.find_exposing_moves(view, node.accounts, keys, sources)
+        others = [
+            route for route in find_routes(node.accounts) if not _holds(caller, route.record)
+        ]
+        exposing = readers.find_exposing_moves(view, others, sources)
     return ExposureReply([*exposing, *unknown])
 
 
@@ -233,18 +238,17 @@ def _may_see(access: rules.Access, path: TreePath) -> bool:
     )
 
 
-def _keys_of_others(node: Node, caller: Caller) -> list[KeyRecord]:
-    now_ms = node.wall.now_ms()
-    keys = (key for key in node.accounts.all() if key.is_usable(now_ms))
-    own = {caller.key_id, caller.user if caller.login else None}
-    return [key for key in keys if (key.device or key.key_id) not in own]
+def _holds(caller: Caller, key: KeyRecord) -> bool:
+    return (key.device or key.key_id) in {caller.key_id, caller.user if caller.login else None}
 
 
 def _shared_with_others(node: Node, caller: Caller, view: View) -> set[TreePath]:
     """Return the shared paths that the caller may see, without those of deleted items."""
     users = [node.accounts.bindings.current(user) for user in node.accounts.users.all()]
-    shared = set[TreePath]().union(
-        *map(shared_paths, _keys_of_others(node, caller)), *map(shared_paths, users)
-    )
+    now_ms = node.wall.now_ms()
+    keys = [
+        key for key in node.accounts.all() if key.is_usable(now_ms) and not _holds(caller, key)
+    ]
+    shared = set[TreePath]().union(*map(shared_paths, keys), *map(shared_paths, users))
     deleted = {path for path in shared if view.entry(to_key(path)) and not view.live_entry(path)}
     return {path for path in shared - deleted if _may_see(caller.access, path)}

@@ -1,21 +1,17 @@
 """`GET /auth/access`: lists who has access to a folder."""
 
-from collections.abc import Iterator
-from contextlib import suppress
-from typing import Final
+from collections.abc import Collection
 from uuid import UUID
 
 import msgspec
 
 from aeorsync.api.accounts.key_visibility import (
     manager_of,
-    may_see_grant,
     usernames,
-    visible_device_keys,
 )
 from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     NO_STORE,
     Access,
@@ -27,21 +23,20 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.core import paths
 from aeorsync.core.auth import devices
-from aeorsync.core.auth.access import Access as KeyAccess
-from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import KeyRecord, without_items
+from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.people import Role, role_of
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.paths import TreePath
-from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.errors import NotFoundError
 from aeorsync.runtime import blocking
+from aeorsync.storage.records.reach import Route, Through, who_reaches
 
-_WRITE_OPS: Final = (Op.CREATE, Op.UPDATE, Op.DELETE)
 routes = Routes()
 
 
 class FolderAccessItem(msgspec.Struct, frozen=True, kw_only=True):
-    """A person, key or device that can read in a folder.
+    """A person, key, device or link that can read or write in a folder.
 
     Attributes:
         key_id: Id of the key or device.
@@ -55,6 +50,8 @@ class FolderAccessItem(msgspec.Struct, frozen=True, kw_only=True):
             other rules.
         may_revoke: Whether the caller may revoke this access.
         role: The role, if this is the share of a person. ``key_id`` is then that of the share.
+        through: What gives the access. For ``rules``, ``key_id`` is the id of the user.
+        may_read: Whether it can read anything in the folder.
     """
 
     key_id: UUID
@@ -67,16 +64,22 @@ class FolderAccessItem(msgspec.Struct, frozen=True, kw_only=True):
     folder: str | None
     may_revoke: bool
     role: Role | None = None
+    through: Through
+    may_read: bool
 
 
 class FolderAccess(msgspec.Struct, frozen=True):
-    """The keys and devices with access to a folder that the caller may see, without public links.
+    """Those with access to a folder that the caller may see.
 
     Attributes:
         items: Oldest first. A device appears once for each grant that gives it access.
+        links: The public links.
+        is_complete: Whether the caller owns the folder, and therefore sees everyone.
     """
 
     items: list[FolderAccessItem]
+    links: list[FolderAccessItem]
+    is_complete: bool
 
 
 @routes.add(
@@ -87,59 +90,69 @@ class FolderAccess(msgspec.Struct, frozen=True):
     parameters=(Parameter("path", {"type": "string"}, "The folder. Defaults to the root."),),
 )
 async def list_folder_access(call: Call) -> Json[FolderAccess]:
-    """List the people, keys and devices that can read in a folder."""
+    """List the people, keys, devices and links that can read or write in a folder."""
     folder = paths.parse(Query.from_call(call).text("path") or paths.ROOT)
-    # An owner may ask about a file, too.
-    if not (await blocking.run(manager_of, call.node, call.caller)).owns(folder):
+    manager = await blocking.run(manager_of, call.node, call.caller)
+    if not manager.owns(folder):  # an owner may ask about a file, too
         permissions.require_folder_access(call, folder)
-    items = await call.run_queued(lambda: list(_find_access(call.node, call.caller, folder)))
-    return json_response(FolderAccess(items), headers=NO_STORE)
+    listed = await call.run_queued(lambda: describe_access(call.node, manager, folder))
+    reply = FolderAccess(
+        items=[item for item in listed if item.through != "link"],
+        links=[item for item in listed if item.through == "link"],
+        is_complete=manager.owns(folder),
+    )
+    return json_response(reply, headers=NO_STORE)
 
 
-def _find_access(node: Node, caller: Caller, folder: TreePath) -> Iterator[FolderAccessItem]:
-    """Yield the valid keys and grants that the caller may see and that reach a folder."""
-    accounts, now = node.accounts, node.wall.now_ms()
-    names = usernames(accounts)
-    manager = manager_of(node, caller)
-    holders = visible_device_keys(manager)
-    for record in manager.records:
-        blocking.raise_if_cancelled()
-        if record.is_device or record.public_link or not record.is_usable(now):
+def describe_access(
+    node: Node,
+    manager: Manager,
+    path: TreePath,
+    user_id: UUID | None = None,
+    without: Collection[UUID] = (),
+) -> list[FolderAccessItem]:
+    """Return what a caller may see of `who_reaches`, without some credentials. Blocking."""
+    names = usernames(node.accounts)
+    device_keys = {key.device: key for key in manager.records if key.is_device}
+    listed = []
+    for route, may_read, may_write in who_reaches(node.accounts, path, user_id):
+        record = route.record
+        holder = device_keys.get(record.device, record)
+        folder = _given_folder(record, path)
+        if record.key_id in without or not manager.knows(folder or path):
             continue
-        if record.is_share:
-            key = record if manager.may("see", record) else None
-        elif record.device:
-            key = holders.get(record.device) if may_see_grant(caller, record) else None
-        else:
-            key = record if manager.may("see", record) else None
-        access = None
-        with suppress(BadRequestError):  # rules that cannot be read allow nothing
-            access = accounts.access(record) if key else None
-        if key and access and _allows(access, folder, Op.READ):
-            may_revoke = manager.may("revoke", record) or manager.may("revoke", key)
-            if key.is_share:
-                is_managed = manager.owns(devices.folder_of(key)) and not key.is_owner
-                may_revoke = caller.is_root or is_managed
-            yield FolderAccessItem(
-                key_id=key.key_id,
-                username=names.get(key.user_id),
-                label=key.label,
-                is_device=key.is_device,
-                is_current=key.key_id == caller.key_id or key.device == caller.user,
-                may_write=any(_allows(access, folder, op) for op in _WRITE_OPS),
+        is_current = _is_callers(manager, route)
+        if not (manager.owns(path) or is_current or manager.may("see", holder)):
+            continue
+        may_revoke = manager.may("revoke", record) or manager.may("revoke", holder)
+        listed.append(
+            FolderAccessItem(
+                key_id=holder.key_id,
+                username=names.get(record.user_id),
+                label=None if record.is_share else holder.label,
+                is_device=holder.is_device,
+                is_current=is_current,
+                may_read=may_read,
+                may_write=may_write,
                 expires_at=record.expires_at,
-                folder=_given_folder(record, folder),
-                may_revoke=may_revoke,
-                role=role_of(key) if key.is_share else None,
+                folder=folder,
+                may_revoke=may_revoke and route.through != "rules",
+                role=role_of(record) if record.is_share else None,
+                through=route.through,
             )
+        )
+    return listed
 
 
-def _allows(access: KeyAccess, path: TreePath, op: Op) -> bool:
-    return access.may_inside(path, op) or (op is not Op.CREATE and access.may(path, op))
+def _is_callers(manager: Manager, route: Route) -> bool:
+    holder_id = route.record.device or route.record.key_id
+    return holder_id == manager.key_id or (bool(manager.login) and holder_id == manager.user_id)
 
 
 def _given_folder(record: KeyRecord, folder: TreePath) -> TreePath | None:
-    """Return the folder of a grant, or of a key that was made for this folder or one above it."""
+    """Return the folder of a grant or link, or of a key for this folder or one above it."""
+    if record.public_link:
+        return TreePath(record.public_link.path)
     if record.is_grant:
         granted = devices.folder_of(record)
         return folder if to_nfc(granted) == to_nfc(folder) else granted

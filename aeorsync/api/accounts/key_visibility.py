@@ -7,14 +7,15 @@ from uuid import UUID
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.core import paths
 from aeorsync.core.auth import devices
-from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.coverage import allowed_parts
 from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.records.reach import WRITE_OPS
 from aeorsync.wire.devices import DeviceFolder
 
 
@@ -34,6 +35,7 @@ def manager_of(node: Node, caller: Caller) -> Manager:
         access=caller.access,
         owned=owned_folders(node.accounts, caller),
         records=node.accounts.all(),
+        now_ms=node.wall.now_ms(),
     )
 
 
@@ -68,11 +70,7 @@ def may_write(accounts: Accounts, record: KeyRecord, folder: TreePath) -> bool:
     """Whether a key or grant can write to its folder. Its maker's or user's rules may forbid."""
     with suppress(BadRequestError):  # rules that cannot be read allow nothing
         access = accounts.access(record)
-        return (
-            access is not None
-            and access.may_inside_or_above(folder, Op.CREATE, Op.UPDATE)
-            and access.may_write_somewhere()
-        )
+        return access is not None and bool(allowed_parts(access, folder, *WRITE_OPS))
     return False
 
 

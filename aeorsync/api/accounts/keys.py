@@ -4,7 +4,8 @@
     --------------                         ------------------------------
     a key without rules or bounds          all keys of its user
     a key with rules or bounds             itself, and the keys that were created with it
-    a person's login                       all keys of its user
+    a person's login                       all keys of its user. It can also list and revoke the
+                                           keys and links of others within the person's folders
     root, without rules                    by id, and under ``admin``: any key
 
 A key that the caller may not see is reported as missing. A root key with rules is rejected under
@@ -63,8 +64,11 @@ from aeorsync.core.auth import delegation, devices
 from aeorsync.core.auth.access import NOTHING, Op
 from aeorsync.core.auth.access import Access as KeyAccess
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, without_items
+from aeorsync.core.auth.expiry import NEVER_MS
+from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.public_links import DEFAULT_DAYS
 from aeorsync.core.auth.tokens import ROOT
+from aeorsync.core.globs import literal_prefix
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -121,7 +125,7 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
 
 @routes.add("GET", "/auth/keys", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_keys(call: Call) -> Json[list[KeyItem]]:
-    """List the caller's API keys, including revoked keys."""
+    """List the caller's API keys, including revoked keys, and the keys to the caller's folders."""
     reply = await blocking.run(_list_visible_keys, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
@@ -148,7 +152,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
     """Revoke an API key permanently on all nodes."""
     with_descendants = Query.from_call(call).flag("with_made")
     key_id = uuid_path_parameter(call, "key_id")
-    await blocking.run(_require_visible_key, call.node, call.caller, key_id)
+    await blocking.run(_require_revocable_key, call.node, call.caller, key_id)
     return await commit_revocation(call, key_id, with_descendants=with_descendants)
 
 
@@ -164,7 +168,7 @@ async def update_own_key(call: Call) -> Json[KeyUpdated]:
     """Rename an API key. Root may also change its rules or expiry."""
     patch = await call.body(KeyPatch)
     key_id = uuid_path_parameter(call, "key_id")
-    await blocking.run(_require_visible_key, call.node, call.caller, key_id)
+    await blocking.run(_require_own_key, call.node, call.caller, key_id)
     is_label_only = all(
         one is UNSET for one in (patch.rules, patch.expires_in_days, patch.user_id)
     )
@@ -275,8 +279,7 @@ async def create_public_link(call: Call, request: KeyRequest) -> Json[PublicLink
 def _link_warnings(node: Node, caller: Caller, request: KeyRequest) -> tuple[str, ...]:
     if (link := request.public_link) is None:
         return ()
-    known = _all_keys(node) if caller.is_root else own_keys(node, caller)
-    return link_warnings(node, caller, known, paths.parse(link.path), is_upload=link.hand_in)
+    return link_warnings(node, caller, paths.parse(link.path), is_upload=link.hand_in)
 
 
 async def issue_key(
@@ -328,8 +331,7 @@ def _as_app_password(caller: Caller, request: KeyRequest, record: KeyRecord) -> 
     if caller.login != "person":
         raise DeniedError("an app password cannot create another one")
     if request.expires_in_days is None and request.expires_in_minutes is None:
-        expires_at = delegation.expiry_ms(record.created_at, delegation.MAX_DAYS)
-        record = msgspec.structs.replace(record, expires_at=expires_at)
+        record = msgspec.structs.replace(record, expires_at=NEVER_MS)
     return msgspec.structs.replace(devices.as_device_key(record), login="app")
 
 
@@ -523,6 +525,11 @@ def _list_visible_keys(node: Node, caller: Caller, base: str) -> list[KeyItem]:
     records = own_keys(node, caller)
     items = key_items(node, base, records, caller, shows_bounds=not manager.is_limited)
     ids = {record.key_id for record in records}
+    if not caller.is_root:
+        others = (key for key in manager.records if key.key_id not in ids and not key.device)
+        in_folders = [key for key in others if manager.may("see", key)]
+        for item in key_items(node, base, in_folders, caller, shows_bounds=False):
+            items.append(_as_seen_by_owner(manager, item))
     # The caller must not learn the id of a key that it may not see.
     return [
         item if item.made_by in ids else msgspec.structs.replace(item, made_by=None)
@@ -530,8 +537,22 @@ def _list_visible_keys(node: Node, caller: Caller, base: str) -> list[KeyItem]:
     ]
 
 
-def _require_visible_key(node: Node, caller: Caller, key_id: UUID) -> None:
-    """Reject a key that is not visible to the caller."""
+def _as_seen_by_owner(manager: Manager, item: KeyItem) -> KeyItem:
+    """Return someone else's key without its link's secret, and without paths elsewhere."""
+    rules = tuple(rule for rule in item.rules if manager.owns(literal_prefix(rule.glob) or "/"))
+    link = item.public_link and msgspec.structs.replace(item.public_link, url=None)
+    return msgspec.structs.replace(
+        item, rules=rules or devices.NO_RIGHTS, follow=UNSET, public_link=link
+    )
+
+
+def _require_revocable_key(node: Node, caller: Caller, key_id: UUID) -> None:
+    record = node.accounts.by_id(key_id)
+    if record is None or not manager_of(node, caller).may("revoke", record):
+        raise key_not_found_error()
+
+
+def _require_own_key(node: Node, caller: Caller, key_id: UUID) -> None:
     if caller.is_root:
         return
     if all(record.key_id != key_id for record in own_keys(node, caller)):

@@ -4,69 +4,56 @@ An upload link shows its visitors no files. However, uploaded files are ordinary
 can read them, and so can a download link to a parent folder, whichever link was created first.
 """
 
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from typing import Final
 
-from aeorsync.api.accounts.public_links import is_link_path_hidden, link_state
+from aeorsync.api.accounts.folder_access import FolderAccessItem, describe_access
+from aeorsync.api.accounts.key_visibility import manager_of
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.core.auth.access import Op
-from aeorsync.core.auth.api_keys import KeyRecord
-from aeorsync.core.auth.tokens import ROOT
+from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.core.paths import TreePath, is_inside
-from aeorsync.errors import BadRequestError
 
 _MAX_LISTED_NAMES: Final = 10
 
 
 def link_warnings(
-    node: Node, caller: Caller, known: Sequence[KeyRecord], path: TreePath, *, is_upload: bool
+    node: Node, caller: Caller, path: TreePath, *, is_upload: bool
 ) -> tuple[str, ...]:
-    """Return the warnings for a new link; ``known`` are the keys the caller may see. Blocking."""
-    now = node.wall.now_ms()
-    others = [one for one in known if one.is_usable(now) and one.key_id != caller.key_id]
-    links = list(_active_links(node, caller, others))
+    """Return the warnings for a new link. Blocking."""
+    manager = manager_of(node, caller)
+    inboxes = []
+    links_above = []
+    readers = []
+    for item in describe_access(node, manager, path):
+        folder = TreePath(item.folder or path)
+        if item.through != "link":
+            if item.may_read and not item.is_current:
+                readers.append(_display_name(item))
+        elif item.may_write and is_inside(folder, path):
+            inboxes.append(folder)
+        elif item.may_read and is_inside(path, folder):
+            links_above.append(folder)
     if not is_upload:
-        inboxes = [at for at, takes_uploads in links if takes_uploads and is_inside(at, path)]
         text = "This link also shows the files that visitors upload to"
         return (f"{text} {_format_names(inboxes)}.",) if inboxes else ()
-    found = []
-    if above := [at for at, takes_uploads in links if not takes_uploads and is_inside(path, at)]:
-        found.append(
-            f"Anyone with the download link to {_format_names(above)} can read the uploads."
+    warnings = []
+    if links_above:
+        warnings.append(
+            f"Anyone with the download link to {_format_names(links_above)} can read the uploads."
         )
-    readers = [_key_display_name(node, key) for key in others if _may_read(node, key, path)]
     if readers:
-        found.append(f"These users and API keys can read the uploads: {_format_names(readers)}.")
-    if not caller.is_root:
-        found.append("Administrators, and others with access to this folder, can read them.")
-    return tuple(found)
+        warnings.append(
+            f"These users and API keys can read the uploads: {_format_names(readers)}."
+        )
+    if not manager.owns(path):
+        warnings.append("Administrators, and others with access to this folder, can read them.")
+    return tuple(warnings)
 
 
-def _active_links(
-    node: Node, caller: Caller, keys: Sequence[KeyRecord]
-) -> Iterator[tuple[TreePath, bool]]:
-    """Yield the path of each link that works now, and whether it is an upload link."""
-    with node.repository.view() as view:
-        for key in keys:
-            if (link := key.public_link) is not None and not is_link_path_hidden(
-                key, caller.access
-            ):
-                use = node.accounts.public_links.total_usage(key.key_id)
-                if link_state(node, view, key, link, use) == "open":
-                    yield TreePath(link.path), link.hand_in
-
-
-def _may_read(node: Node, key: KeyRecord, folder: TreePath) -> bool:
-    with suppress(BadRequestError):  # a key whose rules cannot be read is refused everywhere
-        access = node.accounts.access(key) if key.public_link is None else None
-        return access is not None and access.may_inside(folder, Op.READ)
-    return False
-
-
-def _key_display_name(node: Node, key: KeyRecord) -> str:
-    user = None if key.user_id == ROOT else node.accounts.users.get(key.user_id)
-    return user.username if user is not None else key.label or str(key.key_id)
+def _display_name(item: FolderAccessItem) -> str:
+    if item.username and item.username != ROOT_NAME and item.through != "guest":
+        return item.username
+    return item.label or str(item.key_id)
 
 
 def _format_names(names: Sequence[str]) -> str:

@@ -89,8 +89,8 @@ class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
     """A public link in a listing.
 
     Attributes:
-        url: URL of the link. Null if the link predates the cluster's current signing key, or if
-            its path is hidden from the caller.
+        url: URL of the link. Null if the link predates the cluster's current signing key, if its
+            path is hidden from the caller, or if someone else made it in the caller's folder.
         path: The shared path or upload folder. Empty if it is hidden from the caller.
         title: Title of the link's page.
         hand_in: Whether this is an upload link.
@@ -263,10 +263,9 @@ def link_state(
     node: Node, view: View, record: KeyRecord, link: PublicLink, use: LinkUsage
 ) -> LinkStatus:
     """Return the state of a link in a view of the tree."""
-    is_used_up = link.downloads is not None and use.downloads >= link.downloads
     if (
         not record.is_usable(node.wall.now_ms())
-        or is_used_up
+        or link.is_used_up(use.downloads)
         or not node.accounts.has_active_user(record)
     ):
         return "ended"

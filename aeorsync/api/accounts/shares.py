@@ -1,13 +1,6 @@
 """`/auth/shares`: shares files and folders with people (`core.auth.people`).
 
-    the caller is        it may share and unshare            it sees
-    -------------        ------------------------            -------
-    an administrator     anything, with any role             all shares
-    a person's login     in the folders that it owns,        those, and its own shares
-                         to view or edit
-    an app password      nothing                             its person's shares
-
-A person may also give up a share that is not an own folder.
+`core.auth.management` decides who may see and end a share.
 """
 
 from collections.abc import Sequence
@@ -16,6 +9,7 @@ from uuid import UUID
 
 import msgspec
 
+from aeorsync.api.accounts.folder_access import FolderAccessItem, describe_access
 from aeorsync.api.accounts.key_visibility import manager_of, usernames
 from aeorsync.api.accounts.people import find_people, find_user, require_can_use, require_person
 from aeorsync.api.request.parameters import Query
@@ -34,6 +28,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth import delegation, devices
 from aeorsync.core.auth.access import not_found_error
 from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.people import Role, role_of
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.equivalent_paths import to_nfc
@@ -42,6 +37,7 @@ from aeorsync.errors import BadRequestError, ConflictError, DeniedError, NotFoun
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.bound_rules import RuleList
 from aeorsync.storage.records.people import ShareTerms
+from aeorsync.storage.tree import items
 
 routes = Routes()
 
@@ -54,7 +50,8 @@ class ShareRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
         person: The name of the person.
         role: ``own`` also allows sharing, and only an administrator may grant it. Whoever owns
             ``/`` is an administrator.
-        expires_in_days: How long the share lasts, from 1 to 3650 days. Defaults to the maximum.
+        expires_in_days: How long the share lasts, from 1 to 3650 days, or null for no end.
+            If it is absent, a new share has no end, and a changed one keeps its end.
         with_history: Whether the person sees deleted files and past versions from before the
             share. An owner always does.
     """
@@ -62,7 +59,9 @@ class ShareRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     path: str
     person: str
     role: Role = "view"
-    expires_in_days: Annotated[int, msgspec.Meta(ge=1, le=delegation.MAX_DAYS)] | None = None
+    expires_in_days: (
+        Annotated[int, msgspec.Meta(ge=1, le=delegation.MAX_DAYS)] | msgspec.UnsetType | None
+    ) = msgspec.UNSET
     with_history: bool = False
 
 
@@ -76,6 +75,9 @@ class ShareItem(msgspec.Struct, frozen=True, kw_only=True):
         expires_at: When the share ends.
         is_suspended: Whether another file or folder has taken its place.
         may_end: Whether the caller may end the share.
+        is_missing: Whether the file or folder was deleted.
+        is_from_group: Whether a group of the single sign-on provider gives the share.
+        other_access: After sharing, the person's other ways to reach these files.
     """
 
     path: str
@@ -84,6 +86,9 @@ class ShareItem(msgspec.Struct, frozen=True, kw_only=True):
     expires_at: int
     is_suspended: bool = False
     may_end: bool = True
+    is_missing: bool = False
+    is_from_group: bool = False
+    other_access: Sequence[FolderAccessItem] = ()
 
 
 class SharesReply(msgspec.Struct, frozen=True):
@@ -99,14 +104,17 @@ class ShareEnded(msgspec.Struct, frozen=True, kw_only=True):
         path: The path that was shared.
         person: The name of the person.
         others: Number of links, keys and guests that were made with the share, and ended too.
-        remaining: The folders above or inside that path which the person, or one of their devices,
-            still has, as far as the caller may see them.
+        remaining: The paths of ``other_access``.
+        other_access: How the person, or their links, keys and guests, still reach these files.
+        is_from_group: Whether the person's next single sign-on can bring the share back.
     """
 
     path: str
     person: str
     others: int
     remaining: list[str]
+    other_access: list[FolderAccessItem]
+    is_from_group: bool
 
 
 @routes.add(
@@ -124,7 +132,8 @@ async def create_share(call: Call) -> Json[ShareItem]:
     request = await call.body(ShareRequest)
     require_person(call, "share with people")
     path = paths.parse(request.path)
-    await _require_owner(call, path)
+    manager = await blocking.run(manager_of, node, caller)
+    _require_owner(manager, path)
     user = await _require_user(call, request.person)
     existing = await blocking.run(_find_shares, node, user.user_id, path)
     if not caller.is_root and (request.role == "own" or any(old.is_owner for old in existing)):
@@ -140,14 +149,15 @@ async def create_share(call: Call) -> Json[ShareItem]:
         user.user_id,
         path,
         request.role,
-        request.expires_in_days,
+        None if request.expires_in_days is msgspec.UNSET else request.expires_in_days or 0,
         request.with_history,
         caller.login_id,
         limits,
     )
+    other_access = await blocking.run(_find_other_access, node, manager, user, path)
     return await call.commit(
         lambda by: node.people.share(terms, by),
-        lambda share: json_response(_describe(share, user.username), 201),
+        lambda share: json_response(_describe(share, user.username, other_access), 201),
     )
 
 
@@ -170,19 +180,39 @@ async def end_share(call: Call) -> Json[ShareEnded]:
     if not (text and name):
         raise BadRequestError("specify path and person; nothing was changed")
     path, user = paths.parse(text), await _require_user(call, name)
+    manager = await blocking.run(manager_of, node, caller)
     if user.user_id != caller.user:
-        await _require_owner(call, path)
+        _require_owner(manager, path)
     shares = await blocking.run(_find_shares, node, user.user_id, path)
+    other_access = await blocking.run(_find_other_access, node, manager, user, path)
     if not shares:
-        raise NotFoundError(f"{path} is not shared with {user.username}; nothing was changed")
-    if not caller.is_root and any(share.is_owner for share in shares):
+        raise _no_share_error(path, user.username, other_access)
+    if not all(manager.may("revoke", share) for share in shares):
         raise DeniedError("only an administrator decides who owns a folder; nothing was changed")
-    remaining = await blocking.run(_find_overlapping, node, caller, shares)
     return await call.commit(
         lambda by: node.people.unshare(user.user_id, path, by),
         lambda ended: json_response(
-            ShareEnded(path=path, person=user.username, others=len(ended), remaining=remaining)
+            ShareEnded(
+                path=path,
+                person=user.username,
+                others=len(ended),
+                remaining=sorted({item.folder or path for item in other_access}),
+                other_access=other_access,
+                is_from_group=any(share.is_sso or share.label for share in shares),
+            )
         ),
+    )
+
+
+def _no_share_error(
+    path: str, name: str, other_access: Sequence[FolderAccessItem]
+) -> NotFoundError:
+    if not other_access:
+        return NotFoundError(f"{path} is not shared with {name}; nothing was changed")
+    sources = sorted({item.folder or "their permissions" for item in other_access})
+    return NotFoundError(
+        f"{name} has no share of {path} itself, but has access through {', '.join(sources)}; "
+        "nothing was changed. To see how: aeorsync share --list"
     )
 
 
@@ -202,6 +232,7 @@ def _list_shares(node: Node, caller: Caller) -> list[ShareItem]:
         msgspec.structs.replace(
             _describe(share, names[share.user_id]),
             is_suspended=bool(accounts.bindings.suspensions(share)),
+            is_missing=_is_missing(node, devices.folder_of(share)),
             may_end=manager.may("revoke", share),
         )
         for share in valid
@@ -212,13 +243,25 @@ def _list_shares(node: Node, caller: Caller) -> list[ShareItem]:
     return list({(share.path, share.person): share for share in shares}.values())
 
 
-def _describe(share: KeyRecord, person: str) -> ShareItem:
-    path = devices.folder_of(share)
-    return ShareItem(path=path, person=person, role=role_of(share), expires_at=share.expires_at)
+def _is_missing(node: Node, path: TreePath) -> bool:
+    with node.repository.view() as view:
+        return path != paths.ROOT and items.identity_at(view, path) is None
 
 
-async def _require_owner(call: Call, path: TreePath) -> None:
-    manager = await blocking.run(manager_of, call.node, call.caller)
+def _describe(
+    share: KeyRecord, person: str, other_access: Sequence[FolderAccessItem] = ()
+) -> ShareItem:
+    return ShareItem(
+        path=devices.folder_of(share),
+        person=person,
+        role=role_of(share),
+        expires_at=share.expires_at,
+        is_from_group=bool(share.is_sso),
+        other_access=other_access,
+    )
+
+
+def _require_owner(manager: Manager, path: TreePath) -> None:
     if not manager.knows(path):
         raise not_found_error(path)
     if not manager.owns(path):
@@ -251,17 +294,10 @@ def _find_shares(node: Node, user_id: UUID, path: TreePath) -> list[KeyRecord]:
     return [share for share in shares if to_nfc(devices.folder_of(share)) == to_nfc(path)]
 
 
-def _find_overlapping(node: Node, caller: Caller, ending: Sequence[KeyRecord]) -> list[str]:
-    """Return the other folders through which a person reaches the files of some shares."""
-    known, now_ms, share = node.accounts.all(), node.wall.now_ms(), ending[0]
-    ids = {key.key_id for key in ending}
-    ids |= devices.dependent_ids(known, ids)
-    folders = {
-        devices.folder_of(key)
-        for key in known
-        if key.is_grant and key.user_id == share.user_id and key.key_id not in ids
-        if key.is_usable(now_ms) and not key.ends_with
-        if devices.covers(key, devices.folder_of(share))
-        or devices.covers(share, devices.folder_of(key))
-    }
-    return sorted(folder for folder in folders if caller.access.may_list(folder))
+def _find_other_access(
+    node: Node, manager: Manager, user: UserRecord, path: TreePath
+) -> list[FolderAccessItem]:
+    """Return how a person reaches a path without their share of it."""
+    ids = {share.key_id for share in _find_shares(node, user.user_id, path)}
+    ids |= devices.dependent_ids(manager.records, ids)
+    return describe_access(node, manager, path, user.user_id, without=ids)

@@ -23,12 +23,13 @@ from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, 
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.output.text import aligned_lines, format_count, print_lines
 from aeorsync.cli.path_arguments import resolve_path
+from aeorsync.cli.people.reach import list_other_access, render_access
 from aeorsync.cli.people.shares import (
     PersonOptions,
     format_day,
     list_shares,
     render_shares,
-    share_with_person,
+    share_with_people,
 )
 from aeorsync.cli.private.opening import require_unencrypted_path
 from aeorsync.cli.secret_input import read_secret_line
@@ -136,7 +137,9 @@ def share(
     *,
     person: PersonOptions,
     wish: LinkOptions,
-    is_list: Annotated[bool, typer.Option("--list", help="List shares and links.")] = False,
+    is_list: Annotated[
+        bool, typer.Option("--list", help="List shares, links and other access.")
+    ] = False,
     caller: RequestOptions,
 ) -> None:
     """Share with a person, or by link.
@@ -147,21 +150,15 @@ def share(
     has_options = (wish, person) != (LinkOptions(), PersonOptions())
     if is_list == (path is not None) or (is_list and has_options):
         raise CommandError("specify a path to share, or --list on its own", Exit.USAGE)
-    if person != PersonOptions() and (person.name is None or wish != LinkOptions(days=wish.days)):
+    if person != PersonOptions() and (not person.names or wish != LinkOptions(days=wish.days)):
         text = "--edit, --stop and --with-history need --with, and only --days also applies to it"
         raise CommandError(text, Exit.USAGE)
     if path is None:
-        keys = [key for key in list_visible_keys(caller.node)["items"] if "public_link" in key]
-        summaries = [_link_summary(key) for key in keys]
-        shares = list_shares(caller.node)
-        caller.show(
-            {"items": summaries, "shares": shares} if shares else {"items": summaries},
-            lambda _: [*render_shares(escape_json(shares)), *_render_link_list(escape_json(keys))],
-        )
+        _print_list(caller)
         return
     target = resolve_path(path, caller)
-    if person.name is not None:
-        share_with_person(target, person.name, person, wish.days, caller)
+    if person.names:
+        share_with_people(target, person, wish.days, caller)
         return
     require_unencrypted_path(
         target, "nodes cannot decrypt it for a public link; see aeorsync private invite"
@@ -173,6 +170,21 @@ def share(
     caller.show(shown, lambda _: _render_created_link(escape_json(created)))
     for text in created.get("warnings", ()):
         print_lines(Text(escape_unprintable(text), "yellow"), err=True)
+
+
+def _print_list(caller: RequestOptions) -> None:
+    keys = [key for key in list_visible_keys(caller.node)["items"] if "public_link" in key]
+    shares = list_shares(caller.node)
+    shown: dict[str, object] = {"items": [_link_summary(key) for key in keys]}
+    if shares:
+        shown["shares"] = shares
+    lines = [*render_shares(escape_json(shares)), *_render_link_list(escape_json(keys))]
+    if other_access := list_other_access(caller.node, {key["key_id"] for key in keys}):
+        shown["other_access"] = other_access
+    for folder, items in other_access.items():
+        lines += [Text(), Text(f"Also with access in {escape_unprintable(folder)}:")]
+        lines += render_access(caller.node, escape_json(items))
+    caller.show(shown, lambda _: lines)
 
 
 def _link_summary(key: "JsonOf[KeyItem]") -> JsonResponse:
@@ -234,7 +246,7 @@ def _render_link_list(keys: "list[JsonOf[KeyItem]]") -> list[RenderableType]:
             else format_count(link["downloads"], "download")
         )
         path = f"into {link['path']}" if link["hand_in"] else str(link["path"])
-        url = str(link["url"] or f"key {key['key_id']}")
+        url = str(link["url"] or f"key {key['key_id'][:8]}, by {key['username']}")
         expires = Text(until, "" if is_open else "red")
         last_used = format_time_ago(link["last_used_at"]) if link["last_used_at"] else "-"
         rows.append((str(link["title"]), path, expires, used, last_used, url))

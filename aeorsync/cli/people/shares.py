@@ -1,7 +1,10 @@
 """The part of ``aeorsync share`` that shares with people."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from functools import partial
+from itertools import chain
+from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 from urllib.parse import urlencode
 
 import typer
@@ -9,8 +12,8 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
-from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet
-from aeorsync.cli.node_requests import CommandError
+from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
+from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.text import (
     aligned_lines,
     format_count,
@@ -18,18 +21,20 @@ from aeorsync.cli.output.text import (
     local_datetime,
     print_lines,
 )
+from aeorsync.cli.people.reach import render_access
 from aeorsync.cli.people.requests import OlderNodeError, send_person_request
-from aeorsync.cli.private.opening import require_unencrypted_path
+from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.runtime.clock import SystemClock
 
 if TYPE_CHECKING:
     from aeorsync.api.accounts.shares import ShareEnded, ShareItem, SharesReply
+    from aeorsync.client.base import BaseClient
     from aeorsync.remote.admin import JsonOf
 
 _SHOW_TIME_WITHIN_MS: Final = 86_400_000  # an expiry this close is shown with its time
-_DISTANT_MS: Final = 9 * 365 * 86_400_000  # a share without an expiry lasts ten years
+_DISTANT_MS: Final = 9 * 365 * 86_400_000  # older nodes report ten years for no expiry
 _ROLES: Final = {"view": "can view", "edit": "can edit", "own": "owns"}
 
 
@@ -37,8 +42,9 @@ _ROLES: Final = {"view": "can view", "edit": "can edit", "own": "owns"}
 class PersonOptions:
     """The options that share with a person."""
 
-    name: Annotated[
-        str | None, typer.Option("--with", metavar="NAME", help="Share with this person.")
+    names: Annotated[
+        list[str] | None,
+        typer.Option("--with", metavar="NAME", help="Share with this person (repeatable)."),
     ] = None
     edit: Annotated[bool, typer.Option("--edit", help="Let the person change files too.")] = False
     stop: Annotated[bool, typer.Option("--stop", help="Stop sharing with the person.")] = False
@@ -48,32 +54,76 @@ class PersonOptions:
     ] = False
 
 
-def share_with_person(
-    target: ServerPath, name: str, options: PersonOptions, days: int | None, caller: RequestOptions
+def share_with_people(
+    target: ServerPath, options: PersonOptions, days: int | None, caller: RequestOptions
 ) -> None:
-    """Create, change or end the share of a person, and print the result."""
+    """Create, change or end the shares of people, and print the result."""
+    names = list(dict.fromkeys(options.names or ()))
     if options.stop:
         if options.edit or options.with_history or days:
             raise CommandError("--stop takes only PATH and --with", Exit.USAGE)
-        end_share(target.node, target.path, name, caller)
+        end_shares(target.node, target.path, names, caller)
         return
-    require_unencrypted_path(target, "a share cannot unlock it; see aeorsync private invite")
-    body = {"path": target.path, "person": name, "role": "edit" if options.edit else "view"}
-    limits = {"expires_in_days": days, "with_history": options.with_history}
+    private_root = run_with_client(target.node, partial(_find_private_root, target))
+    if private_root not in {None, target.path}:
+        raise CommandError(f"{private_root} is private, so it can only be shared as a whole")
+    terms = {
+        "path": target.path,
+        "role": "edit" if options.edit else "view",
+        "with_history": options.with_history,
+    }
+    if days:
+        terms["expires_in_days"] = days
+
+    def share(name: str) -> JsonResponse:
+        return send_person_request(target.node, "POST", "/auth/shares", {**terms, "person": name})
+
     with hint_if_not_synced_yet(target):
-        response = send_person_request(target.node, "POST", "/auth/shares", body | limits)
-    caller.show(cast("JsonOf[ShareItem]", response), _render_share)
+        _send_for_each(names, share, partial(_render_share, target.node), caller)
+    if private_root:
+        text = "The folder is private, so they also need its passphrase."
+        print_lines(Text(text, "yellow"), err=True)
 
 
-def end_share(node: TargetNode, path: str, name: str, caller: RequestOptions) -> None:
-    """End a share, and print what the person keeps."""
-    url_path = f"/auth/shares?{urlencode({'path': path, 'person': name}, errors='replace')}"
-    ended = cast("JsonOf[ShareEnded]", send_person_request(node, "DELETE", url_path))
-    caller.show(ended, _render_ended)
-    if ended["remaining"]:
-        text = f"warning: they still have {join_printable(ended['remaining'])}"
-        print_lines(Text(f"{text}, which includes some of these files", "yellow"), err=True)
+async def _find_private_root(target: ServerPath, client: "BaseClient") -> str | None:
+    from aeorsync.cli.private.routing import find_private_root  # noqa: PLC0415  # loads HTTP
+    from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
+
+    return await find_private_root(PrivateRootFinder(client), target, PrivateCheck.MARKER)
+
+
+def end_shares(node: TargetNode, path: str, names: list[str], caller: RequestOptions) -> None:
+    """End the shares of a path, and print what the people keep."""
+
+    def end(name: str) -> JsonResponse:
+        query = urlencode({"path": path, "person": name}, errors="replace")
+        return send_person_request(node, "DELETE", f"/auth/shares?{query}")
+
+    _send_for_each(names, end, partial(_render_ended, node), caller)
     warn_of_disconnected_peers(node)
+
+
+def _send_for_each(
+    names: list[str],
+    send: Callable[[str], JsonResponse],
+    render: Callable[[Any], list[RenderableType]],
+    caller: RequestOptions,
+) -> None:
+    """Send one request for each person. A refusal for one of them does not stop the others."""
+    if len(names) == 1:
+        caller.show(send(names[0]), render)
+        return
+    replies = []
+    errors = {}
+    for name in names:
+        try:
+            replies.append(send(name))
+        except CommandError as error:
+            errors[name] = error
+    caller.show({"items": replies}, lambda shown: chain.from_iterable(map(render, shown["items"])))
+    if errors:
+        text = ". ".join(f"For {name}: {error.message}" for name, error in errors.items())
+        raise CommandError(text, max(error.exit_code for error in errors.values()))
 
 
 def list_shares(node: TargetNode) -> "list[JsonOf[ShareItem]]":
@@ -86,18 +136,37 @@ def list_shares(node: TargetNode) -> "list[JsonOf[ShareItem]]":
         return []
 
 
-def _render_share(share: "JsonOf[ShareItem]") -> list[RenderableType]:
+def _render_share(node: TargetNode, share: "JsonOf[ShareItem]") -> list[RenderableType]:
     until = _format_end(share)
-    text = f"{share['person']} {_ROLES[share['role']]} {share['path']}"
-    return [Text(f"{text} until {until}." if until else f"{text}.")]
+    end = f" until {until}." if until else "."
+    person = share["person"]
+    if other_access := share.get("other_access"):
+        return [
+            Text(f"Shared {share['path']} with {person} to {share['role']}{end}"),
+            Text("This access applies as well:", "yellow"),
+            *render_access(node, other_access),
+        ]
+    return [Text(f"{person} {_ROLES[share['role']]} {share['path']}{end}")]
 
 
-def _render_ended(ended: "JsonOf[ShareEnded]") -> list[RenderableType]:
-    lines = [f"{ended['path']} is no longer shared with {ended['person']}."]
+def _render_ended(node: TargetNode, ended: "JsonOf[ShareEnded]") -> list[RenderableType]:
+    person = ended["person"]
+    lines: list[RenderableType] = []
+    if ended["remaining"]:
+        kept = join_printable(ended["remaining"])
+        lines.append(Text(f"The share has ended, but {person} still has {kept}.", "yellow"))
+        lines += render_access(node, ended.get("other_access", []))
+    else:
+        lines.append(Text(f"{ended['path']} is no longer shared with {person}."))
+    if ended.get("is_from_group"):
+        text = (
+            f"{person} gets it back at the next sign-in, unless removed from the provider's group."
+        )
+        lines.append(Text(text, "yellow"))
     if ended["others"]:
         made = format_count(ended["others"], "link or guest", "links or guests")
-        lines.append(f"This also ends {made} that they had added.")
-    return [*map(Text, lines), Text("Files that they have downloaded stay with them.", "dim")]
+        lines.append(Text(f"This also ends {made} that they had added."))
+    return [*lines, Text("Files that they have downloaded stay with them.", "dim")]
 
 
 def render_shares(shares: "list[JsonOf[ShareItem]]") -> list[RenderableType]:
@@ -107,11 +176,21 @@ def render_shares(shares: "list[JsonOf[ShareItem]]") -> list[RenderableType]:
             share["path"],
             share["person"],
             _ROLES.get(share["role"], share["role"]),
-            Text("suspended", "red") if share["is_suspended"] else _format_end(share) or "-",
+            _format_state(share),
         )
         for share in shares
     ]
     return [*aligned_lines(("PATH", "PERSON", "ACCESS", "UNTIL"), rows), Text()] if rows else []
+
+
+def _format_state(share: "JsonOf[ShareItem]") -> Text:
+    if share["is_suspended"]:
+        return Text("suspended", "red")
+    if share.get("is_missing"):
+        return Text("deleted", "red")
+    if share.get("is_from_group"):
+        return Text("while in a group")
+    return Text(_format_end(share) or "-")
 
 
 def _format_end(share: "JsonOf[ShareItem]") -> str:

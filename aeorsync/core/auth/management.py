@@ -9,12 +9,15 @@ from functools import cached_property
 from typing import Final, Literal, assert_never
 from uuid import UUID
 
+from aeorsync.core import paths
 from aeorsync.core.auth import devices
-from aeorsync.core.auth.access import Access
-from aeorsync.core.auth.api_keys import KeyKind, KeyRecord, LoginKind
+from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.auth.api_keys import KeyKind, KeyRecord, LoginKind, access_of
+from aeorsync.core.auth.coverage import allowed_parts
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.paths import TreePath, is_inside
+from aeorsync.errors import BadRequestError
 
 Action = Literal["see", "revoke", "resume"]
 _Relation = Literal[
@@ -23,13 +26,13 @@ _Relation = Literal[
     "host",  # the caller may revoke one of the device's folders
     "same user",  # other than root, to whom unrelated guests belong
     "recipient",  # it is a share of the caller's person
-    "owner",  # it gives access to something in the caller's folders
+    "owner",  # it is valid, and gives access only within the caller's folders
 ]
 
 _RULES: Final[dict[KeyKind, dict[Action, list[_Relation]]]] = {
-    "key": {"see": ["keeper"], "revoke": ["keeper"], "resume": ["maker"]},
-    "link": {"see": ["keeper"], "revoke": ["keeper"], "resume": ["maker"]},
-    "grant": {"see": ["keeper"], "revoke": ["keeper"], "resume": ["maker"]},
+    "key": {"see": ["keeper", "owner"], "revoke": ["keeper", "owner"], "resume": ["maker"]},
+    "link": {"see": ["keeper", "owner"], "revoke": ["keeper", "owner"], "resume": ["maker"]},
+    "grant": {"see": ["keeper", "owner"], "revoke": ["keeper", "owner"], "resume": ["maker"]},
     "share": {
         "see": ["recipient", "owner"],
         "revoke": ["recipient", "owner"],
@@ -52,6 +55,7 @@ class Manager:
     access: Access
     owned: Sequence[TreePath]  # the folders in which the caller may share with people
     records: Sequence[KeyRecord]  # all credentials of the cluster
+    now_ms: int
 
     def may(self, action: Action, record: KeyRecord) -> bool:
         """Whether the caller may perform an action on a credential."""
@@ -97,8 +101,20 @@ class Manager:
             case "recipient":
                 return self.login is not None and record.user_id == self.user_id
             case "owner":
-                return self.owns(devices.folder_of(record))
+                is_valid = record.is_usable(self.now_ms)
+                return is_valid and bool(self.owned) and self._owns_all_of(record)
         assert_never(relation)
+
+    def _owns_all_of(self, record: KeyRecord) -> bool:
+        if record.is_grant:
+            return self.owns(devices.folder_of(record))
+        if record.public_link:
+            return self.owns(record.public_link.path)
+        try:
+            parts = allowed_parts(access_of(record), paths.ROOT, *Op)
+        except BadRequestError:
+            return False
+        return bool(parts) and all(map(self.owns, parts))
 
     def _is_maker(self, record: KeyRecord) -> bool:
         if record.key_id in self._held_ids:

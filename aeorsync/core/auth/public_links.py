@@ -64,6 +64,10 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     downloads: int | None = None  # download limit; None for unlimited
     space: int = DEFAULT_UPLOAD_BYTES  # maximum number of bytes that may be uploaded
 
+    def is_used_up(self, downloads: int) -> bool:
+        """Whether this number of downloads has ended the link."""
+        return self.downloads is not None and downloads >= self.downloads
+
     @property
     def max_entries(self) -> int:
         """Maximum number of uploaded files and folders. Even empty ones burden every node."""

@@ -9,9 +9,8 @@ from typing import NamedTuple
 from uuid import UUID
 
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.paths import TreePath, is_inside
-from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.records.reach import Route
 from aeorsync.storage.tree import items, move_records
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
@@ -29,19 +28,15 @@ def moves_to(view: View, path: TreePath) -> list[Move]:
 
 
 def find_exposing_moves(
-    view: View, accounts: Accounts, keys: Iterable[KeyRecord], sources: Mapping[TreePath, TreePath]
+    view: View, routes: Iterable[Route], sources: Mapping[TreePath, TreePath]
 ) -> list[TreePath]:
-    """Return the targets that the holder of one of the keys may read, unlike their sources."""
+    """Return the targets that the holder of one of the routes may read, unlike their sources."""
     grants_by_holder = defaultdict[UUID, list[_Grant]](list)
-    for key in keys:
-        access = accounts.access(key)
-        if access is None:
-            continue
-        for part in access.alternatives:
-            shares = [path for path, _ in part.shares]
-            if key.public_link:
-                shares.append(TreePath(key.public_link.path))
-            grants_by_holder[key.device or key.key_id].append(_Grant(part, shares))
+    for key, _, access in routes:
+        shares = [path for path, _ in access.shares]
+        if key.public_link:
+            shares.append(TreePath(key.public_link.path))
+        grants_by_holder[key.device or key.key_id].append(_Grant(access, shares))
     return [
         target
         for target, source in sources.items()

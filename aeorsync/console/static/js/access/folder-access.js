@@ -22,6 +22,8 @@ import { ROLE_LABELS, describeExpiry, endShare, otherNodesNote } from "../sharin
  * @property {string | null} folder
  * @property {boolean} may_revoke
  * @property {import("../api-types.js").Share["role"] | null} [role] set for the share of a person
+ * @property {string} through
+ * @property {boolean} may_read
  */
 
 
@@ -33,35 +35,47 @@ export function folderAccessList(onRemoved) {
     const request = (latestRequest += 1);
     const refresh = () => (onRemoved(), show(path));
     const content = await getJson(`/auth/access?path=${encodeURIComponent(path)}`).then(
-      (/** @type {{items: FolderAccess[]}} */ { items }) => {
-        const sorted = [...items].sort((a, b) => Number(b.folder === path) - Number(a.folder === path));
-        return h("ul", { class: "lines" }, sorted.map((item) => accessRow(item, path, refresh)));
+      (/** @type {{items: FolderAccess[], links?: FolderAccess[], is_complete?: boolean}} */ { items, links = [], is_complete: isComplete }) => {
+        const sorted = [...items, ...links].sort((a, b) => Number(b.folder === path) - Number(a.folder === path));
+        const list = h("ul", { class: "lines" }, sorted.map((item) => accessRow(item, path, refresh)));
+        return isComplete ? list : h("div", null, list, h("small", null, t`Only the folder's owner sees everyone who has access.`));
       },
       (error) => h("p", { class: "refused" }, error.message),
     );
     if (request !== latestRequest) return;
-    const note = currentSession().is_root ? t`Public links are not listed here.` : t`Public links, administrators and access that others have granted are not listed here.`;
-    replaceContent(element, h("h3", null, t`Who has access`), content, h("small", null, note));
+    replaceContent(element, h("h3", null, t`Who has access`), content);
   };
   return { element, show };
 }
 
-/** @param {FolderAccess} item @param {string} path @param {() => Promise<void>} refresh */
-function accessRow(item, path, refresh) {
-  const { key_id: id, username, folder, expires_at: expiresAt } = item;
-  const label = item.label || t`Key ${id.slice(0, 8)}`;
-  // Guests of a limited key belong to its user, and their labels name them.
-  const isOtherUser = !!username && username !== "root" && username !== currentSession().username;
-  const name = item.role ? String(username) : isOtherUser ? `${username} (${label})` : label;
+/** @param {FolderAccess} item @param {string} path */
+function describeAccess({ through, folder, may_read: mayRead, may_write: mayWrite, expires_at: expiresAt }, path) {
+  if (through === "administrator") return t`Administrator`;
+  const role = through === "ownership" ? "own" : mayWrite ? "edit" : "view";
   const facts = [
-    ROLE_LABELS[item.role ?? (item.may_write ? "edit" : "view")],
+    through === "link" && t`Public link`,
+    mayRead === false ? t`Can upload` : ROLE_LABELS[role],
+    through === "group" && t`from a group`,
     folder !== path && (folder ? t`through ${folder === "/" ? t`All files` : displayName(folder)}` : t`through its permissions`),
     describeExpiry(expiresAt),
   ];
+  return facts.filter(Boolean).join(" · ");
+}
+
+/** @param {FolderAccess} item @param {string} path @param {() => Promise<void>} refresh */
+function accessRow(item, path, refresh) {
+  const { key_id: id, username, folder } = item;
+  const label = item.label || t`Key ${id.slice(0, 8)}`;
+  // Guests of a limited key belong to its user, and their labels name them.
+  const isOtherUser = !!username && username !== "root" && username !== currentSession().username;
+  const isPerson = !!item.role || item.through === "rules";
+  const isLink = item.through === "link";
+  const name = isPerson ? String(username) : isOtherUser ? `${username} (${label})` : label;
+  const isWithin = !!folder && (path === "/" || `${folder}/`.startsWith(`${path}/`));
   const remove = async () => {
-    if (item.role) return void ((await endShare(path, name)) && (await refresh()));
-    if (item.is_device) return openRevokeDeviceDialog(id, refresh, path);
-    const text = t`The links and guests that they have added also end. Files that they have downloaded stay with them.`;
+    if (item.role) return void ((await endShare(folder ?? path, name)) && (await refresh()));
+    if (item.is_device) return openRevokeDeviceDialog(id, refresh, folder ?? path);
+    const text = isLink ? t`The link will stop working. This cannot be undone.` : t`The links and guests that they have added also end. Files that they have downloaded stay with them.`;
     if (!(await confirmDialog({ title: t`Remove the access of ${name}?`, text, confirmLabel: t`Remove access`, danger: true }))) return;
     await requestJson("DELETE", `/auth/keys/${id}?with_made=true`);
     showNotice(t`Removed the access of ${name}.` + otherNodesNote());
@@ -70,10 +84,10 @@ function accessRow(item, path, refresh) {
   return h(
     "li",
     null,
-    icon(item.is_device ? "devices" : "person"),
-    h("div", { class: "grow" }, h("strong", { class: "clip" }, h("bdi", null, name)), h("small", null, facts.filter(Boolean).join(" · "))),
+    icon(isLink ? "link" : item.is_device ? "devices" : "person"),
+    h("div", { class: "grow" }, h("strong", { class: "clip" }, h("bdi", null, name)), h("small", null, describeAccess(item, path))),
     item.is_current
       ? h("span", { class: "tag good" }, t`you`)
-      : item.may_revoke && item.role !== "own" && folder === path && h("button", { class: "quiet", "aria-label": t`Remove ${name}`, onclick: withBusyButton(remove) }, t`Remove`),
+      : item.may_revoke && item.role !== "own" && (isWithin || (!folder && !currentSession().is_root)) && h("button", { class: "quiet", "aria-label": t`Remove ${name}`, onclick: withBusyButton(remove) }, t`Remove`),
   );
 }

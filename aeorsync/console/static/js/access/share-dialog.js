@@ -82,10 +82,16 @@ function personForm(entry, people) {
   const share = async () => {
     const [path, person, days] = [chosenPath(), typedName(name), Number(lifetime.value) || null];
     const [privateRoot] = (await findPrivateRoots([path])).values();
-    if (privateRoot) throw new Error(t`${privateRoot} is private, and an invitation cannot unlock it. Use “aeorsync private invite” instead.`);
+    if (privateRoot && (privateRoot !== path || isGuest())) throw new Error(t`${privateRoot} is private, and an invitation cannot unlock it. Use “aeorsync private invite” instead.`);
     if (isGuest()) return invite(path, person, days);
     const shared = await requestJson("POST", "/auth/shares", { json: { path, person, role: level.value, expires_in_days: days } });
-    showNotice(t`${shared.person} now has access to ${pathLabel(path)}.`);
+    const canStillEdit = level.value === "view" && shared.other_access.some((/** @type {{may_write: boolean}} */ item) => item.may_write);
+    const sentences = [
+      t`${shared.person} now has access to ${pathLabel(path)}.`,
+      canStillEdit && t`They can also edit there, through the other access in the list.`,
+      privateRoot && t`The folder is private, so they also need its passphrase.`,
+    ];
+    showNotice(sentences.filter(Boolean).join(" "));
     name.value = "";
     announceChange();
     await accessList.show(path);

@@ -158,6 +158,7 @@ export function linkRow(key, onRevoked, place) {
 export function describeLinkUsage(key, link) {
   const times = link.hand_in ? link.handed_in && t`${formatCount(link.handed_in, "file")} uploaded` : link.downloads && formatCount(link.downloads, "download");
   return [
+    !link.url && key.username && t`by ${key.username}`,
     link.hand_in ? t`accepts uploads up to ${formatSize(link.space)}` : "",
     link.has_password && t`password`,
     t`expires ${formatDay(key.expires_at)}`,

@@ -51,10 +51,10 @@ export async function show(main, _, signal) {
 const listSection = (heading, rows, emptyText) => cardSection(heading, [], rows.length ? h("ul", { class: "lines" }, rows) : h("p", { class: "soft" }, emptyText));
 
 /** @param {Share} share */
-function shareRow({ path, person, role, expires_at: expiresAt, is_suspended: isSuspended, may_end: mayEnd }) {
+function shareRow({ path, person, role, expires_at: expiresAt, is_suspended: isSuspended, is_missing: isMissing, is_from_group: isFromGroup, may_end: mayEnd }) {
   const isOwn = person === currentSession().person?.name;
   const name = path === "/" ? t`All files` : displayName(path.slice(1));
-  const facts = [!isOwn && person, ROLE_LABELS[role], describeExpiry(expiresAt)].filter(Boolean);
+  const facts = [!isOwn && person, ROLE_LABELS[role], isFromGroup && t`from a group`, describeExpiry(expiresAt)].filter(Boolean);
   const label = isOwn ? t`Leave ${name}` : t`Stop sharing ${name} with ${person}`;
   return h(
     "li",
@@ -62,6 +62,7 @@ function shareRow({ path, person, role, expires_at: expiresAt, is_suspended: isS
     icon(isOwn ? "files" : "guest"),
     h("a", { class: "grow", href: `#/files${encodePath(path)}` }, h("strong", null, h("bdi", null, name)), h("small", null, facts.join(" · "))),
     isSuspended && h("span", { class: "tag waiting" }, t`suspended`),
+    isMissing && h("span", { class: "tag waiting" }, t`deleted`),
     mayEnd && h("button", { class: "quiet", "aria-label": label, onclick: withBusyButton(() => endShare(path, person)) }, isOwn ? t`Leave` : t`Stop`),
   );
 }

@@ -27,10 +27,11 @@ export async function endShare(path, person) {
       ? { title: t`Leave ${shown}?`, text: t`Your links and guests there also end. Files that you have downloaded stay with you.`, confirmLabel: t`Leave` }
       : { title: t`Stop sharing ${shown} with ${person}?`, text: t`Their links and guests there also end. Files that they have downloaded stay with them.`, confirmLabel: t`Stop sharing` };
   if (!(await confirmDialog({ ...question, danger: true }))) return false;
-  /** @type {{remaining: string[]}} */
-  const { remaining } = await requestJson("DELETE", `/auth/shares?${new URLSearchParams({ path, person })}`);
-  const overlap = remaining.length ? ` ${t`${person} still has ${formatList(remaining.map(displayName))}, which includes some of these files.`}` : "";
-  showNotice(t`${shown} is no longer shared with ${person}.` + overlap + otherNodesNote());
+  /** @type {{remaining: string[], is_from_group?: boolean}} */
+  const { remaining, is_from_group: isFromGroup } = await requestJson("DELETE", `/auth/shares?${new URLSearchParams({ path, person })}`);
+  const result = remaining.length ? t`The share has ended, but ${person} still has ${formatList(remaining.map(displayName))}.` : t`${shown} is no longer shared with ${person}.`;
+  const group = isFromGroup ? ` ${t`${person} gets it back at the next sign-in, unless removed from the provider's group.`}` : "";
+  showNotice(result + group + otherNodesNote());
   dispatchEvent(new Event(SHARING_CHANGED_EVENT));
   return true;
 }

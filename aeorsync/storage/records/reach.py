@@ -1,0 +1,123 @@
+"""Says who reaches a path, and through what. Blocking.
+
+Every reply about access comes from here. The rights are those that `Accounts.access` gives to
+requests. Devices, logins and app passwords have no rights of their own, so their grants and their
+person's shares and rules stand for them.
+"""
+
+from collections.abc import Iterator
+from typing import Final, Literal, NamedTuple
+from uuid import UUID
+
+from aeorsync.core.auth import people
+from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.coverage import allowed_parts
+from aeorsync.core.auth.expiry import NEVER_MS
+from aeorsync.core.paths import TreePath
+from aeorsync.errors import BadRequestError
+from aeorsync.runtime import blocking
+from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.records.bound_rules import is_link_served
+from aeorsync.storage.tree.private_folders import has_private_store
+from aeorsync.storage.tree.views import View
+
+Through = Literal["administrator", "ownership", "share", "group", "rules", "guest", "key", "link"]
+WRITE_OPS: Final = (Op.CREATE, Op.UPDATE, Op.DELETE)
+
+
+class Route(NamedTuple):
+    """One way in which someone has access now."""
+
+    record: KeyRecord  # for the rules of a person, a key without rules that has the user's id
+    through: Through
+    access: Access
+
+
+class Reach(NamedTuple):
+    """What a route allows at a path, or anywhere inside it."""
+
+    route: Route
+    may_read: bool
+    may_write: bool
+
+
+def who_reaches(accounts: Accounts, path: TreePath, user_id: UUID | None = None) -> list[Reach]:
+    """Return the routes of everyone, or of one user, that can read or change a file or folder."""
+    reaches = []
+    with accounts.keys.repository.view() as view:
+        for route in find_routes(accounts, user_id):
+            if route.through == "link" and has_private_store(view, path):
+                continue
+            may_read = _allows(view, route.access, path, Op.READ)
+            may_write = any(_allows(view, route.access, path, op) for op in WRITE_OPS)
+            if may_read or may_write:
+                reaches.append(Reach(route, may_read, may_write))
+    return reaches
+
+
+def _allows(view: View, access: Access, path: TreePath, op: Op) -> bool:
+    """Whether an operation is allowed for a file, or for present or future files in a folder."""
+    for part in allowed_parts(access, path, op):
+        if view.is_folder(part) or has_private_store(view, part):
+            if access.may_inside(part, op):
+                return True
+        elif view.visible_at(part) is None or (op is not Op.CREATE and access.may(part, op)):
+            return True
+    return False
+
+
+def find_routes(accounts: Accounts, user_id: UUID | None = None) -> Iterator[Route]:
+    """Yield the routes of everyone, or of one user."""
+    records = accounts.all()
+    for record in (*records, *_keys_for_rules(accounts, records)):
+        blocking.raise_if_cancelled()
+        if user_id in {None, record.user_id} and (route := route_of(accounts, record)):
+            yield route
+
+
+def route_of(accounts: Accounts, record: KeyRecord) -> Route | None:
+    """Return the route of a key, link, grant or share, unless it has ended."""
+    if record.is_device or not record.is_usable(accounts.keys.repository.now_ms()):
+        return None
+    if link := record.public_link:
+        downloads = accounts.public_links.total_usage(record.key_id).downloads
+        with accounts.keys.repository.view() as view:
+            if link.is_used_up(downloads) or not is_link_served(link, view):
+                return None
+    try:
+        access = accounts.access(record)
+    except BadRequestError:
+        return None  # rules that cannot be read allow nothing
+    return None if access is None else Route(record, _through(record, access), access)
+
+
+def _through(record: KeyRecord, access: Access) -> Through:
+    if access.is_unrestricted or (people.makes_administrator(record) and len(access.layers) == 1):
+        return "administrator"
+    match record.kind:
+        case "share" if record.is_owner:
+            return "ownership"
+        case "share":
+            return "group" if record.is_sso else "share"
+        case "grant":
+            return "guest"
+        case "link":
+            return "link"
+        case _:
+            return "rules" if record.key_id == record.user_id else "key"
+
+
+def _keys_for_rules(accounts: Accounts, records: list[KeyRecord]) -> Iterator[KeyRecord]:
+    person_ids = {key.user_id for key in records if key.login or key.is_share}
+    for user in accounts.users.all():
+        if user.rules and (
+            user.user_id in person_ids or accounts.passwords.get(str(user.user_id))
+        ):
+            yield KeyRecord(
+                key_id=user.user_id,
+                key_hash="0" * 64,
+                user_id=user.user_id,
+                created_at=user.created_at,
+                expires_at=NEVER_MS,
+            )
