@@ -215,13 +215,6 @@ def set_remote_path(file: Path, folder: SyncFolder, path: str) -> None:
             _write_table(file, number, _table_values(folder.at_path(path), ["remote"]))
 
 
-def rename_profile(file: Path, url: str | None, old: str, new: str) -> None:
-    """Replace a profile name in the listed folders with a URL, or in all of them."""
-    for number, one in enumerate(load_if_exists(file)):
-        if one.profile == old and url in {None, one.remote.url}:
-            _write_table(file, number, {"profile": new})
-
-
 def _write_table(file: Path, number: int, words: Mapping[str, str]) -> None:
     """Write values into a table, or into a new one at the end, and change nothing else."""
     import tomllib  # noqa: PLC0415  # slow to import, and often not needed

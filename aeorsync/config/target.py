@@ -161,7 +161,7 @@ def _login_for_url(
     if exact is not None or has_key:
         return exact
     logins.sort(key=lambda one: one != preferred)
-    return next((one for one in logins if _is_learned_address(one, url, environment)), None)
+    return next((one for one in logins if is_learned_address(one, url, environment)), None)
 
 
 def _may_try_address(login: Profile, url: str, environment: Mapping[str, str]) -> bool:
@@ -170,10 +170,12 @@ def _may_try_address(login: Profile, url: str, environment: Mapping[str, str]) -
     if cluster is None:
         return False
     owners = {one.pinned_cluster() for one in _all_profiles(environment) if one.url == url}
-    return not owners or cluster in owners or _is_learned_address(login, url, environment)
+    return not owners or cluster in owners or is_learned_address(login, url, environment)
 
 
-def _is_learned_address(login: Profile, url: str, environment: Mapping[str, str]) -> bool:
+def is_learned_address(
+    login: Profile, url: str, environment: Mapping[str, str] = os.environ
+) -> bool:
     """Whether the address cache of a login's cluster lists a URL."""
     cluster = login.pinned_cluster() if url.startswith("https:") else None
     if cluster is None:

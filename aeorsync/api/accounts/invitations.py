@@ -30,7 +30,12 @@ from aeorsync.api.accounts.new_devices import (
     sign_in_machine,
     unused_label,
 )
-from aeorsync.api.accounts.people import SignInTerms, owner_for_person, prepare_sign_in
+from aeorsync.api.accounts.people import (
+    SignInTerms,
+    identify_person,
+    owner_for_person,
+    prepare_sign_in,
+)
 from aeorsync.api.address_list import find_outside_url
 from aeorsync.api.request import credentials, permissions
 from aeorsync.api.request.credentials import base_url
@@ -90,11 +95,13 @@ class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
             belong to the user of this name, who is created without rules if necessary. For other
             callers, the name becomes part of the key's label.
         expires_in_days: How long the access lasts after the code is used, from 1 to 3650 days.
-            Defaults to the maximum.
+            Unlimited by default.
         with_history: Whether the key sees the folder's deleted files and past versions from before
             the invitation.
         sign_in: Whether the code signs ``person`` in, with all of their folders. Only that person
-            or an administrator may set this. A missing person is created.
+            or an administrator may set this.
+        is_new: With ``sign_in``: true adds a person, and fails if the name is taken. False signs
+            in to an existing account, and fails if there is none. Null does whichever applies.
         is_admin: With ``sign_in``: whether the person becomes an administrator.
         has_folder: With ``sign_in``: whether a new person gets a folder of their name.
     """
@@ -108,6 +115,7 @@ class InvitationRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknow
     expires_in_days: Annotated[int, msgspec.Meta(ge=1, le=delegation.MAX_DAYS)] | None = None
     with_history: bool = False
     sign_in: bool = False
+    is_new: bool | None = None
     is_admin: bool = False
     has_folder: bool = True
 
@@ -125,6 +133,7 @@ class InvitationMade(msgspec.Struct, frozen=True):
             address, if ``command`` already uses it, or if the request named an address.
         link: The URL that uses the code in a browser. Null for a node invitation.
         person: The person whom the code signs in, or null.
+        is_new: Whether this request has added that person. Null without ``person``.
     """
 
     code: str
@@ -135,6 +144,7 @@ class InvitationMade(msgspec.Struct, frozen=True):
     outside_command: str | None = None
     link: str | None = None
     person: str | None = None
+    is_new: bool | None = None
 
 
 class InvitationState(msgspec.Struct, frozen=True):
@@ -170,12 +180,11 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
     person = None if request.person is None else check_username(request.person)
     if person is not None and request.user_id is not None:
         raise BadRequestError("specify person or user_id, not both")
-    if not request.sign_in and (request.is_admin or not request.has_folder):
-        raise BadRequestError("is_admin and has_folder need sign_in")
     url = await _reachable_url(call, request.address)
     outside = await find_outside_url(node) if request.address is None else None
+    is_new = None
     if request.sign_in:
-        terms, person = await _sign_in_terms(call, request, person)
+        terms, person, is_new = await _sign_in_terms(call, request, person)
     else:
         terms = await _folder_terms(call, request, person)
     created = node.invitations.create(terms, node.wall.monotonic())
@@ -189,20 +198,20 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         outside_command=_guest_command(outside, created) if outside and outside != url else None,
         link=None if terms.is_for_node else f"{browser_url}/console/#sign-in={created.code}",
         person=person if terms.signs_in else None,
+        is_new=is_new,
     )
     return json_response(reply, 201, NO_STORE)
 
 
 async def _sign_in_terms(
     call: Call, request: InvitationRequest, name: str | None
-) -> tuple[InvitationTerms, str]:
-    """Prepare the person of a code. Return its terms, and the name as the person spells it."""
+) -> tuple[InvitationTerms, str, bool]:
+    """Prepare the person of a code. Return its terms, their stored name, and if they are new."""
     if name is None or request.is_for_node:
         raise BadRequestError("a code that signs in needs a person, and is not for a node")
     if request.path is None and (request.expires_in_days or not request.may_write):
         raise BadRequestError("expires_in_days and may_write apply to a path; specify one")
     wanted = SignInTerms(
-        name=name,
         path=None if request.path is None else paths.parse(request.path),
         may_write=request.may_write,
         days=request.expires_in_days,
@@ -210,7 +219,8 @@ async def _sign_in_terms(
         is_admin=request.is_admin,
         has_folder=request.has_folder,
     )
-    user, path = await prepare_sign_in(call, wanted)
+    user, is_new = await identify_person(call, name, is_new=request.is_new)
+    path = await prepare_sign_in(call, user, wanted, is_new=is_new)
     terms = InvitationTerms(
         path=path,
         may_write=request.may_write,
@@ -221,13 +231,15 @@ async def _sign_in_terms(
         signs_in=True,
         is_for_other=user.user_id != call.caller.user,
     )
-    return terms, user.username
+    return terms, user.username, is_new
 
 
 async def _folder_terms(
     call: Call, request: InvitationRequest, person: str | None
 ) -> InvitationTerms:
     """Return the terms of a code for one folder, or for a node."""
+    if request.is_admin or not request.has_folder or request.is_new is not None:
+        raise BadRequestError("is_new, is_admin and has_folder need sign_in")
     node, caller = call.node, call.caller
     path = paths.parse(paths.ROOT if request.path is None else request.path)
     user_id = new_key_owner(caller, request.user_id)
@@ -421,7 +433,7 @@ async def _admit_device(
     node: Node, terms: InvitationTerms, machine: Machine, template: KeyRecord, by: Intent
 ) -> Admission:
     """Grant the folder to the guest's device, which is created if the guest has none."""
-    existing = await blocking.run(machine.find_device, node, terms.user_id)
+    existing = await blocking.run(machine.find_device, node, terms.user_id, ("device", "login"))
     text, device = existing or machine.new_device(template)
     grant = devices.as_grant(new_key(template)[1], device.key_id, terms.path)
     new_device = device if existing is None else None

@@ -13,7 +13,8 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import dots
 from aeorsync.core.auth import delegation, devices
-from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.api_keys import KeyKind, KeyRecord
+from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.auth.people import RESET_WINDOW_MS, PasswordRecord
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.labels import replace_unprintable
@@ -42,7 +43,9 @@ class Machine(msgspec.Struct, frozen=True):
         """Return the browser that has sent a request."""
         return cls(name, is_browser=True, browser_key_id=call.caller.key_id)
 
-    def find_device(self, node: Node, user_id: UUID) -> tuple[str, KeyRecord] | None:
+    def find_device(
+        self, node: Node, user_id: UUID, kinds: Sequence[KeyKind]
+    ) -> tuple[str, KeyRecord] | None:
         """Return its first valid device of a user, with the text of the key. Blocking.
 
         Other keys may be shared, so they never grow. Nor does a computer's key in a browser.
@@ -53,22 +56,17 @@ class Machine(msgspec.Struct, frozen=True):
         for text in self.keys[:MAX_DEVICE_KEYS]:
             with suppress(UnauthorizedError):
                 held.append((text, node.accounts.find(text)))
-        return next(
-            (
-                (text, key)
-                for text, key in held
-                if key is not None and key.is_device and key.is_usable(node.wall.now_ms())
-                if key.user_id == user_id and key.login != "app"
-                if bool(key.in_browser) is self.is_browser
-            ),
-            None,
-        )
+        for text, key in held:
+            if key is None or key.kind not in kinds or not key.is_usable(node.wall.now_ms()):
+                continue
+            if key.user_id == user_id and bool(key.in_browser) is self.is_browser:
+                return text, key
+        return None
 
     def new_device(self, template: KeyRecord) -> tuple[str, KeyRecord]:
-        """Return the text and the record of a new device. Only its grants expire early."""
+        """Return the text and the record of a new device. Only its grants expire."""
         text, record = new_key(template)
-        expires_at = delegation.expiry_ms(record.created_at, delegation.MAX_DAYS)
-        record = replace(record, expires_at=expires_at, in_browser=self.is_browser or UNSET)
+        record = replace(record, expires_at=NEVER_MS, in_browser=self.is_browser or UNSET)
         return text, devices.as_device_key(record)
 
 
@@ -80,7 +78,7 @@ def key_template(node: Node, user_id: UUID, label: str, days: int | None = None)
         key_hash="0" * 64,
         user_id=user_id,
         created_at=now,
-        expires_at=delegation.expiry_ms(now, days or delegation.MAX_DAYS),
+        expires_at=delegation.expiry_ms(now, days) if days else NEVER_MS,
         label=label,
     )
 
@@ -98,7 +96,11 @@ async def sign_in_machine(
     ``proof`` is the password that was verified, or the login that made the code.
     """
     now = node.wall.now_ms()
-    existing = await blocking.run(machine.find_device, node, user_id)
+    # A guest's key belongs to the host's user, and stays on a computer after the host has left.
+    kinds: list[KeyKind] = ["login"]
+    if machine.is_browser:
+        kinds.append("device")
+    existing = await blocking.run(machine.find_device, node, user_id, kinds)
     text, device = existing or await new_machine_device(node, machine, user_id)
     login = replace(
         device,
@@ -106,7 +108,7 @@ async def sign_in_machine(
         is_sso=UNSET,
         made_by=None,  # it no longer depends on whoever first invited the device
         made_on=proof if isinstance(proof, UUID) and proof != device.key_id else UNSET,
-        expires_at=delegation.expiry_ms(now, delegation.MAX_DAYS),
+        expires_at=NEVER_MS,
         may_reset_until=now + RESET_WINDOW_MS if may_reset else device.may_reset_until,
     )
     by = Intent(author=dots.author_mark_of_key(login.key_id))

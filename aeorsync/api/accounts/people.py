@@ -4,7 +4,7 @@ An invitation (`api.accounts.invitations`) can name a person in two ways. With `
 code creates a login (`core.auth.people`). Without, it gives one folder to one device of that user.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from uuid import UUID
 
 import msgspec
@@ -28,13 +28,16 @@ from aeorsync.core.auth.access import Access as KeyAccess
 from aeorsync.core.auth.access import Op
 from aeorsync.core.auth.api_keys import KeyRecord, LoginKind
 from aeorsync.core.auth.users import UserRecord
+from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath
-from aeorsync.core.versions import decode_entry
-from aeorsync.errors import ConflictError, DeniedError
+from aeorsync.core.versions import Content, decode_entry
+from aeorsync.errors import ConflictError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking, randomness
+from aeorsync.storage.chunk_access import file_chunk_ids
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.people import ShareTerms
+from aeorsync.storage.tree.snapshot_records import REPLACED
 
 routes = Routes()
 
@@ -73,6 +76,7 @@ class PersonItem(msgspec.Struct, frozen=True, kw_only=True):
         is_active: False if the person is suspended.
         folder: The person's own folder, if there is one and the caller may see it.
         bytes: The size of the files in that folder, if it was requested.
+        history_bytes: What its deleted files and earlier versions add to that on this node.
     """
 
     user_id: UUID
@@ -81,6 +85,7 @@ class PersonItem(msgspec.Struct, frozen=True, kw_only=True):
     is_active: bool
     folder: str | None
     bytes: int | None = None
+    history_bytes: int | None = None
 
 
 class PeopleReply(msgspec.Struct, frozen=True):
@@ -119,12 +124,25 @@ async def list_people(call: Call) -> Json[PeopleReply]:
 def _with_size(node: Node, person: PersonItem) -> PersonItem:
     if person.folder is None:
         return person
+    repository = node.repository
+    folder = TreePath(person.folder)
     size = 0
-    with node.repository.view() as view:
-        for _, data in view.walk(TreePath(person.folder)):
-            blocking.raise_if_cancelled()
-            size += visible_versions(decode_entry(data)).winner.content.size
-    return msgspec.structs.replace(person, bytes=size)
+    past_chunks: set[bytes] = set()
+    with repository.view() as view:
+        for path in (folder, paths.from_key(REPLACED + paths.to_key(folder))):
+            for content in _contents(view.tombstones(path, system=True)):
+                past_chunks.update(file_chunk_ids(repository, content))
+        for content in _contents(view.walk(folder)):
+            size += content.size
+            past_chunks.difference_update(file_chunk_ids(repository, content))
+    history_size = sum(repository.store.chunk_sizes(past_chunks).values())
+    return msgspec.structs.replace(person, bytes=size, history_bytes=history_size)
+
+
+def _contents(entries: Iterable[tuple[bytes, bytes]]) -> Iterator[Content]:
+    for _, data in entries:
+        blocking.raise_if_cancelled()
+        yield visible_versions(decode_entry(data)).winner.content
 
 
 def require_person(call: Call, action: str) -> None:
@@ -241,7 +259,6 @@ async def owner_for_person(call: Call, name: str, folder: TreePath, *, may_write
 class SignInTerms(msgspec.Struct, frozen=True, kw_only=True):
     """What an invitation to sign in gives to its person."""
 
-    name: str
     path: TreePath | None  # a folder to share, and to sync first
     may_write: bool
     days: int | None
@@ -250,48 +267,85 @@ class SignInTerms(msgspec.Struct, frozen=True, kw_only=True):
     has_folder: bool
 
 
-async def prepare_sign_in(call: Call, terms: SignInTerms) -> tuple[UserRecord, TreePath]:
-    """Create what is missing of a person. Return the user, and the folder to sync first."""
-    node, caller = call.node, call.caller
+async def identify_person(
+    call: Call, name: str, *, is_new: bool | None
+) -> tuple[UserRecord, bool]:
+    """Return the user whom a code will sign in, and whether that user has yet to be added."""
     require_person(call, "create a code that signs someone in")
-    known = await find_user(call, terms.name)
-    is_self = known is not None and known.user_id == caller.user
-    if not caller.is_root and (terms.is_admin or not is_self):
+    user = await find_user(call, name)
+    if not call.caller.is_root and (user is None or user.user_id != call.caller.user):
         raise DeniedError("only an administrator can invite another person; nothing was changed")
-    user = known or _new_user(node, terms.name)
+    if user is None:
+        if is_new is False:
+            raise NotFoundError(f"there is no person {name}; nobody was added")
+        return _new_user(call.node, name), True
+    if is_new:
+        raise ConflictError(f"{user.username} exists already; give the new person another name")
+    return user, False
+
+
+async def prepare_sign_in(
+    call: Call, user: UserRecord, terms: SignInTerms, *, is_new: bool
+) -> TreePath:
+    """Create what is missing of a person. Return the folder to sync first."""
+    node = call.node
+    if terms.is_admin and not call.caller.is_root:
+        raise DeniedError("only an administrator can make an administrator; nothing was changed")
     require_can_use(user, paths.ROOT if terms.is_admin else None, "own")
-    held = await blocking.run(node.accounts.grants_of, user.user_id)
     if terms.path is not None:
         permissions.require_folder_access(call, terms.path)
-    if is_self:
-        return user, terms.path or _first_folder(held)
-    is_person = user.user_id in {
-        person.user_id for person in await blocking.run(find_people, node, caller)
-    }
-    has_new_folder = terms.has_folder and not is_person and not any(user.rule_lists)
-    folder = paths.parse(f"/{user.username}") if has_new_folder else None
-    owned = [path for path in (folder, paths.ROOT if terms.is_admin else None) if path]
-    shares = [ShareTerms(user.user_id, path, "own", made_on=caller.login_id) for path in owned]
+    held = await blocking.run(node.accounts.grants_of, user.user_id)
+    first_folder = people.own_folder(held) or paths.ROOT
+    if user.user_id == call.caller.user:
+        return terms.path or first_folder
+    folder = None
+    if terms.has_folder:
+        folder = await blocking.run(_new_folder, call, user)
+    shares = _missing_shares(user, terms, folder, held, call.caller.login_id)
+    if is_new or shares:
+        rejection = await node.member.write_rejection_reason()
+        by = Intent(
+            author=call.caller.author_mark,
+            write_check=lambda path: rejection or node.member.write_rejection_reason_at(path),
+        )
+        await blocking.await_result(
+            node.people.prepare(user if is_new else None, folder, shares, by)
+        )
+    return terms.path or folder or first_folder
+
+
+def _new_folder(call: Call, user: UserRecord) -> TreePath | None:
+    """Return the folder for a user who becomes a person now, and has no rules. Blocking."""
+    person_ids = {person.user_id for person in find_people(call.node, call.caller)}
+    if user.user_id in person_ids or any(user.rule_lists):
+        return None
+    folder = paths.parse(f"/{user.username}")
+    with call.node.repository.view() as view:
+        for child in view.children(paths.ROOT):
+            # A share covers every Unicode form, so `People.prepare` must refuse this one.
+            if to_nfc(child.path) == to_nfc(folder):
+                return child.path
+    return folder
+
+
+def _missing_shares(
+    user: UserRecord,
+    terms: SignInTerms,
+    new_folder: TreePath | None,
+    held: Sequence[KeyRecord],
+    made_on: UUID | None,
+) -> list[ShareTerms]:
+    owned = []
+    if new_folder is not None:
+        owned.append(new_folder)
+    if terms.is_admin:
+        owned.append(paths.ROOT)
+    shares = [ShareTerms(user.user_id, path, "own", made_on=made_on) for path in owned]
     owned += (devices.folder_of(share) for share in held if share.is_owner)
     if terms.path is not None and not any(paths.is_inside(terms.path, path) for path in owned):
         role: people.Role = "edit" if terms.may_write else "view"
         require_can_use(user, terms.path, role)
         shares.append(
-            ShareTerms(
-                user.user_id, terms.path, role, terms.days, terms.with_history, caller.login_id
-            )
+            ShareTerms(user.user_id, terms.path, role, terms.days, terms.with_history, made_on)
         )
-    if known is None or shares:
-        rejection = await node.member.write_rejection_reason()
-        by = Intent(
-            author=caller.author_mark,
-            write_check=lambda path: rejection or node.member.write_rejection_reason_at(path),
-        )
-        await blocking.await_result(
-            node.people.prepare(None if known else user, folder, shares, by)
-        )
-    return user, terms.path or folder or _first_folder(held)
-
-
-def _first_folder(shares: Sequence[KeyRecord]) -> TreePath:
-    return people.own_folder(shares) or paths.ROOT
+    return shares

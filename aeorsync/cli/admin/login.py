@@ -4,7 +4,6 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
-from urllib.parse import urlsplit
 
 import typer
 from rich.text import Text
@@ -29,7 +28,6 @@ from aeorsync.config.settings import (
     DEFAULT_PROFILE,
     DEFAULT_URL,
     Exit,
-    Profile,
     Profiles,
     TargetNode,
 )
@@ -42,7 +40,7 @@ from aeorsync.config.target import (
 )
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.text import decode_text
-from aeorsync.errors import NotFoundError, StartupError, UnauthorizedError
+from aeorsync.errors import NotFoundError, UnauthorizedError
 from aeorsync.runtime.system import user
 
 if TYPE_CHECKING:
@@ -63,7 +61,8 @@ aeorsync ls / --profile work
 
 The password is read from a prompt or from standard input. Without --user, a code
 from aeorsync invite or an API key is read instead. The login is stored in
-~/.config/aeorsync, readable only by you.
+~/.config/aeorsync, readable only by you. Folders that someone else syncs here
+keep their login.
 """
 LOGOUT_EPILOG: Final = """\
 Examples:
@@ -127,39 +126,22 @@ def login(
         _list_logins(as_json=as_json)
         return
     name = _profile_name(profile)
-    cluster_ca = None if cluster_ca is None else expand_home(cluster_ca)
     if warning := user.installation_warning():
         print_lines(Text(warning, "yellow"), err=True)
-    if cluster_ca is not None and fingerprint is not None:
-        print_lines(
-            Text("--fingerprint is ignored because --cluster-ca is given", "yellow"), err=True
-        )
     given = values.RawValue(DEFAULT_URL if url is None else url, "URL")
-    is_url = "://" in given.text or not given.text
-    if is_url:
-        values.parse_url(given)
+    if _is_url(given):
+        values.parse_url(given)  # before the prompt
     reject_incompatible_flags("--user", {"--key": person and key})
-    secret = "" if person is not None else (_read_secret() if key is None else key).strip()
-    # Imported here: HTTP takes a while to load, and usage errors do not need it.
-    if looks_like_code(secret):
-        others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
-        reject_incompatible_flags(
-            "an invitation code, which already authenticates the node,", others
-        )
-        from aeorsync.cli.admin.trust import parse_code, redeem_code  # noqa: PLC0415
-
-        node = redeem_code(given.text, parse_code(secret)).node
-    else:
-        from aeorsync.cli.admin.trust import find_https_url  # noqa: PLC0415
-
-        address = values.parse_url(given) if is_url else find_https_url(given.text)
-        node = _target_from_api_key(address, secret, cluster_ca, fingerprint)
-        if person is not None:
-            node = sign_in(address, node.cluster_ca, person)
+    if person is None and key is None:
+        key = _read_secret()
+    secret = (key or "").strip()
+    is_code = looks_like_code(secret)
+    is_api_key = person is None and not is_code
+    node = _obtain_key(given, secret, person, cluster_ca, fingerprint)
     version = _verify_login(node)
-    if profile is None:
-        _preserve_replaced_profile(name, node)
-    file = Profiles.for_current_user().save(Profile(name, node.url, node.key, node.cluster_ca))
+    from aeorsync.cli.devices.logins import replace_login  # noqa: PLC0415  # loads much
+
+    file = replace_login(name, node, is_named=profile is not None, is_api_key=is_api_key)
     if node.cluster_ca is not None:
         with suppress(CommandError):  # this fills the address cache; any later command would too
             send_request(node, "GET", "/addresses")
@@ -167,10 +149,40 @@ def login(
         print_json({"profile": name, "url": node.url, "version": version, "file": str(file)})
         return
     print_lines(Text(f"logged in to {node.url} (aeorsync {version})"))
-    if name != DEFAULT_PROFILE or (person is None and not looks_like_code(secret)):
+    if name != DEFAULT_PROFILE or is_api_key:
         print_lines(Text(f"the key is stored as profile {name} in {file}", "dim"))
-    if looks_like_code(secret):
+    if is_code:
         offer_password(node)
+
+
+def _is_url(address: values.RawValue) -> bool:
+    return "://" in address.text or not address.text
+
+
+def _obtain_key(
+    address: values.RawValue,
+    secret: str,
+    person: str | None,
+    cluster_ca: Path | None,
+    fingerprint: str | None,
+) -> TargetNode:
+    """Return the server with the key from a code, from a person's password, or as given."""
+    from aeorsync.cli.admin import trust  # noqa: PLC0415  # loads HTTP
+
+    if looks_like_code(secret):
+        others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
+        reject_incompatible_flags(
+            "an invitation code, which already authenticates the node,", others
+        )
+        return trust.redeem_code(address.text, trust.parse_code(secret)).node
+    if cluster_ca is not None:
+        cluster_ca = expand_home(cluster_ca)
+        if fingerprint is not None:
+            text = "--fingerprint is ignored because --cluster-ca is given"
+            print_lines(Text(text, "yellow"), err=True)
+    url = values.parse_url(address) if _is_url(address) else trust.find_https_url(address.text)
+    node = _target_from_api_key(url, secret, cluster_ca, fingerprint)
+    return node if person is None else sign_in(url, node.cluster_ca, person)
 
 
 def _target_from_api_key(
@@ -211,39 +223,6 @@ def _verify_login(node: TargetNode) -> str:
         raise CommandError(text, error.exit_code) from error
 
 
-def _preserve_replaced_profile(replaced_name: str, new: TargetNode) -> None:
-    """Keep a login under another name if it is for another server.
-
-    Its key may be stored nowhere else, and folders may be synced with it.
-    """
-    profiles = Profiles.for_current_user()
-    old = profiles.get(replaced_name)
-    if old is None or old.url == new.url:
-        return
-    from aeorsync.config import folders  # noqa: PLC0415  # loads much
-
-    is_needed = old.key not in {None, new.key} or old.undecryptable_key is not None
-    url = old.url if old.pinned_cluster() is None else None  # a cluster's login has any URL
-    with suppress(StartupError):
-        listed = folders.load_if_exists(folders.find_config_file(None))
-        is_needed |= any(
-            one.profile == replaced_name and url in {None, one.remote.url} for one in listed
-        )
-    if not is_needed:
-        return
-    same = [] if old.undecryptable_key else profiles.names_for_key(old.url, old.key)
-    copies = [name for name in same if name != replaced_name]
-    name = copies[0] if copies else profiles.unused_name(urlsplit(old.url).hostname or "node")
-    profiles.save(old.renamed(name))
-    print_lines(Text(f"the login to {old.url} is now profile {name}", "yellow"), err=True)
-    try:
-        folders.rename_profile(folders.find_config_file(None), url, old.name, name)
-    except StartupError as error:
-        print_lines(
-            Text(f'its folders need profile = "{name}": {error.message}', "yellow"), err=True
-        )
-
-
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Remove a stored login. The key stays valid (see aeorsync keys)."""
@@ -258,6 +237,8 @@ def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> Non
         print_json({"removed": name})
         return
     print_lines(Text(f"removed profile {name}; its key stays valid until it is revoked"))
+    if name == DEFAULT_PROFILE and profiles.all():
+        print_lines(Text("commands now need a new login or --profile; see aeorsync login --list"))
 
 
 def _read_secret() -> str:

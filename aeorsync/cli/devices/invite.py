@@ -40,7 +40,7 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import resolve_folder_target
 from aeorsync.config.values import RawValue
 from aeorsync.core.paths import ROOT, TreePath, parse
-from aeorsync.errors import AeorError
+from aeorsync.errors import AeorError, InvalidFieldError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -55,7 +55,9 @@ Examples:
 
 aeorsync invite --person Ada --admin
 
-aeorsync invite --person Bo
+aeorsync invite --person Bo --new
+
+aeorsync invite --person Bo --existing
 
 aeorsync invite ~/notes
 
@@ -84,19 +86,19 @@ class PersonOptions:
             help="Sign this person in, with all of their folders. A new name adds a person.",
         ),
     ] = None
+    new: Annotated[
+        bool | None,
+        typer.Option(
+            "--new/--existing",
+            help="Only add a person, or only sign in an existing one. (default: ask)",
+        ),
+    ] = None
     admin: Annotated[bool, typer.Option("--admin", help="Make the person an administrator.")] = (
         False
     )
     no_folder: Annotated[
         bool, typer.Option("--no-folder", help="Give a new person no folder of their own.")
     ] = False
-
-    def request_fields(self) -> dict[str, object]:
-        """Return the fields of the request. Older nodes know none of them."""
-        if self.person is None:
-            return {}
-        fields = {"sign_in": True, "is_admin": self.admin, "has_folder": not self.no_folder}
-        return {"person": self.person, **fields}
 
 
 @commands.command("invite", epilog=EPILOG)
@@ -136,7 +138,8 @@ def invite(  # noqa: PLR0913  # its options
         typer.Option(
             "-y",
             "--yes",
-            help="Merge the local folder into an existing folder of the same name on the node.",
+            help="Do not ask who is meant, and merge the local folder into an existing folder "
+            "of the same name on the node.",
         ),
     ] = False,
     caller: RequestOptions,
@@ -169,7 +172,6 @@ def invite(  # noqa: PLR0913  # its options
         is_plain = path is not None and not (read or user or who.person or caller.as_json)
         if is_new_node and is_plain and sys.stdin.isatty():
             who = _ask_for_first_person()
-        body |= who.request_fields()
         if path is not None:
             target, body["path"] = _resolve_invited_folder(
                 path, caller, has_service=not no_service, may_merge=yes
@@ -179,7 +181,12 @@ def invite(  # noqa: PLR0913  # its options
             body["user_id"] = _find_or_add_user(target, user)
         if with_history and follows_items(target):  # older nodes always share the history
             body["with_history"] = True
-        invitation = _create_invitation(target, body)
+        if who.person is None:
+            invitation = _create_invitation(target, body)
+        else:
+            invitation = _invite_person(
+                target, who.person, who, body, may_ask=not (yes or is_new_node)
+            )
         if caller.as_json:
             print_json(invitation)
             return
@@ -202,7 +209,7 @@ def _check_usage(
         if path is None and has_path_options:
             raise CommandError("--read and --with-history need a PATH", Exit.USAGE)
     elif who != PersonOptions():
-        raise CommandError("--admin and --no-folder need --person", Exit.USAGE)
+        raise CommandError("--new, --existing, --admin and --no-folder need --person", Exit.USAGE)
     elif (path is None) != is_for_node or (is_for_node and (has_path_options or user is not None)):
         raise CommandError("specify either PATH, --person NAME, or --node on its own", Exit.USAGE)
 
@@ -214,8 +221,7 @@ def _ask_for_first_person() -> PersonOptions:
     return PersonOptions(typer.prompt("Your name", err=True).strip(), admin=True)
 
 
-def _find_or_add_user(target: TargetNode, name: str) -> str:
-    """Return the id of a user. A new user has no key but the one that the invitation grants."""
+def _find_user(target: TargetNode, name: str) -> str | None:
     from aeorsync.cli.admin.users import find_user_id  # noqa: PLC0415
 
     try:
@@ -223,6 +229,56 @@ def _find_or_add_user(target: TargetNode, name: str) -> str:
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND or re.fullmatch(_USER_ID_PATTERN, name):
             raise
+    return None
+
+
+def _invite_person(
+    target: TargetNode, name: str, who: PersonOptions, body: dict[str, object], *, may_ask: bool
+) -> "JsonOf[InvitationMade]":
+    """Create a code that signs in a new or an existing person."""
+    from aeorsync.cli.admin.sso import warn_of_lost_sso  # noqa: PLC0415
+
+    caller = fetch_person(target)
+    is_new = False
+    if ROOT in caller["owned"] or who.new:  # only an administrator can invite someone else
+        is_new = _find_user(target, name) is None
+        _confirm_person(escape_unprintable(name), who, is_new=is_new, may_ask=may_ask)
+    body |= {
+        "person": name,
+        "sign_in": True,
+        "is_admin": who.admin,
+        "has_folder": not who.no_folder,
+    }
+    try:
+        reply = send_person_request(target, "POST", "/invitations", body | {"is_new": is_new})
+    except CommandError as error:
+        if not isinstance(error.__cause__, InvalidFieldError):
+            raise
+        reply = send_person_request(target, "POST", "/invitations", body)  # to version 0.3.0
+    if who.admin and not is_new:
+        warn_of_lost_sso(target, name)
+    return cast("JsonOf[InvitationMade]", {**reply, "is_new": is_new})
+
+
+def _confirm_person(name: str, who: PersonOptions, *, is_new: bool, may_ask: bool) -> None:
+    """Stop unless the user means to add this person, or to open their existing account."""
+    if is_new:
+        question = f"There is no {name} yet. Add a new person?"
+        refusal = CommandError(f"there is no person {name}; nobody was added", Exit.NOT_FOUND)
+    else:
+        question = f"{name} exists already. The code opens all of their files. Is it for them?"
+        refusal = CommandError(f"{name} exists already; give the new person another name")
+    if who.new is None:
+        if may_ask and sys.stdin.isatty() and not ask_yes_no(question):
+            raise refusal
+    elif who.new != is_new:
+        raise refusal
+
+
+def _find_or_add_user(target: TargetNode, name: str) -> str:
+    """Return the id of a user. A new user has no key but the one that the invitation grants."""
+    if user_id := _find_user(target, name):
+        return user_id
     user = cast(
         "JsonOf[UserReply]", send_request(target, "POST", "/system/users", {"username": name})
     )
@@ -233,11 +289,6 @@ def _find_or_add_user(target: TargetNode, name: str) -> str:
 def _create_invitation(target: TargetNode, body: dict[str, object]) -> "JsonOf[InvitationMade]":
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415
 
-    if "sign_in" in body:
-        fetch_person(target)  # an older node would only report an unknown field
-        return cast(
-            "JsonOf[InvitationMade]", send_person_request(target, "POST", "/invitations", body)
-        )
     try:
         return cast("JsonOf[InvitationMade]", send_request(target, "POST", "/invitations", body))
     except CommandError as error:
@@ -326,6 +377,11 @@ def _finish_setup(local: Path, *, has_service: bool, quiet: bool) -> None:
 
 def _print_invitation(invitation: "JsonOf[InvitationMade]") -> None:
     until = datetime.fromtimestamp(invitation["expires_at"] / 1000, UTC).astimezone()
+    if person := invitation.get("person"):
+        text = f"This code signs in to the existing account of {person}, with all its files."
+        if invitation["is_new"]:
+            text = f"Added {person} as a new person."
+        print_lines(Text(escape_unprintable(text)))
     print_lines(
         Text.assemble(
             "On the other computer:  ", (escape_unprintable(invitation["command"]), "bold")

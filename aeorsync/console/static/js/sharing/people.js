@@ -1,5 +1,6 @@
 /** The list in which administrators add, suspend and remove people. */
 import { USERNAME_HINT, typedName, usernameInput } from "../access/key-dialogs.js";
+import { openRemoveUserDialog } from "../devices/revoke-dialog.js";
 import { displayName } from "../files/names.js";
 import { requestJson } from "../parts/api.js";
 import { cardSection } from "../parts/components.js";
@@ -10,6 +11,7 @@ import { icon } from "../parts/icons.js";
 import { menuButton } from "../parts/menus.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
+import { getSsoOffer } from "../sso.js";
 import { openSignInCodeDialog } from "./sign-in-code.js";
 
 /** @typedef {import("../api-types.js").Person} Person */
@@ -18,14 +20,14 @@ import { openSignInCodeDialog } from "./sign-in-code.js";
 export const peopleSection = (people, onChanged) =>
   cardSection(
     t`People`,
-    [h("button", { class: "quiet", "data-key": "add person", onclick: () => openAddPersonDialog(onChanged) }, icon("plus"), t`Add person`)],
+    [h("button", { class: "quiet", "data-key": "add person", onclick: () => openAddPersonDialog(people, onChanged) }, icon("plus"), t`Add person`)],
     people.length
       ? h("ul", { class: "lines" }, people.map((person) => personRow(person, onChanged)))
       : h("p", { class: "soft" }, t`Each person signs in with a name, and has a folder of their own.`),
   );
 
-/** @param {() => Promise<unknown>} onChanged */
-function openAddPersonDialog(onChanged) {
+/** @param {Person[]} people @param {() => Promise<unknown>} onChanged */
+function openAddPersonDialog(people, onChanged) {
   const name = usernameInput();
   const hasFolder = h("input", { type: "checkbox", checked: true });
   const isAdmin = h("input", { type: "checkbox" });
@@ -34,26 +36,33 @@ function openAddPersonDialog(onChanged) {
     h("label", { class: "check" }, hasFolder, t`Give them a folder of their own`),
     h("label", { class: "check" }, isAdmin, t`Make them an administrator, who can read everyone's files`),
   ];
-  openFormDialog(t`Add person`, fields, t`Add`, () => openSignInCodeDialog(typedName(name), onChanged, { is_admin: isAdmin.checked, has_folder: hasFolder.checked }));
+  openFormDialog(t`Add person`, fields, t`Add`, async () => {
+    const typed = typedName(name);
+    // A guest is a user, but has no row in this list from which to sign them in.
+    /** @type {{items: {username: string}[]}} */
+    const users = await requestJson("GET", "/auth/keys/users");
+    const isUnlisted = users.items.some((user) => user.username === typed) && !people.some((person) => person.name === typed);
+    const question = { title: t`Is this the same ${typed}?`, text: t`A guest or user has this name already. The code would sign in to that account.`, confirmLabel: t`Same person` };
+    const isKnown = isUnlisted && (await confirmDialog(question));
+    await openSignInCodeDialog(typed, onChanged, { is_new: !isKnown, is_admin: isAdmin.checked, has_folder: hasFolder.checked });
+  });
 }
 
 /** @param {Person} person @param {() => Promise<unknown>} onChanged */
-function personRow({ user_id: id, name, is_admin: isAdmin, is_active: isActive, folder, bytes }, onChanged) {
+function personRow({ user_id: id, name, is_admin: isAdmin, is_active: isActive, folder, bytes, history_bytes: historyBytes }, onChanged) {
   const isSelf = name === currentSession().person?.name;
   const switchAdministrator = async () => {
     const question = isAdmin
       ? { title: t`Make ${name} an ordinary member?`, text: t`The links and guests that they have added outside their own folders end.` }
       : { title: t`Make ${name} an administrator?`, text: t`An administrator can read and change everyone's files, except for private folders.` };
+    if (!isAdmin && (await getSsoOffer())) question.text += ` ${t`Administrators cannot use single sign-on. They need a password or a code.`}`;
     if (!(await confirmDialog({ ...question, confirmLabel: t`Confirm` }))) return;
     if (isAdmin) await requestJson("DELETE", `/auth/shares?${new URLSearchParams({ path: "/", person: name })}`);
     else await requestJson("POST", "/auth/shares", { json: { path: "/", person: name, role: "own" } });
     await onChanged();
   };
   const switchActive = () => requestJson("PATCH", `/system/users/${id}`, { json: { is_active: !isActive } }).then(onChanged);
-  const remove = async () => {
-    const text = t`They are signed out everywhere, and their links and guests end. Their files are kept.`;
-    if (await confirmDialog({ title: t`Remove ${name}?`, text, confirmLabel: t`Remove`, danger: true })) await requestJson("DELETE", `/system/users/${id}`).then(onChanged);
-  };
+  const remove = () => openRemoveUserDialog(id, name, onChanged);
   /** @type {import("../parts/menus.js").MenuItem[]} */
   const menuItems = [
     { label: t`New sign-in code`, icon: "access", action: () => openSignInCodeDialog(name, onChanged) },
@@ -62,6 +71,7 @@ function personRow({ user_id: id, name, is_admin: isAdmin, is_active: isActive, 
     { label: t`Remove`, icon: "trash", danger: true, action: remove },
   ];
   const facts = [isAdmin && t`Administrator`, folder ? `${displayName(folder)}, ${formatSize(bytes ?? 0)}` : t`No folder of their own`];
+  if (historyBytes) facts.push(t`${formatSize(historyBytes)} in earlier versions and deleted files`);
   return h(
     "li",
     null,

@@ -6,13 +6,15 @@ import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
 
-/** @param {string} name @param {() => unknown} onChanged @param {{is_admin?: boolean, has_folder?: boolean}} [options] for a new person */
+/** @param {string} name @param {() => unknown} onChanged @param {{is_new?: boolean, is_admin?: boolean, has_folder?: boolean}} [options] for a new person */
 export async function openSignInCodeDialog(name, onChanged, options) {
-  const invitation = await createInvitation({ person: name, sign_in: true, ...options });
+  const invitation = await createInvitation({ person: name, sign_in: true, is_new: false, ...options });
   const person = invitation.person ?? name;
   const isSelf = person === currentSession().person?.name;
   onChanged();
-  const purpose = isSelf ? t`This signs you in on another device.` : t`Send this to ${person}, to sign in and choose a password.`;
+  let purpose = t`This signs in to the existing account of ${person}, with all its files. Send it to nobody else.`;
+  if (isSelf) purpose = t`This signs you in on another device.`;
+  if (options?.is_new) purpose = t`${person} was added. Send them this, to sign in and choose a password.`;
   const instructions = await invitationView(invitation, purpose, isSelf ? t`the device` : person);
   const stop = pollInvitation(invitation, ({ state, label }) => {
     dialog.close();
