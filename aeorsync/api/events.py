@@ -8,7 +8,7 @@ nothing and uses no extra memory. A client may prefer a ``reset`` to a long back
 events of a large move.
 
 A new client may request the most recent events from before it connected. They are read from the
-feed, so they survive a restart.
+feed, so they survive a restart. They name a deleted path only if the caller's history has it.
 
 Events about sync cycles, tasks and similar activity are not in the feed. They do not advance the
 client's position, and a disconnected client misses them.
@@ -20,8 +20,7 @@ addresses, and about the stream itself (greeting, heartbeat, reset). Its event i
 
 import re
 from collections.abc import AsyncGenerator, Iterable
-from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, islice
 from weakref import WeakKeyDictionary
 
@@ -62,8 +61,9 @@ from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
+from aeorsync.storage.tree.move_records import winning_version
 from aeorsync.storage.tree.snapshot_records import is_record_key
-from aeorsync.storage.tree.views import is_system_key
+from aeorsync.storage.tree.views import View, is_system_key
 from aeorsync.wire.addresses import ADDRESSES_EVENT
 from aeorsync.wire.event_kinds import AEORDB_ONLY_KINDS, AEORDB_ONLY_PREFIXES, EVENT_KINDS
 from aeorsync.wire.peers import Heartbeat
@@ -98,13 +98,12 @@ class _EventFilter:
         query = Query.from_call(call)
         kinds = query.text("events")
         prefix = query.text("path_prefix")
-        return cls(
-            kinds=None
-            if kinds is None
-            else frozenset(map(_validate_event_type, kinds.split(","))),
-            folder=parse(prefix) if prefix else None,
-            positions=permissions.feed_positions_for(call),
-        )
+        types = None if kinds is None else frozenset(map(_validate_event_type, kinds.split(",")))
+        positions = permissions.feed_positions_for(call)
+        if not prefix:
+            return cls(types, None, positions)
+        folder = parse(prefix)
+        return cls(types, folder, replace(positions, folders=(folder,)))
 
     @property
     def is_unrestricted(self) -> bool:
@@ -170,6 +169,28 @@ class _EventFilter:
         """Whether the client requested events about a path and may receive them."""
         is_in_folder = self.folder is None or is_inside(path, self.folder)
         return is_in_folder and self.positions.access.may(path, Op.READ)
+
+
+@dataclass(frozen=True, slots=True)
+class _ReplayFilter(_EventFilter):
+    """Selects past events for a caller from whom a part of the history is hidden."""
+
+    view: View
+    start: int  # the row at which the stream starts
+
+    def event_id(self, seq: int, epoch: int) -> str:
+        """Return an id that cannot be used to resume in the hidden past."""
+        return self.positions.encrypt_row(max(seq, self.start), epoch)
+
+    def accepts_path(self, path: TreePath) -> bool:
+        """Also require that the path exists, or that the caller's history has its deletion."""
+        if not _EventFilter.accepts_path(self, path):
+            return False
+        last = winning_version(self.view, to_key(path))
+        if last is None:
+            return False
+        access = self.positions.access
+        return not last.deleted or access.history_includes(path, last.updated, last.created)
 
 
 @routes.add(
@@ -324,17 +345,21 @@ class _EventProducer:
         """Return the last events before the client's position, oldest first, and the position."""
         if not count:
             return []
-        event_filter, repository = self._filter, self._node.repository
-
-        def read() -> list[bytes]:
-            found = read_past_events(
-                repository, self._position, event_filter.accepts_row, event_filter.filter_event
-            )
-            with closing(found):
-                return list(islice(found, count))
-
-        events = await blocking.run(read)
+        events = await blocking.run(self._read_past_events, count)
         return [*reversed(events), format_position(self._current_event_id())]
+
+    def _read_past_events(self, count: int) -> list[bytes]:
+        repository = self._node.repository
+        wanted = self._filter
+        access = wanted.positions.access
+        start = self._position
+        with repository.view() as view:
+            if access.has_denials or any(grant.shares for grant in access.alternatives):
+                wanted = _ReplayFilter(wanted.kinds, wanted.folder, wanted.positions, view, start)
+            events = read_past_events(
+                repository, view, start, wanted.accepts_row, wanted.filter_event
+            )
+            return list(islice(events, count))
 
     @property
     def is_behind(self) -> bool:

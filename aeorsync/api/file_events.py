@@ -21,7 +21,7 @@ two events, the first has the number of the preceding row.
 """
 
 import asyncio
-from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import groupby, islice
@@ -272,29 +272,29 @@ def read_page(repository: Repository, after: int, now_ms: int) -> EventPage | No
 
 def read_past_events(
     repository: Repository,
+    view: View,
     last: int,
     accepts_row: Callable[[Change], bool],
     filter_event: Callable[[FileEvent], bytes | None],
-) -> Generator[bytes, None, None]:
+) -> Iterator[bytes]:
     """Yield the client's events up to a feed row, newest first. Blocking.
 
     Each path produces one event, with the time of its last change. ``filter_event`` returns an
     event as the client receives it, or None.
     """
     seen: set[bytes] = set()
-    with repository.view() as view:
-        for stop in range(last, max(0, last - MAX_PAST_ROWS), -PAGE_ROWS):
-            after = max(0, stop - PAGE_ROWS)
-            for row in reversed(repository.changes(after, stop - after)):
-                if row.key in seen or not accepts_row(row):
-                    continue
-                seen.add(row.key)
-                entry = view.entry(row.key)
-                if entry is not None:
-                    at_ms = visible_versions(entry).winner.updated
-                    items = _row_items(view, repository, row)
-                    events = _group_into_events(items, row.seq - 1, at_ms, repository.epoch)
-                    yield from filter(None, map(filter_event, reversed(list(events))))
+    for stop in range(last, max(0, last - MAX_PAST_ROWS), -PAGE_ROWS):
+        after = max(0, stop - PAGE_ROWS)
+        for row in reversed(repository.changes(after, stop - after)):
+            if row.key in seen or not accepts_row(row):
+                continue
+            seen.add(row.key)
+            entry = view.entry(row.key)
+            if entry is not None:
+                at_ms = visible_versions(entry).winner.updated
+                items = _row_items(view, repository, row)
+                events = _group_into_events(items, row.seq - 1, at_ms, repository.epoch)
+                yield from filter(None, map(filter_event, reversed(list(events))))
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,6 +30,7 @@ from tests.benchmarks.listing import LISTING_WORKS
 from tests.benchmarks.load import LOAD_WORKS
 from tests.benchmarks.machine_limits import LIMITS_WORKS
 from tests.benchmarks.measuring import Figures, Wanted, set_scale
+from tests.benchmarks.members import MEMBER_WORKS
 from tests.benchmarks.mount import MOUNT_WORKS
 from tests.benchmarks.node import NODE_WORKS
 from tests.benchmarks.placement import PLACEMENT_WORKS
@@ -70,6 +71,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **PRIVATE_WORKS,
     **MOUNT_WORKS,
     **APP_WORKS,
+    **MEMBER_WORKS,
 }
 
 

@@ -179,7 +179,8 @@ class RowSerializer:
         if resource.version is not None and not resource.is_folder:
             return dav_etag(resource.version)
         # After a restore, a client must look into a folder even if it once knew this state.
-        state = view.folder_digest(resource.path) + self._origin + self._access.digest
+        state = view.folder_digest(resource.path) + self._origin
+        state += self._access.for_folders(resource.path).digest
         state += bytes([self._node.sharing.is_enabled])  # it decides about the letter R
         return format_etag(blake3(state, key=self._node.seal_secret).hexdigest(12))
 

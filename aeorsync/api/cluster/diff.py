@@ -55,7 +55,7 @@ from aeorsync.cluster.feed import (
     read_page,
 )
 from aeorsync.cluster.inline import inline_frames
-from aeorsync.core.globs import Filter, check_match_cost, validate_peer_globs
+from aeorsync.core.globs import Filter, check_match_cost, literal_prefix, validate_peer_globs
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.replication.cursors import (
     Cursor,
@@ -415,10 +415,9 @@ def _json_page(
     is_peer: bool,
     omits_chunks: bool,
 ) -> tuple[bytes, set[bytes]]:
-    repository, positions = (
-        node.repository,
-        FeedPositions(node.seal_secret, reader_filter.effective_access),
-    )
+    repository = node.repository
+    folders = tuple(map(literal_prefix, request.paths or ()))
+    positions = FeedPositions(node.seal_secret, reader_filter.effective_access, folders)
     with repository.view() as view:
         head = view.head
         base = _find_page_start(repository, head, since, positions)

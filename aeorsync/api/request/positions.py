@@ -6,14 +6,17 @@
 A root hash covers all files, a row number counts all changes, and a cursor may contain a path that
 is hidden from the caller. An encrypted position reveals only that something changed, since equal
 positions have equal ciphertexts. It can be decrypted only under the rules that it was issued for,
-so a caller whose rules have changed must start over.
+so a caller whose rules have changed must start over. If the caller reads only some folders, grants
+elsewhere do not count.
 
 AES-SIV encrypts without a nonce, using a key derived from the cluster's key. PyNaCl has no
 AES-SIV, and clients keep encrypted positions across node upgrades, so this is the only module that
 uses `cryptography`. For cursors, see `core.replication.cursors`.
 """
 
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from functools import cached_property
 from typing import TypeVar
 
 import msgspec
@@ -22,6 +25,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from aeorsync.core.auth.access import Access
+from aeorsync.core.paths import ROOT, TreePath, ancestors
 from aeorsync.core.replication.cursors import Cursor
 from aeorsync.storage.store.base import Head
 
@@ -33,6 +37,7 @@ _PADDING, _PATH_PADDING = 64, 512
 """Padding block sizes in bytes. A position that contains a path uses the second, so that its
 length does not reveal the length of the path."""
 _MAX_TEXT_LENGTH = 32_768
+_MAX_FOLDERS_TRIED = 16
 
 
 class FeedPosition(msgspec.Struct, frozen=True, array_like=True):
@@ -52,12 +57,28 @@ class _FeedRow(msgspec.Struct, frozen=True, array_like=True):
 _encode = msgspec.msgpack.Encoder().encode
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class FeedPositions:
     """Encrypts positions for one caller, and decrypts those that the caller sends back."""
 
     secret: bytes  # 32 bytes, the same on every node of the cluster
     access: Access
+    folders: tuple[str, ...] = ()  # those that the caller reads; empty for the whole tree
+
+    def continuing(self, text: str, path: TreePath) -> "FeedPositions":
+        """Return the positions of the folder above ``path`` for which ``text`` was issued."""
+        if len(self.access.alternatives) > 1:
+            for folder in [path, *ancestors(path), ROOT][-_MAX_FOLDERS_TRIED:]:
+                positions = replace(self, folders=(folder,))
+                position = positions.decrypt_position(text)
+                if position is not None and positions.encrypt_position(position) == text:
+                    return positions
+        return self
+
+    @cached_property
+    def _rules_digest(self) -> bytes:
+        access = self.access.for_folders(*self.folders) if self.folders else self.access
+        return access.digest
 
     def mask_root(self, root: str) -> str:
         """Return a root hash in hex, keyed if the caller may only compare it for equality."""
@@ -104,17 +125,17 @@ class FeedPositions:
 
     def _encrypt(self, purpose: bytes, data: bytes, block: int) -> str:
         padded = data + b"\x80" + b"\0" * (-(len(data) + 1) % block)
-        return AESSIV(self._key()).encrypt(padded, [purpose, self.access.digest]).hex()
+        return AESSIV(self._key()).encrypt(padded, [purpose, self._rules_digest]).hex()
 
     def _decrypt(self, purpose: bytes, text: str) -> bytes | None:
         if not text or len(text) > _MAX_TEXT_LENGTH:
             return None
-        try:
-            sealed = bytes.fromhex(text)
-            padded = AESSIV(self._key()).decrypt(sealed, [purpose, self.access.digest])
-        except (ValueError, InvalidTag):
-            return None
-        return padded.rstrip(b"\0")[:-1]
+        # Older nodes issue all positions for the whole tree.
+        for digest in (self._rules_digest, self.access.digest):
+            with suppress(ValueError, InvalidTag):
+                padded = AESSIV(self._key()).decrypt(bytes.fromhex(text), [purpose, digest])
+                return padded.rstrip(b"\0")[:-1]
+        return None
 
     def _key(self) -> bytes:
         return blake3(self.secret, derive_key_context=_KEY_CONTEXT).digest(_KEY_SIZE)

@@ -338,6 +338,10 @@ class Access:
             for rules in part.layers:
                 yield from (rule for rule in rules.rules if rule.is_denial)
 
+    def for_folders(self, *folders: str) -> "Access":  # noqa: ARG002
+        """Return an access that decides alike inside some folders, without unrelated grants."""
+        return self
+
     def map_grants(self, change: Callable[["Access"], "Access"]) -> "Access":
         """Return this access with a change applied to each of its `alternatives`."""
         return change(self)

@@ -1,13 +1,17 @@
 """Combines the grants of a device: an operation is allowed if any one grant allows it."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
+from os.path import commonprefix
 from typing import Final
 
 from blake3 import blake3
 
 from aeorsync.core.auth.access import NOTHING, Access, Op, Rules, outermost_paths
+from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.paths import TreePath
+from aeorsync.core.private.layout import SUFFIX
 
 _DENY_ALL: Final = (Rules.parse([("**", "--------")]),)
 _MAX_FAST_GRANTS: Final = 32
@@ -22,11 +26,60 @@ def unite(grants: Iterable[Access]) -> Access:
     return ordered[0] if ordered else NOTHING
 
 
-@dataclass(frozen=True, slots=True)
+def _index_names(path: str) -> list[str]:
+    """Split a path into names that are equal for all its `core.equivalent_paths`."""
+    return list(filter(None, to_nfc(path).replace(SUFFIX, "").split("/")))
+
+
+class _GrantIndex:
+    """A tree of folders, with each grant at a folder outside which it allows nothing."""
+
+    def __init__(self) -> None:
+        self.children: dict[str, _GrantIndex] = {}
+        self.here: list[Access] = []
+        self.below: list[Access] = []
+
+    def add(self, grant: Access) -> None:
+        names: Sequence[str] = ()
+        for rules in grant.layers:
+            targets = [_index_names(rule.target) for rule in rules.rules if rule.flags]
+            if not targets:
+                return
+            names = max(names, commonprefix(targets), key=len)  # noqa: RUF071  # lists of names
+        folder = self
+        for name in names:
+            folder.below.append(grant)
+            folder = folder.children.setdefault(name, _GrantIndex())
+        folder.here.append(grant)
+
+    def find(self, path: str) -> Iterator[Access]:
+        """Yield the grants above, at and below a path."""
+        folder = self
+        yield from folder.here
+        for name in _index_names(path):
+            if name not in folder.children:
+                return
+            folder = folder.children[name]
+            yield from folder.here
+        yield from folder.below
+
+
+@dataclass(frozen=True)
 class _AccessUnion(Access):
     """Two or more grants. Its own `layers` deny everything, so code that reads them is safe."""
 
     grants: tuple[Access, ...] = ()
+
+    @cached_property
+    def _index(self) -> _GrantIndex:
+        index = _GrantIndex()
+        for grant in self.grants:
+            index.add(grant)
+        return index
+
+    def for_folders(self, *folders: str) -> Access:
+        related = {id(grant): grant for folder in folders for grant in self._index.find(folder)}
+        return unite(related.values())
 
     @property
     def alternatives(self) -> tuple[Access, ...]:
@@ -49,11 +102,14 @@ class _AccessUnion(Access):
         return unite(one.with_private_folders(has_store) for one in self.grants)
 
     def may(self, path: str, op: Op) -> bool:
-        return any(one.may(path, op) for one in self.grants)
+        return any(grant.may(path, op) for grant in self._index.find(path))
 
     def history_includes(self, path: TreePath, until_ms: int, created: int | None = None) -> bool:
-        covering = (one for one in self.grants if any(one.may(path, op) for op in Op))
-        return any(one.history_includes(path, until_ms, created) for one in covering)
+        return any(
+            grant.history_includes(path, until_ms, created)
+            for grant in self._index.find(path)
+            if any(grant.may(path, op) for op in Op)
+        )
 
     def as_of(self, when_ms: int) -> Access:
         return unite(one.as_of(when_ms) for one in self.grants)
@@ -62,7 +118,7 @@ class _AccessUnion(Access):
         return any(one.may_write_somewhere() for one in self.grants)
 
     def may_list(self, path: str) -> bool:
-        return any(one.may_list(path) for one in self.grants)
+        return any(grant.may_list(path) for grant in self._index.find(path))
 
     def allowed_roots(self, op: Op) -> list[str]:
         return outermost_paths({path for one in self.grants for path in one.allowed_roots(op)})
@@ -70,6 +126,6 @@ class _AccessUnion(Access):
     def may_inside(self, folder: TreePath, op: Op) -> bool:
         return any(one.may_inside(folder, op) for one in self.grants)
 
-    @property
+    @cached_property
     def digest(self) -> bytes:
         return blake3(b"\5" + b"".join(one.digest for one in self.grants)).digest()

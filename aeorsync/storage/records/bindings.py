@@ -9,6 +9,7 @@ import threading
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import TypeVar
+from uuid import UUID
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -41,12 +42,14 @@ class _RecordingReader:
     def __init__(self, tree: TreeReader, on_read: Callable[[bytes], None]) -> None:
         self._tree = tree
         self._on_read = on_read
+        self.has_reported_all = True
 
     def entry(self, key: bytes) -> Entry | None:
         self._on_read(key)
         return self._tree.entry(key)
 
     def has_inside(self, key: bytes) -> bool:
+        self.has_reported_all = False
         return self._tree.has_inside(key)
 
 
@@ -61,6 +64,8 @@ class Bindings:
         self._dependents: dict[bytes, set[TreePath]] = {}
         # The records whose dependencies may have changed. None stands for all.
         self._outdated: set[TreePath] | None = None
+        # A head, and the records that `current` leaves as they are at that head.
+        self._unmoved = (self._repository.head, dict[UUID, KeyRecord | UserRecord]())
         self._watchers: list[Callable[[], None]] = []
         self._repository.watch_records(
             self._on_records_changed, keys.schema.path, users.schema.path
@@ -79,10 +84,22 @@ class Bindings:
     def current(self, record: R) -> R:
         """Return a record with the current paths of its items."""
         record = _with_older_grant_bound(record)
-        if _bound_paths(record):
-            # Damage to one part of the tree must not block a key's access to other parts.
-            with suppress(CorruptError), self._repository.view() as view:
-                return self._follow(record, view)
+        if not _bound_paths(record):
+            return record
+        # Damage to one part of the tree must not block a key's access to other parts.
+        with suppress(CorruptError), self._repository.view() as view:
+            head, unmoved = self._unmoved
+            if head != view.head:
+                unmoved = {}
+                self._unmoved = (view.head, unmoved)
+            record_id = record.key_id if isinstance(record, KeyRecord) else record.user_id
+            if unmoved.get(record_id) == record:
+                return record
+            reader = _RecordingReader(view, lambda _: None)
+            followed = self._follow(record, reader)
+            if followed == record and reader.has_reported_all:
+                unmoved[record_id] = record
+            return followed
         return record
 
     def in_force(self, record: R) -> R:
@@ -291,6 +308,9 @@ class Bindings:
                 self._outdated.update(from_key(change.key) for change in changes)
 
     def _on_commit(self, committed: Committed) -> None:
+        head, unmoved = self._unmoved
+        # Copy first: a record that is added later may depend on a key that is not checked here.
+        unmoved = dict(unmoved)
         dependents = self._dependents
         keys = dependents and [one.key for one in committed.changes if one.key in dependents]
         if keys:
@@ -299,6 +319,8 @@ class Bindings:
                     self._outdated.update(*(dependents[key] for key in keys))
             for watcher in self._watchers:
                 watcher()
+        elif committed.changes and committed.changes[0].seq == head.seq + 1:
+            self._unmoved = (committed.head, unmoved)
 
 
 def shared_paths(record: KeyRecord | UserRecord) -> set[TreePath]:

@@ -63,6 +63,8 @@ class RecordStore(Generic[R]):
     def __init__(self, repository: PlainRepository, schema: RecordSchema[R]) -> None:
         self.repository = repository
         self.schema = schema
+        # The result of the last complete listing, by tree key and encoded entry.
+        self._listed: dict[tuple[bytes, bytes], tuple[str, R]] = {}
 
     def get(self, record: str) -> R | None:
         """Return a record by name; None when it does not exist or cannot be read."""
@@ -75,16 +77,21 @@ class RecordStore(Generic[R]):
         prefix = to_key(self.schema.path) + b"\0" + start.encode()
         with self.repository.view() as view:
             items = list(view.live_items(prefix, prefix + b"\xff"))
-        for key, data in items:
-            path = from_key(key)
-            own = name(path).removesuffix(_SUFFIX)
-            record = (
-                self.merge_versions(decode_entry(data))
-                if path == self.schema.record_path(own)
-                else None
-            )
-            if record is not None:
-                yield own, record
+        listed = {}
+        for item in items:
+            if named := self._listed.get(item) or self._read_named(*item):
+                listed[item] = named
+                yield named
+        if not start:
+            self._listed = listed
+
+    def _read_named(self, key: bytes, data: bytes) -> tuple[str, R] | None:
+        path = from_key(key)
+        own = name(path).removesuffix(_SUFFIX)
+        if path != self.schema.record_path(own):
+            return None
+        record = self.merge_versions(decode_entry(data))
+        return None if record is None else (own, record)
 
     def is_empty(self) -> bool:
         """Whether there are no records at all."""

@@ -1,5 +1,7 @@
 """The access of a device is the union of its grants."""
 
+from unittest.mock import patch
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -42,3 +44,28 @@ def test_a_union_allows_exactly_what_one_of_its_grants_allows(grants: list[Acces
 def test_the_digest_changes_with_each_grant_so_that_cursors_start_over() -> None:
     grants = [grant(folder, True, PATHS[0]) for folder in PATHS[1:4]]  # noqa: FBT003
     assert len({unite(grants[:count]).digest for count in range(4)}) == 4
+
+
+NAMES = st.sampled_from(["a", "d", "d.private", ".private", "\u00fc", "u\u0308"])
+ANY_PATH = st.lists(NAMES, max_size=3).map(lambda names: "/" + "/".join(names))
+GLOBS = st.builds(str.format, st.sampled_from(["{}", "{}/**", "{}*", "!{}", "**{}"]), ANY_PATH)
+RULES = st.lists(st.tuples(GLOBS, st.sampled_from(["-r--l---", "--------"])), min_size=1)
+GRANTS = st.lists(RULES, min_size=1, max_size=2).map(Access.from_rule_lists)
+
+
+@given(st.lists(GRANTS, min_size=2, max_size=4), ANY_PATH, st.lists(NAMES, max_size=2))
+def test_the_grants_for_a_folder_decide_like_all_grants_inside_it(
+    grants: list[Access], folder: str, names: list[str]
+) -> None:
+    parts = [part.with_private_folders(is_private) for part in grants]
+    path = "/".join([folder.rstrip("/"), *names]) or "/"
+    for access in (unite(parts), unite(parts).for_folders(folder)):
+        assert access.may(path, Op.READ) == any(part.may(path, Op.READ) for part in parts)
+        assert access.may_list(path) == any(part.may_list(path) for part in parts)
+
+
+def test_a_check_does_not_consult_unrelated_grants() -> None:
+    union = unite(Access.read_only([f"/{number}/**"], []) for number in range(50))
+    with patch.object(Access, "may", return_value=False) as may:
+        union.may("/7/a", Op.READ)
+    assert may.call_count == 1
