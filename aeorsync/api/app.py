@@ -16,6 +16,8 @@
    the original response.
 9. The response is held until enough nodes store the data that was written or read.
 
+While a body is received or sent, `api.request.transfers` checks that the caller keeps its access.
+
 An exception in any step becomes a JSON error response. The most common request, a plain `GET` of a
 small file, has a shortcut in `api.direct_reads`.
 """
@@ -25,6 +27,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from urllib.parse import quote
 
+from msgspec.structs import replace
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
@@ -92,6 +95,7 @@ from aeorsync.api.queries import queries
 from aeorsync.api.request import consistency, credentials, parameters, revision
 from aeorsync.api.request.authenticator import Authenticator, query_token
 from aeorsync.api.request.credentials import DAV_PREFIX, auth_challenges, is_forwarded
+from aeorsync.api.request.transfers import Transfer
 from aeorsync.api.snapshots import (
     changes_since,
     forks,
@@ -258,27 +262,20 @@ class App:
             response = await forward_if_needed(node, match.endpoint, scope)
             if response is not None:
                 return response
-        check = partial(self._get_authenticator(node).authorize, scope, match.endpoint.access)
+        authenticator = self._get_authenticator(node)
+        check = partial(authenticator.authorize, scope, match.endpoint.access)
         caller = await check()
         # Event streams last for hours, so they repeat the check periodically.
         scope["recheck"] = check
-        call = _create_call(node, caller, match, scope, receive)
+        transfer = Transfer(authenticator, caller, receive)
+        call = _create_call(node, caller, match, scope, transfer)
         cleanups.append(call.memory.release_all)
         if bind_memory := scope.get("extensions", {}).get(long_body.ASGI_EXTENSION):
             cleanups.append(bind_memory(call.memory))
         try:
-            return await _dispatch(call, match.endpoint, scope)
+            return transfer.supervise(await _dispatch(call, match.endpoint, scope))
         except LostChunkError as error:
-            response = forward_for_repair(node, scope)
-            if response is None and node.repository.placement.is_limited:
-                text = (
-                    "no reachable node has all of the requested content; try again when the "
-                    "other nodes are back online"
-                )
-                raise UnavailableError(text) from error
-            if response is None:
-                raise
-            return response
+            return _respond_to_lost_chunk(node, scope, error)
 
     def _get_authenticator(self, node: Node) -> Authenticator:
         if self._authenticator is None or self._authenticator.node is not node:
@@ -293,7 +290,21 @@ class App:
             return None
 
 
-def _create_call(node: Node, caller: Caller, match: Match, scope: Scope, receive: Receive) -> Call:
+def _respond_to_lost_chunk(node: Node, scope: Scope, error: LostChunkError) -> Response:
+    response = forward_for_repair(node, scope)
+    if response is not None:
+        return response
+    if node.repository.placement.is_limited:
+        raise UnavailableError(
+            "no reachable node has all of the requested content; try again when the other nodes "
+            "are back online"
+        ) from error
+    raise error
+
+
+def _create_call(
+    node: Node, caller: Caller, match: Match, scope: Scope, transfer: Transfer
+) -> Call:
     scope["path_prefix"] = match.prefix
     scope["path_params"] = match.segments
     memory = node.limits.budget.new_reservation(
@@ -301,7 +312,8 @@ def _create_call(node: Node, caller: Caller, match: Match, scope: Scope, receive
     )
     names = match.endpoint.header_names
     fields = [one for one in scope["headers"] if one[0] in names]
-    return Call(Request({**scope, "headers": fields}, receive), node, caller, memory)
+    request = Request({**scope, "headers": fields}, transfer.receive)
+    return Call(request, node, caller, memory, transfer_paths=transfer.paths)
 
 
 def _dispatch(call: Call, endpoint: Endpoint, scope: Scope) -> Awaitable[Response]:
@@ -335,7 +347,7 @@ async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Respo
             ),
         )
         try:
-            write = Call(call.request, call.node, call.caller, call.memory, idempotency, intent)
+            write = replace(call, idempotency=idempotency, intent=intent)
             response = await _run_handler(write, endpoint)
             await idempotency.store_response(response)
         except AlreadyExecutedError as earlier:  # raised once the whole request has arrived

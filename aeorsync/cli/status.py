@@ -9,6 +9,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
 from aeorsync.cli.commands import Commands
+from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
 from aeorsync.cli.node_requests import CommandError, escape_json, send_request
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time, print_lines
@@ -48,7 +49,9 @@ def status(*, caller: RequestOptions) -> None:
         send_request(caller.node.at_named_node(), "GET", "/sync/conflicts"),
     )
     suspensions = list_suspensions(caller.node.at_named_node())
+    expiring = list_expiring(caller.node)
     extra_fields = {
+        **({"expiring": expiring} if expiring else {}),
         **({"suspensions": suspensions} if suspensions else {}),
         "url": caller.node.url,
         "conflict_count": len(conflicts["items"]),
@@ -56,7 +59,9 @@ def status(*, caller: RequestOptions) -> None:
     }
     caller.show(
         {**reply, **extra_fields},
-        lambda _: _render_status(escape_json(reply), conflicts, suspensions, caller.node),
+        lambda _: _render_status(
+            escape_json(reply), conflicts, suspensions, expiring, caller.node
+        ),
     )
 
 
@@ -65,6 +70,8 @@ def _show_folders_instead(caller: RequestOptions) -> int:
     from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # loads the registry
     from aeorsync.config.folder_list import list_folders  # noqa: PLC0415
 
+    for line in render_expiring(list_expiring(caller.node)):
+        print_lines(line, err=caller.as_json)
     if caller.as_json or caller.url or caller.key or caller.profile or not list_folders().folders:
         raise CommandError(
             f"only a root key may see the status of {caller.node.url}. For the folders of this "
@@ -79,6 +86,7 @@ def _render_status(
     reply: "JsonOf[StatusReply]",
     conflicts: "JsonOf[ConflictsReply]",
     suspensions: "list[JsonOf[SuspensionItem]]",
+    expiring: list[Expiry],
     node: TargetNode,
 ) -> list[RenderableType]:
     head = Text.assemble(
@@ -103,6 +111,7 @@ def _render_status(
         *_render_search_problem(reply.get("search")),
         *_render_exposed_keys(reply.get("exposed_keys") or [], node),
         *render_suspensions(suspensions, node, "  "),
+        *render_expiring(expiring),
         *(Text(f"  {problem}", "red") for problem in problems if problem),
         Text(),
     ]

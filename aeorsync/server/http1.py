@@ -35,7 +35,7 @@ from uvicorn.protocols.http.httptools_impl import (
 from aeorsync.api.request.credentials import DAV_PREFIX
 from aeorsync.api.web.problems import BODY_TIMED_OUT, RequestTimeoutError
 from aeorsync.api.web.replies import Problem
-from aeorsync.errors import BadRequestError, LinkExpiredError, UnavailableError
+from aeorsync.errors import BadRequestError, LinkExpiredError, UnauthorizedError, UnavailableError
 from aeorsync.runtime import long_body, socket_writer
 from aeorsync.runtime.system import network, processes
 from aeorsync.runtime.system.interface.network import DeliveryStatus
@@ -353,7 +353,7 @@ class BoundedProtocol(HttpToolsProtocol):
             except BaseException as error:
                 if cycle.disconnected and isinstance(error, asyncio.CancelledError):
                     return  # the node is stopping; uvicorn would log an error
-                if isinstance(error, LinkExpiredError):  # a download was ended on purpose
+                if isinstance(error, LinkExpiredError | UnauthorizedError):  # a revoked download
                     cycle.disconnected = True
                     self.transport.abort()
                     return

@@ -137,6 +137,7 @@ class ReadRequest(msgspec.Struct, frozen=True):
     is_head: bool
     access: rules.Access
     memory: MemoryReservation
+    transfer_paths: list[TreePath] = []  # see `Call`
 
     @classmethod
     def read(cls, call: Call, raw_path: str) -> "ReadRequest":
@@ -153,6 +154,7 @@ class ReadRequest(msgspec.Struct, frozen=True):
             is_head=scope["method"] == "HEAD",
             access=call.caller.access,
             memory=call.memory,
+            transfer_paths=call.transfer_paths,
         )
 
 
@@ -371,6 +373,7 @@ def version_response(
         if request.is_head
         else validators.requested_range(request.headers, version.content.size)
     )
+    request.transfer_paths.append(found.path)
     return _file_response(node, version, request, [*fields, *_file_headers(found, version)], part)
 
 

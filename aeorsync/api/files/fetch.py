@@ -208,6 +208,7 @@ class _PlannedItem:
 
     item: FetchItem
     path: TreePath
+    resolved_path: TreePath
     entry: Entry
     version: Version
     start: int
@@ -266,6 +267,9 @@ async def fetch(call: Call) -> Json[FetchReply] | Json[FetchedFiles] | Response:
     planning = partial(_plan_items, node, call.caller, request, items)
     plan = await with_async_recovery(
         node, partial(call.run_queued if is_long else blocking.run, planning)
+    )
+    call.transfer_paths.extend(
+        item.resolved_path for item in plan if isinstance(item, _PlannedItem)
     )
     reader = BlockingFileReader(node)
     pieces = (
@@ -364,7 +368,7 @@ def _plan_item(
     if item.range.mode == "json_pointer" and max_stop < stop:
         raise TooLargeError(f"the value in {path} is over {item.max_bytes} bytes")
     return _PlannedItem(
-        item, path, found.entry, version, start, min(stop, max_stop), max_stop < stop
+        item, path, found.path, found.entry, version, start, min(stop, max_stop), max_stop < stop
     )
 
 

@@ -234,6 +234,7 @@ async def archive_response(
     selected = await blocking.run(_distinct_paths, texts)
     call.memory.reserve(_STREAM_COST)
     members = await blocking.run(_plan_archive, call, selected, shared)
+    call.transfer_paths.extend(selected)
     pieces = _generate_zip(members, BlockingFileReader(call.node))
     fields = {
         "Content-Disposition": format_attachment(f"{_archive_name(selected)}.zip"),

@@ -25,10 +25,16 @@ from aeorsync.api.files.listing import HIDDEN_PREFIX, ListingOptions
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.thumbnails import requested_side, thumbnail_response
 from aeorsync.api.files.zip_download import archive_response
-from aeorsync.api.public_links.transfers import ResumableResponse, RevocableResponse
-from aeorsync.api.public_links.visits import LinkVisit, count_download, not_shared_error
+from aeorsync.api.public_links.transfers import ResumableResponse
+from aeorsync.api.public_links.visits import (
+    LinkVisit,
+    count_download,
+    not_shared_error,
+    require_still_valid,
+)
 from aeorsync.api.request.paging import Paging, tree_key_of
 from aeorsync.api.request.parameters import Query
+from aeorsync.api.request.transfers import RevocableResponse
 from aeorsync.api.web.endpoint import Json, json_response, walk_response
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
@@ -323,7 +329,7 @@ def _as_attachment(visit: LinkVisit, name: str, response: Response) -> Response:
     is_curl = visit.call.headers().get(b"user-agent", b"").startswith(b"curl/")
     response.headers["Content-Disposition"] = format_attachment(name, raw_utf8=is_curl)
     response.headers.update(SECURITY_HEADERS)
-    return RevocableResponse(response, visit)
+    return RevocableResponse(response, lambda: require_still_valid(visit))
 
 
 def _resolve_in_new_view(visit: LinkVisit) -> ResolvedEntry:

@@ -1,75 +1,27 @@
-"""Supervises the body of a download from a public link while it is sent.
+"""Records how far a link's download with a limit got (`api.state.unfinished_downloads`).
 
-`RevocableResponse` ends the transfer when the link is no longer valid. `ResumableResponse` records
-how far a download with a limit got (`api.state.unfinished_downloads`). Both end a transfer by
-raising `LinkExpiredError`, on which the server drops the connection.
+A transfer ends by raising `LinkExpiredError`, on which the server drops the connection.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Final
 
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from aeorsync.api.public_links.visits import LinkVisit, require_still_valid
+from aeorsync.api.request.transfers import ResponseWrapper
 from aeorsync.api.state.unfinished_downloads import (
     MAX_COPIES,
     UnfinishedDownload,
     UnfinishedDownloads,
 )
 from aeorsync.errors import LinkExpiredError
-from aeorsync.runtime.socket_writer import ASGI_EXTENSION, SocketWriter
 
 _BODY: Final = "http.response.body"
 _DISCONNECT: Final = "http.disconnect"
 
 
-class _ResponseWrapper(Response):
-    """A response that shares the status and headers of another."""
-
-    def __init__(self, response: Response) -> None:
-        self.status_code = response.status_code
-        self.raw_headers = response.raw_headers
-        self._response = response
-
-
-class RevocableResponse(_ResponseWrapper):
-    """A response that checks its link again before each batch except the first."""
-
-    def __init__(self, response: Response, visit: LinkVisit) -> None:
-        """Wrap the response to a visit."""
-        super().__init__(response)
-        self._visit = visit
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the response; see `Response`."""
-        extensions = scope.get("extensions", {})
-        is_checked = True
-
-        async def checked_send(message: Message) -> None:
-            nonlocal is_checked
-            if message.get("body"):
-                if not is_checked:
-                    await require_still_valid(self._visit)
-                is_checked = False
-            await send(message)
-
-        @asynccontextmanager
-        async def checked_writer(*, is_light: bool = False) -> AsyncIterator[SocketWriter | None]:
-            nonlocal is_checked
-            await require_still_valid(self._visit)
-            is_checked = True
-            async with extensions[ASGI_EXTENSION](is_light=is_light) as writer:
-                yield writer
-
-        if ASGI_EXTENSION in extensions:
-            scope = {**scope, "extensions": {**extensions, ASGI_EXTENSION: checked_writer}}
-        await self._response(scope, receive, checked_send)
-
-
-class ResumableResponse(_ResponseWrapper):
+class ResumableResponse(ResponseWrapper):
     """One attempt at a counted download. It ends any earlier attempt that is still running."""
 
     def __init__(

@@ -24,7 +24,7 @@ that address through its own host name, so the request's host must also be a loo
 
 import math
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address
 from typing import Any, TypeVar
@@ -245,10 +245,7 @@ class Authenticator:
             or token_status(session, token, now) is not TokenStatus.VALID
         ):
             raise UnauthorizedError("You are not signed in any more")
-        key_id = session.key_id
-        record, caller = await self._require_valid_key(
-            key_id, lambda: self.node.accounts.by_id(key_id)
-        )
+        record, caller = await self.require_key(session.key_id)
         if is_renewal_due(session, now):
             sessions.renew(token, record.expires_at)  # runs in the background
         return replace(caller, session=token)
@@ -260,9 +257,7 @@ class Authenticator:
             access = EVERYTHING if claims.is_root else NOTHING
             return Caller(claims.subject, claims.is_peer, access=access)
         key_id = claims.key_id
-        record, caller = await self._require_valid_key(
-            key_id, lambda: self.node.accounts.by_id(key_id)
-        )
+        record, caller = await self.require_key(key_id)
         if record.user_id != claims.subject or await self._is_logged_out(key_id, claims.chain):
             raise UnauthorizedError("Invalid or expired token")
         is_peer = claims.is_peer and caller.access.is_unrestricted
@@ -279,6 +274,10 @@ class Authenticator:
             raise
         return caller
 
+    def require_key(self, key_id: UUID) -> Awaitable[tuple[KeyRecord, Caller]]:
+        """Return the record and the caller of a key, or raise `UnauthorizedError`."""
+        return self._require_valid_key(key_id, lambda: self.node.accounts.by_id(key_id))
+
     async def _require_valid_key(
         self, name: UUID | bytes, find: Callable[[], KeyRecord | None], sent_key: str = ""
     ) -> tuple[KeyRecord, Caller]:
@@ -290,8 +289,11 @@ class Authenticator:
         if known is None or known.generation != self._generation or now >= known.stale_at:
             known = await blocking.run(self._look_up_key, self._generation, find, sent_key)
             _add_to_cache(self._cache.keys, name, known)
+            if sent_key and known.record and known.caller:  # transfers check it again by its id
+                by_id = replace(known, caller=replace(known.caller, secret=b""))
+                _add_to_cache(self._cache.keys, known.record.key_id, by_id)
         record = known.record
-        if record is None or not record.is_usable(self.node.wall.now_ms()):
+        if record is None or not record.is_usable(now):
             raise UnauthorizedError("The API key is unknown, revoked or expired")
         if known.caller is None:
             # Without its rules, the key would allow everything.
@@ -378,10 +380,20 @@ def _bearer_token(scope: Scope, *, in_query: bool) -> str | None:
                 credentials.reject_active_content(scope)
             else:
                 credentials.require_same_origin(scope, or_program=True)
-            return credentials.read_password(text)
+            return _read_app_password(text)
     else:
         return query_token(scope["query_string"]) if in_query else None
     raise _no_bearer_error()
+
+
+def _read_app_password(text: bytes) -> str:
+    password = credentials.read_password(text)
+    if not password.startswith((api_keys.PREFIX, "eyJ")):  # neither a key nor a token
+        raise UnauthorizedError(
+            "apps need an app password or an API key, not the password of your account; "
+            "create one under Devices in the web console"
+        )
+    return password
 
 
 def _no_bearer_error() -> UnauthorizedError:

@@ -35,6 +35,7 @@ from aeorsync.cli.people.requests import is_signed_in
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
+from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.times import utc_datetime
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
@@ -235,7 +236,9 @@ def rename(
 
 
 def _render_created_key(reply: "JsonOf[KeyMade]") -> list[RenderableType]:
-    until = _format_date(reply["expires_at"])
+    until = (
+        "you revoke it" if reply["expires_at"] >= NEVER_MS else _format_date(reply["expires_at"])
+    )
     parts: list[RenderableType] = [
         Text(str(reply["key"]), "bold"),
         Text(f"shown only once: keep it safe. It is valid until {until}"),
@@ -295,4 +298,4 @@ def _render_revoked_key(reply: "JsonOf[KeyRevoked]") -> list[RenderableType]:
 
 
 def _format_date(ms: int) -> str:
-    return utc_datetime(int(ms)).strftime("%Y-%m-%d")
+    return "never" if ms >= NEVER_MS else utc_datetime(int(ms)).strftime("%Y-%m-%d")

@@ -45,7 +45,8 @@ class KeyLookup:
 
     def valid_grants(self, device_id: UUID, now_ms: int) -> list[KeyRecord]:
         """Return the effective records of a device's grants that are valid now."""
-        grants = (effective_record(one, self) for one in self.grants(device_id))
+        cleared = set[UUID]()
+        grants = (effective_record(grant, self, cleared) for grant in self.grants(device_id))
         return [one for one in grants if one.is_usable(now_ms)]
 
     def all_effective(self) -> list[KeyRecord]:

@@ -42,7 +42,7 @@ def test_a_code_becomes_a_key_for_its_folder_and_nothing_else(call: NodeClient) 
     assert call.status("GET", "/auth/keys/admin", token=key) == 403
     [record] = call.json("GET", "/auth/keys")
     assert (record["key_id"], record["label"]) == (got["key_id"], "laptop")
-    assert record["expires_at"] - record["created_at"] == 3650 * 86_400_000
+    assert record["expires_at"] == 32_503_680_000_000  # the year 3000, which means never
     reader = invite_and_accept(call, path="/notes", may_write=False)
     assert call.status("PUT", "/files/notes/new", token=reader["key"]) == 404
 

@@ -9,6 +9,9 @@ import { currentSession } from "../session.js";
 import { showNewKey } from "./new-key.js";
 import { ruleBuilder, ruleEditor } from "./rule-builder.js";
 
+/** The expiry of a key that lasts until it is revoked. */
+export const NEVER_MS = Date.UTC(3000, 0);
+
 /** @typedef {import("../api-types.js").ApiKey} ApiKey */
 
 const KEY_LIFETIMES = /** @type {[number, string][]} */ ([
@@ -118,7 +121,7 @@ export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, ru
   const isRoot = currentSession().is_root;
   const canEditAccess = isRoot && !isDevice;
   const editor = canEditAccess && !link ? ruleEditor(rules) : null; // a public link's permissions derive from its path
-  const lifetime = h("select", null, h("option", { value: "" }, t`Until ${formatDate(expiresAt)} (unchanged)`), lifetimeOptions());
+  const lifetime = h("select", null, h("option", { value: "" }, expiresAt >= NEVER_MS ? t`Until you remove it` : t`Until ${formatDate(expiresAt)} (unchanged)`), lifetimeOptions());
   openFormDialog(
     t`Edit key`,
     [

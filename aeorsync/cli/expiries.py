@@ -1,0 +1,66 @@
+"""Warns of the keys, shares and folders of devices that expire soon."""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, TypedDict, cast
+
+from rich.text import Text
+
+from aeorsync.cli.admin.key_names import list_visible_keys
+from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.output.text import format_time
+from aeorsync.config.settings import TargetNode
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.redact import escape_unprintable
+
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.shares import SharesReply
+    from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.devices import DevicesReply
+
+_DAY_MS: Final = 86_400_000
+_WARNING_DAYS: Final = 30
+
+
+class Expiry(TypedDict):
+    """Access that ends at a set time."""
+
+    name: str
+    expires_at: int
+
+
+def list_expiring(node: TargetNode) -> list[Expiry]:
+    """Return the access that the caller may see and that expires soon, earliest first."""
+    now = SystemClock().now_ms()
+    return [
+        Expiry(name=name, expires_at=expires_at)
+        for expires_at, name in sorted(_fetch_expiries(node))
+        if 0 < expires_at - now <= _WARNING_DAYS * _DAY_MS
+    ]
+
+
+def _fetch_expiries(node: TargetNode) -> Iterator[tuple[int, str]]:
+    """Yield all expiries but those of links and single sign-on, which are brief by design."""
+    with suppress(CommandError):  # older nodes have no devices or shares
+        for key in list_visible_keys(node)["items"]:
+            is_daily = key.get("login") and key["expires_at"] - key["created_at"] <= _DAY_MS
+            is_guest = key.get("is_device") and not key.get("login")  # its folders follow
+            if not (key["is_revoked"] or "public_link" in key or is_daily or is_guest):
+                yield key["expires_at"], f"the key {key['label'] or key['key_id']}"
+        for device in cast("JsonOf[DevicesReply]", send_request(node, "GET", "/devices"))["items"]:
+            for folder in device["folders"]:
+                if folder.get("is_granted", True):
+                    yield folder["expires_at"], f"{folder['path']} on {device['name']}"
+        shares = cast("JsonOf[SharesReply]", send_request(node, "GET", "/auth/shares"))
+        for share in shares["items"]:
+            yield share["expires_at"], f"{share['path']}, shared with {share['person']}"
+
+
+def render_expiring(expiring: list[Expiry]) -> Iterator[Text]:
+    """Render the warning, if anything expires soon."""
+    if expiring:
+        yield Text(f"  This access expires within {_WARNING_DAYS} days:", "yellow")
+        for item in expiring:
+            name = escape_unprintable(item["name"])
+            yield Text(f"    {format_time(item['expires_at'])}  {name}", "yellow")
+        yield Text("  To keep it, replace the key, or share the folder again.", "dim")
