@@ -55,7 +55,7 @@ def expand_address(text: str, scheme: str = "http") -> str:
     if mark:
         return f"{_WEBSOCKET_SCHEMES.get(before, before)}://{rest}"
     try:
-        has_port = urlsplit(f"//{text}").port is not None
+        has_port = urlsplit(f"//{text[:_MAX_ADDRESS]}").port is not None
     except ValueError:
         has_port = True  # validation rejects the URL later
     return f"{scheme}://{text}" if has_port else f"{scheme}://{text}:{DEFAULT_PORT}"

@@ -14,13 +14,13 @@ so a name is enough to restrict access, but never to grant access or to apply a 
 `storage.tree.private_folders.has_private_store` has to confirm that the directory is a store.
 """
 
-import unicodedata
 from collections.abc import Iterable, Iterator
 from functools import lru_cache
 from typing import Final
 
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.private.layout import KDF_FILE, SUFFIX
+from aeorsync.core.unicode import normalize
 
 MAX_SPELLINGS: Final = 16
 KDF_KEY_ENDING: Final = to_key(TreePath(f"/{SUFFIX}/{KDF_FILE}"))
@@ -61,12 +61,12 @@ def to_nfc(text: str) -> str:
 
 @lru_cache(64)  # each of up to 100 rules asks about the same path
 def _normalize_nfc(text: str) -> str:
-    return unicodedata.normalize("NFC", text)
+    return normalize("NFC", text)
 
 
 def unicode_forms(text: str) -> tuple[str, ...]:
     """Return a text as it is, composed and decomposed, without duplicates."""
-    return tuple(dict.fromkeys((text, to_nfc(text), unicodedata.normalize("NFD", text))))
+    return tuple(dict.fromkeys((text, to_nfc(text), normalize("NFD", text))))
 
 
 def unicode_spellings(path: str) -> Iterable[TreePath]:

@@ -28,6 +28,7 @@ from typing import NewType
 from urllib.parse import unquote, unquote_to_bytes
 
 from aeorsync.core.regexes import lazy_regex
+from aeorsync.core.unicode import normalize
 from aeorsync.errors import BadRequestError, NotFoundError
 
 TreePath = NewType("TreePath", str)
@@ -135,7 +136,7 @@ def is_system(path: str) -> bool:
 
 
 def _is_system_name(first: str) -> bool:
-    folded = unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", first).casefold())
+    folded = normalize("NFKC", normalize("NFKC", first).casefold())
     visible = _IGNORABLE.sub("", folded)
     if not visible.isascii():
         visible = "".join(char for char in visible if unicodedata.category(char) != "Cf")
@@ -181,7 +182,7 @@ def fold_case(text: str) -> str:
     """Return a name as case-insensitive, Unicode-normalizing file systems compare it."""
     if text.isascii():
         return text.lower()
-    return unicodedata.normalize("NFC", unicodedata.normalize("NFC", text).casefold())
+    return normalize("NFC", normalize("NFC", text).casefold())
 
 
 def parent(path: TreePath) -> TreePath:

@@ -4,10 +4,10 @@ One hash takes 64 MiB and about 0.1 s, so callers limit concurrency. The functio
 thread-safe.
 """
 
-import unicodedata
-
 from nacl.exceptions import InvalidkeyError
 from nacl.pwhash import argon2id
+
+from aeorsync.core.unicode import normalize
 
 
 def hash_password(password: str) -> str:
@@ -27,4 +27,4 @@ def verify_password(password: str, stored: str) -> bool:
 
 def _encode_password(password: str) -> bytes:
     # Operating systems use different Unicode normalization forms.
-    return unicodedata.normalize("NFC", password).encode(errors="replace")
+    return normalize("NFC", password).encode(errors="replace")

@@ -19,12 +19,12 @@ compared in composed Unicode form (NFC), because macOS stores ``ü`` as two code
 """
 
 import re
-import unicodedata
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, Protocol
 
 from aeorsync.core.paths import MAX_PATH
 from aeorsync.core.regexes import lazy_regex
+from aeorsync.core.unicode import normalize
 from aeorsync.errors import BadRequestError
 
 MAX_PATTERNS: Final = 2000
@@ -66,7 +66,7 @@ class Patterns:
         """
         path = f"{folder}{name}\0" if is_folder else folder + name
         found = self._set.Match(path.encode()) or []
-        if not path.isascii() and (composed := unicodedata.normalize("NFC", path)) != path:
+        if not path.isascii() and (composed := normalize("NFC", path)) != path:
             found += self._set.Match(composed.encode()) or []
         return self._ignores[max(found)] if found else None
 
@@ -133,7 +133,7 @@ def _pattern_to_rule(text: str) -> tuple[bool, str] | None:
     expression = _glob_to_regex(glob.removeprefix("/"), is_path=is_path)
     if expression is None:
         return None
-    if (composed := unicodedata.normalize("NFC", glob)) != glob:
+    if (composed := normalize("NFC", glob)) != glob:
         other = _glob_to_regex(composed.removeprefix("/"), is_path=is_path)
         expression = f"(?:{expression}|{other or expression})"
     start, end = "" if is_path else "(?:.*/)?", "" if text.endswith("/") else "?"
