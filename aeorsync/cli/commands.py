@@ -15,16 +15,45 @@ The help shows the fields at the position of the parameter. So ``caller`` above 
 A command reports a failure by raising `CommandError` with an exit code.
 """
 
+import copy
 import inspect
 from collections.abc import Callable
 from dataclasses import is_dataclass
-from typing import Any, TypeVar
+from typing import Any, Final, TypeVar
 
 import typer
 
 from aeorsync.cli.output.help_text import Command, Group
 
 F = TypeVar("F", bound=Callable[..., Any])
+_TARGET_OPTIONS: Final = {"--folder", "--held", "--path", "--person", "--pick", "--with-key"}
+"""Options that name what a command changes. Dropping a value would leave work undone."""
+
+
+class _RepeatCheckingCommand(Command):
+    """A command that never drops a value silently. Scripts may override a setting."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401  # typer's
+        """Refuse a second target, and warn of an overridden setting."""
+        if not ctx.resilient_parsing:
+            for flag in self._overridden_flags(ctx, args):
+                if flag in _TARGET_OPTIONS:
+                    ctx.fail(
+                        f"{flag} takes one value; nothing was changed. Run one command for each"
+                    )
+                typer.echo(f"warning: {flag} was repeated; only the last one applies", err=True)
+        return super().parse_args(ctx, args)
+
+    def _overridden_flags(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401
+        parser = self.make_parser(ctx)
+        flags = {}
+        for option in map(copy.copy, self.params):
+            if option.param_type_name == "option" and not option.multiple:
+                option.multiple = True
+                option.add_to_parser(parser, ctx)
+                flags[option.name or ""] = "/".join(option.opts + option.secondary_opts)
+        values, _, _ = parser.parse_args(list(args))
+        return [flag for name, flag in flags.items() if len(set(values.get(name, ()))) > 1]
 
 
 class Commands(typer.Typer):
@@ -35,7 +64,7 @@ class Commands(typer.Typer):
 
     def command(self, name: str | None = None, **options: Any) -> Callable[[F], F]:  # noqa: ANN401
         """Declare a command. Keyword arguments are passed to typer."""
-        declare = super().command(name, cls=Command, **options)
+        declare = super().command(name, cls=_RepeatCheckingCommand, **options)
 
         def declared(function: F) -> F:
             declare(_flatten_dataclass_options(function))
