@@ -25,7 +25,7 @@ from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.web.endpoint import Call, Json, Parameter
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import FileReply
-from aeorsync.core.auth.access import Access, Op, not_found_error
+from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.json_documents import ALL_LEVELS, check_json, merge_patch
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, to_key
@@ -40,7 +40,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes.operations import FileState, put_file
-from aeorsync.storage.changes.permissions import require_put
+from aeorsync.storage.changes.permissions import refusal_error, require_put
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.revisions import Revision
@@ -143,7 +143,7 @@ def _find_original(tree: Revision, upload: UploadRequest, access: Access) -> _Or
     # The response includes the hash and size of the result, which reveal the document.
     ops = (Op.UPDATE, Op.READ) if exists else (Op.CREATE,)
     if not all(access.may(upload.path, op) for op in ops):
-        raise not_found_error(upload.path)
+        raise refusal_error(access, upload.path)
     if entry is None or visible is None:
         return _OriginalDocument(None, None)
     base = upload.conditions.base

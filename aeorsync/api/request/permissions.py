@@ -8,7 +8,7 @@
 `core.auth.access` defines the meaning of rules. `storage.changes.permissions` checks again in the
 writer thread, which knows whether a write creates or updates.
 
-*A denied path looks like a missing path*, byte for byte. A handler therefore checks permissions
+*A hidden path looks like a missing path*, byte for byte. A handler therefore checks permissions
 before it does anything that depends on the entry, and raises the same error for both cases.
 
 Paths come from `Call.path` or `paths.parse`, decoded once and normalized. The target of a symlink
@@ -22,8 +22,9 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.paths import ROOT, TreePath, from_key
 from aeorsync.core.versions import Kind
-from aeorsync.errors import DeniedError, NotFoundError
+from aeorsync.errors import DeniedError
 from aeorsync.runtime.blocking import raise_if_cancelled
+from aeorsync.storage.changes.permissions import refusal_error
 from aeorsync.storage.tree.views import View
 
 _ANCESTOR_FLAGS = "rl"
@@ -43,7 +44,7 @@ def require_any(call: Call, path: TreePath, ops: Iterable[Op], text: str | None 
     access = call.caller.access
     if access.is_unrestricted or any(access.may(path, op) for op in ops):
         return
-    raise not_found_error(path) if text is None else NotFoundError(text)
+    raise refusal_error(access, path, text)
 
 
 def reject_peer(call: Call, reason: str) -> None:

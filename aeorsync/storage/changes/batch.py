@@ -18,7 +18,7 @@ from dataclasses import dataclass
 
 import msgspec
 
-from aeorsync.core.auth.access import Access, Op, not_found_error
+from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, to_key
 from aeorsync.core.replication.knowledge import Knowledge
@@ -35,7 +35,12 @@ from aeorsync.storage.changes.operations import (
     put_file,
     put_symlink,
 )
-from aeorsync.storage.changes.permissions import has_visible_entries, require_create, require_put
+from aeorsync.storage.changes.permissions import (
+    has_visible_entries,
+    refusal_error,
+    require_create,
+    require_put,
+)
 from aeorsync.storage.commit import confirmations
 from aeorsync.storage.commit.draft import MAX_OPEN_VERSIONS, Draft
 from aeorsync.storage.commit.path_state import live_versions
@@ -141,7 +146,7 @@ def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
         if path == ROOT:
             raise BadRequestError("the root cannot be deleted")
         if not batch.access.may(path, Op.DELETE):
-            raise not_found_error(path)
+            raise refusal_error(batch.access, path)
         entry = draft.entry(to_key(path))
         base = extend_base(draft, path, change.base, deletes=True)
         visible = live_versions(entry)

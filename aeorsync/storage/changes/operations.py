@@ -47,6 +47,7 @@ from aeorsync.storage.changes.permissions import (
     has_visible_entries,
     is_path_occupied,
     permitted_paths,
+    refusal_error,
     require_copy,
     require_move,
     require_put,
@@ -386,7 +387,7 @@ def _clear_destination(
             require_put(draft, path, access)
             return
         if not access.may(path, Op.DELETE):
-            raise not_found_error(path)
+            raise refusal_error(access, path)
         delete(draft, path, recursive=True, access=access)
     if is_path_occupied(draft, path, access, kind):
         raise ConflictError(f"{path} exists already")

@@ -16,8 +16,19 @@ from collections.abc import Iterable
 from aeorsync.core.auth.access import Access, Op, not_found_error
 from aeorsync.core.paths import TreePath, ancestors, from_key, to_key
 from aeorsync.core.versions import Kind
+from aeorsync.errors import NotFoundError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of
+
+
+def refusal_error(access: Access, path: TreePath, text: str | None = None) -> NotFoundError:
+    """Return the error for a denied operation. ``text`` replaces the message for a hidden path.
+
+    Clients expect 404. The message depends only on the rules, and not on what is at the path.
+    """
+    if access.may(path, Op.READ):
+        text = f"you may view {path}, but have no permission for this change. Ask its owner"
+    return not_found_error(path) if text is None else NotFoundError(text)
 
 
 def require_put(draft: Draft, path: TreePath, access: Access) -> None:
@@ -35,7 +46,7 @@ def require_create(draft: Draft, path: TreePath, access: Access) -> None:
 
 def _require_permission(draft: Draft, path: TreePath, access: Access, op: Op) -> None:
     if not access.may(path, op):
-        raise not_found_error(path)
+        raise refusal_error(access, path)
     for folder in ancestors(path):
         if is_file_or_symlink(draft.live(folder)) and not access.may_know_exists(folder):
             raise not_found_error(path)
@@ -67,7 +78,7 @@ def permitted_paths(keys: Iterable[bytes], access: Access, op: Op) -> list[TreeP
         if access.may(path, op):
             chosen.append(path)
         elif access.may_know_exists(path):
-            raise not_found_error(path)
+            raise refusal_error(access, path)
     return chosen
 
 

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
+from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.auth.former_paths import is_in_moved_share
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, parent, to_key
@@ -36,7 +36,7 @@ from aeorsync.core.versions import Content, Entry, Kind, Version, decode_entry
 from aeorsync.errors import ConflictError, CorruptError
 from aeorsync.storage.changes.file_identity import forward_restored
 from aeorsync.storage.changes.operations import delete_entry, make_folder
-from aeorsync.storage.changes.permissions import require_put
+from aeorsync.storage.changes.permissions import refusal_error, require_put
 from aeorsync.storage.commit import confirmations, replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of
@@ -457,7 +457,7 @@ def _remove(draft: Draft, difference: PathDifference, access: Access, when_ms: i
     """
     path = difference.path
     if not access.may(path, Op.DELETE):
-        raise not_found_error(path)
+        raise refusal_error(access, path)
     kind = kind_of(draft.live(path))
     if kind == Kind.DIRECTORY and draft.has_inside(to_key(path)):
         if difference.was is None:
