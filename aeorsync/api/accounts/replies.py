@@ -217,6 +217,7 @@ class UserPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
         is_active: Whether the user's keys are accepted.
         follow: Paths whose rules follow the file or folder when it is renamed or moved. Other
             rules apply to whatever has their path.
+        hide: Paths to deny, also after a rename. The user keeps all other rules and shares.
     """
 
     username: str | UnsetType = UNSET
@@ -225,6 +226,7 @@ class UserPatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     rules: list[dict[str, str]] | UnsetType = UNSET
     is_active: bool | UnsetType = UNSET
     follow: tuple[str, ...] = ()
+    hide: tuple[str, ...] = ()
 
 
 class UserReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -236,7 +238,7 @@ class UserReply(msgspec.Struct, frozen=True, kw_only=True):
         email: Email address, for information only. No mail is sent to it.
         tags: Free-form tags for people and programs.
         rules: Rules that limit all of the user's keys.
-        bounds: Additional lists of rules, which were set concurrently on different nodes. Setting
+        bounds: Additional lists of rules, from ``hide`` or from concurrent changes. Setting
             ``rules`` again clears them.
         is_active: Whether the user's keys are accepted.
         created_at: When the user was created.
@@ -244,6 +246,7 @@ class UserReply(msgspec.Struct, frozen=True, kw_only=True):
         is_duplicate: Whether an older user has the same name, because two nodes assigned it
             concurrently.
         follow: The paths whose rules follow a file or folder. Absent if there are none.
+        reduced: The granted paths in which this change took permissions away. Absent if none.
     """
 
     user_id: UUID
@@ -257,6 +260,7 @@ class UserReply(msgspec.Struct, frozen=True, kw_only=True):
     updated_at: int
     is_duplicate: bool
     follow: tuple[str, ...] | UnsetType = UNSET
+    reduced: list[str] | UnsetType = UNSET
 
 
 class UsersReply(ListReply, frozen=True):

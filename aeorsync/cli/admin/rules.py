@@ -18,13 +18,15 @@ from rich.text import Text
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_requests import CommandError, send_request
-from aeorsync.cli.output.text import print_lines
+from aeorsync.cli.output.text import join_printable, print_lines
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import parse, to_names
 from aeorsync.errors import AeorError
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
+    from aeorsync.api.accounts.replies import UserReply
     from aeorsync.core.auth.api_keys import KeyRule
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.blobs import ConfigReply
@@ -77,6 +79,15 @@ class AccessOptions:
             api_rules += [{glob: permitted} for glob, permitted in subtree_rules(names, flags)]
         return api_rules
 
+    def patch_fields(self, node: TargetNode) -> dict[str, object]:
+        """Return the fields that change a user. Denials alone add to the rules, others replace."""
+        if self.deny and not (self.rule or self.read or self.write):
+            hidden = ["/" + "/".join(_path_components(path)) for path in self.deny]
+            if "/" not in hidden:
+                return {"hide": hidden}
+        rules = self.to_api_rules()
+        return {} if rules is None else {"rules": rules, **self.follow_field(node)}
+
     def follow_field(self, node: TargetNode) -> dict[str, object]:
         """Return the request field that makes the denials follow their files and folders."""
         if not self.deny:
@@ -92,6 +103,31 @@ def follows_items(node: TargetNode) -> bool:
     """Whether a node can bind rules to files and folders."""
     config = cast("JsonOf[ConfigReply]", send_request(node, "GET", "/blobs/config"))
     return bool(config.get("items"))
+
+
+def patch_user(node: TargetNode, url_path: str, body: dict[str, object]) -> "JsonOf[UserReply]":
+    """Change a user, and warn of the folders that the change takes away."""
+    try:
+        reply = cast("JsonOf[UserReply]", send_request(node, "PATCH", url_path, body))
+    except CommandError as error:
+        if "`hide`" not in error.message:
+            raise
+        raise CommandError(
+            "this node is too old for --deny alone; nothing was changed. Upgrade it, or name "
+            "all folders to keep with --read and --write"
+        ) from error
+    if reduced := reply.get("reduced"):
+        text = (
+            f"warning: {escape_unprintable(reply['username'])} lost some or all access to "
+            f"{join_printable(reduced)}."
+        )
+        if reply["rules"] or reply["bounds"]:
+            text += (
+                "\nRules limit own folders and shares too, and suspend an administrator's role."
+                "\nTo remove all rules, use --no-rules."
+            )
+        print_lines(Text(text, "yellow"), err=True)
+    return reply
 
 
 def warn_of_unmatched_denials(

@@ -10,7 +10,19 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth.api_keys import KeyRule, merge_rule_lists, read_record
+from aeorsync.core.auth.access import LETTERS, Access, Op
+from aeorsync.core.auth.access_union import unite
+from aeorsync.core.auth.api_keys import (
+    KeyRecord,
+    KeyRule,
+    access_of,
+    merge_rule_lists,
+    read_record,
+)
+from aeorsync.core.auth.people import makes_administrator
+from aeorsync.core.globs import literal_prefix
+from aeorsync.core.paths import ROOT, TreePath, join
+from aeorsync.core.unicode import normalize
 from aeorsync.errors import BadRequestError
 
 ROOT_NAME = "root"
@@ -46,7 +58,7 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
     # key without rules allows nothing.
     rules: tuple[KeyRule, ...] = ()
     # Additional rule lists that must also allow an operation, but grant nothing. They result from
-    # concurrent changes on several nodes.
+    # `with_denials`, or from concurrent changes on several nodes.
     bounds: tuple[tuple[KeyRule, ...], ...] = ()
     is_active: bool = True  # whether any key of the user works
 
@@ -63,6 +75,42 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
     def rule_lists(self) -> tuple[tuple[KeyRule, ...], ...]:
         """All rule lists that restrict the user's keys. The first holds the granted rules."""
         return self.rules, *self.bounds
+
+    def with_denials(self, denials: Sequence[KeyRule]) -> "UserRecord":
+        """Return a user who has lost the denied paths, and neither lost nor gained any other."""
+        if not denials:
+            return self
+        if self.rules:
+            return msgspec.structs.replace(self, rules=(*denials, *self.rules))
+        first, *others = self.bounds or [(KeyRule("**", LETTERS),)]
+        return msgspec.structs.replace(self, bounds=((*denials, *first), *others))
+
+
+def reduced_paths(old: UserRecord, new: UserRecord, grants: Sequence[KeyRecord]) -> list[str]:
+    """Return the granted paths in which new rules allow less. ``grants`` includes shares."""
+    if any(map(makes_administrator, grants)) and any(new.rule_lists) and not any(old.rule_lists):
+        return [ROOT]
+    before = _total_access(old, grants)
+    after = _total_access(new, grants)
+
+    def is_reduced(path: str) -> bool:
+        return any(before.may(path, op) and not after.may(path, op) for op in Op)
+
+    granted = {grant.folder or ROOT for grant in grants}
+    granted.update(literal_prefix(rule.glob) or ROOT for rule in old.rules)
+    return [
+        path
+        for path in sorted(granted)
+        if is_reduced(path) or is_reduced(join(TreePath(path), "*"))
+    ]
+
+
+def _total_access(user: UserRecord, grants: Sequence[KeyRecord]) -> Access:
+    if user.rules:  # they grant all that they allow
+        return Access.from_rule_lists(
+            [(rule.glob, rule.permitted) for rule in rules] for rules in user.rule_lists
+        )
+    return unite(access_of(grant, user.rule_lists) for grant in grants)
 
 
 def merge_records(versions: Sequence[UserRecord]) -> UserRecord:
@@ -89,7 +137,7 @@ def merge_records(versions: Sequence[UserRecord]) -> UserRecord:
 
 def check_username(name: str) -> str:
     """Validate a username and return it in NFC."""
-    name = unicodedata.normalize("NFC", name)
+    name = normalize("NFC", name)
     if not name or len(name) > MAX_NAME:
         raise BadRequestError(f"a username must have 1 to {MAX_NAME} characters")
     if not all(map(_is_allowed_in_name, name)):
@@ -109,7 +157,7 @@ def check_username(name: str) -> str:
 
 def normalize_username(name: str) -> str:
     """Return a form that is equal for all spellings of one name, such as in another case."""
-    return unicodedata.normalize("NFKC", name).casefold().replace("\u2019", "'")
+    return normalize("NFKC", name).casefold().replace("\u2019", "'")
 
 
 def are_confusable(name: str, other: str) -> bool:
@@ -119,7 +167,7 @@ def are_confusable(name: str, other: str) -> bool:
 
 def _appearances(name: str) -> set[str]:
     """Return forms of a name, of which names that look alike have at least one in common."""
-    latin = unicodedata.normalize("NFKD", name).translate(_LATIN_LOOK_ALIKES)
+    latin = normalize("NFKD", name).translate(_LATIN_LOOK_ALIKES)
     # This form keeps its case, because Ian looks like lan but not like Lan.
     shapes = "\0" + latin.translate(_ASCII_LOOK_ALIKES)
     return {normalize_username(name), normalize_username(latin), shapes}
