@@ -1,21 +1,28 @@
 """`/system/purges`: permanently removes a path and its history, and reports progress."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Final
 
 import msgspec
 
+from aeorsync.api.accounts.key_visibility import manager_of
+from aeorsync.api.accounts.people import require_person
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
-from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
+from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.scope import PeerScope
 from aeorsync.core import paths
+from aeorsync.core.auth import devices
+from aeorsync.core.auth.access import Op
+from aeorsync.core.auth.management import Manager
+from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.tree import merkle
 from aeorsync.errors import (
     BadRequestError,
+    DeniedError,
     NotFoundError,
     PreconditionError,
     TooLargeError,
@@ -30,8 +37,15 @@ from aeorsync.storage.records.purges import (
     vector_digest,
 )
 from aeorsync.storage.snapshots.earlier_paths import earlier_paths
-from aeorsync.storage.snapshots.purge import MAX_COPIES, PurgePreview, preview_purge
+from aeorsync.storage.snapshots.purge import (
+    MAX_COPIES,
+    PurgePreview,
+    affects_others_error,
+    preview_purge,
+    require_own_versions,
+)
 from aeorsync.wire.conflicts import Author
+from aeorsync.wire.purges import BYTES_DEFERRED
 
 REPORT_TIMEOUT_MS: Final = 60_000
 """A reachable node reports progress within this time, unless it runs an older version."""
@@ -154,6 +168,7 @@ class PurgesReply(ListReply, frozen=True):
 @routes.add(
     "POST",
     "/system/purges",
+    access=Access.USER,
     request=PurgeRequest,
     errors=(NotFoundError, PreconditionError, TooLargeError, UnavailableError),
     parameters=(IDEMPOTENCY_KEY,),
@@ -162,15 +177,17 @@ async def purge(call: Call) -> Json[PurgedReply]:
     """Permanently remove a file or folder with its history, from all snapshots and nodes.
 
     The hashes are removed too, and a purge cannot be undone. The response is sent once this node
-    has removed the visible entries. Each node then removes the remaining data.
+    has removed the visible entries. Each node then removes the remaining data. A person may
+    purge inside their own folders.
     """
+    require_person(call, "purge their files")
     request = await call.body(PurgeRequest)
     path = paths.parse(request.path)
     if path == paths.ROOT:
         raise BadRequestError("path must name a file or folder; the root cannot be purged")
     repository = call.node.repository
-    found = await blocking.run(preview_purge, repository, path, old_versions=request.old_versions)
-    earlier = await blocking.run(_unpurged_earlier_paths, call.node, path)
+    found = await call.run_queued(lambda: _preview(call.node, call.caller, path, request))
+    earlier = await blocking.run(_unpurged_earlier_paths, call, path)
     if request.dry_run:
         return json_response(_build_purge_reply(path, found, earlier, None))
     if request.seen not in {None, vector_digest(found.seen)}:
@@ -182,7 +199,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
         purge_id=name,
         path=path,
         seen=found.seen,
-        is_exact=request.seen is not None,
+        is_exact=request.seen is not None or not call.caller.is_root,
         in_snapshots=found.in_snapshots,
     )
     return await call.commit(
@@ -191,22 +208,74 @@ async def purge(call: Call) -> Json[PurgedReply]:
     )
 
 
-@routes.add("GET", "/system/purges", parameters=PAGING_PARAMETERS)
+@routes.add("GET", "/system/purges", access=Access.USER, parameters=PAGING_PARAMETERS)
 async def list_purges(call: Call) -> Json[PurgesReply]:
-    """List purges and the nodes that have not completed them."""
+    """List purges and the nodes that have not completed them. An owner sees only their own."""
+    require_person(call, "list purges")
     node = call.node
     members = await node.member.roster.current_ids()
     filtered = (await node.member.guarantees.voters()).filtered
-    reply = await blocking.run(_purge_states, node, members | {node.member.node_id}, filtered)
+    reply = await blocking.run(_purge_states, call, members | {node.member.node_id}, filtered)
     return list_response(call, reply, lambda one: one.id)
 
 
-def _unpurged_earlier_paths(node: Node, path: TreePath) -> list[UnpurgedPath]:
-    with node.repository.view() as view:
+def _preview(node: Node, caller: Caller, path: TreePath, request: PurgeRequest) -> PurgePreview:
+    """Return what a purge removes, or reject a caller who may not remove all of it. Blocking."""
+    preview = partial(preview_purge, node.repository, path, old_versions=request.old_versions)
+    if caller.is_root:
+        return preview()
+    manager = manager_of(node, caller)
+    if not (manager.owns(path) and (request.old_versions or caller.access.may(path, Op.DELETE))):
+        raise DeniedError(
+            f"{path} is not inside a folder that you own; nothing was changed. Name "
+            "something inside your folder, or ask an administrator"
+        )
+    # The preview comes first, because the commit refuses any version that it has not seen.
+    scope = preview(access=caller.access)
+    require_own_versions(node.repository, path, caller.access)
+    for affected in (path, *scope.later_paths):
+        if not manager.owns(affected) or _has_inner_owner(node, manager, affected):
+            raise affects_others_error(path)
+    return scope
+
+
+def _has_inner_owner(node: Node, manager: Manager, path: TreePath) -> bool:
+    """Whether a path overlaps a folder that someone else owns inside those of the caller."""
+    path = TreePath(to_nfc(path))
+    for share in manager.records:
+        if share.is_owner and share.is_usable(node.wall.now_ms()):
+            folder = TreePath(to_nfc(devices.folder_of(share)))
+            overlaps = paths.is_inside(folder, path) or paths.is_inside(path, folder)
+            is_inner = any(paths.is_inside(folder, TreePath(to_nfc(own))) for own in manager.owned)
+            if overlaps and is_inner and share.folder not in manager.owned:
+                return True
+    return False
+
+
+def _unpurged_earlier_paths(call: Call, path: TreePath) -> list[UnpurgedPath]:
+    with call.node.repository.view() as view:
         return [
-            UnpurgedPath(one, is_in_use=view.visible_at(one) is not None or view.is_folder(one))
-            for one in earlier_paths(view, path)[:MAX_COPIES]
-        ]
+            UnpurgedPath(old, is_in_use=view.visible_at(old) is not None or view.is_folder(old))
+            for old in earlier_paths(view, path)
+            if call.caller.access.may(old, Op.READ)
+        ][:MAX_COPIES]
+
+
+def _visible_purges(call: Call, purges: list[Purge]) -> Iterator[Purge]:
+    """Yield the purges that the caller may see. The nodes' own reports can name snapshots."""
+    if call.caller.is_root:
+        yield from purges
+        return
+    manager = manager_of(call.node, call.caller)
+    own_ids = set(map(str, manager.own_ids))
+    for record in purges:
+        author = call.node.files.authors.author_of_version(record.written)
+        if author and author.key_id in own_ids and manager.owns(record.path):
+            work = {
+                node_id: left if left in {"", BYTES_DEFERRED} else "not finished"
+                for node_id, left in record.remaining_work.items()
+            }
+            yield msgspec.structs.replace(record, remaining_work=work)
 
 
 def _build_purge_reply(
@@ -222,19 +291,20 @@ def _build_purge_reply(
         seen=vector_digest(found.seen),
         earlier_paths=earlier,
         conflicts=found.conflicts,
-        later_paths=found.later_paths,
+        later_paths=found.later_paths[:MAX_COPIES],
         current_copies=found.current_copies,
     )
 
 
 def _purge_states(
-    node: Node, members: Collection[int], filtered: Mapping[int, Sequence[PeerScope]]
+    call: Call, members: Collection[int], filtered: Mapping[int, Sequence[PeerScope]]
 ) -> PurgesReply:
+    node = call.node
     connected_ids = {peer.node_id for peer in node.member.peers() if peer.state == "active"}
     connected_ids.add(node.member.node_id)
     items = []
     with node.repository.view() as view:
-        for one in read_purges(node.repository, view):
+        for one in _visible_purges(call, read_purges(node.repository, view)):
             key, read = to_key(one.path), view.cache.read
             affected = [
                 at

@@ -155,7 +155,7 @@ def convert(
 ) -> None:
     """Make an existing folder private, and remove its plaintext from all nodes.
 
-    Its history and deleted files are lost. Needs a root key. After an
+    Its history and deleted files are lost. For its owner or an administrator. After an
     interruption, run the same command again.
     """
     from aeorsync.cli.private.convert import convert_folder  # noqa: PLC0415

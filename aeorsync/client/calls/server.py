@@ -61,7 +61,7 @@ class NodeCalls(BaseCalls):
     ) -> Json:
         """Permanently remove a file or folder, including from history and snapshots.
 
-        This call requires a root key. Synced folders delete their copies. Other nodes apply the
+        Only root or an owner may purge. Synced folders delete their copies. Other nodes apply the
         purge later, and `purges` reports their progress.
 
         Args:

@@ -7,13 +7,13 @@ from typing import Final, TypeAlias
 
 import msgspec
 
-from aeorsync.core.auth.access import EVERYTHING
+from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import TreePath, from_key, is_inside, to_key
+from aeorsync.core.paths import ROOT, TreePath, from_key, is_inside, to_key
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.tree import merkle
-from aeorsync.core.versions import Dot, Entry, Kind, decode_entry, encode_entry
-from aeorsync.errors import NotFoundError
+from aeorsync.core.versions import Dot, Entry, Kind, Version, decode_entry, encode_entry
+from aeorsync.errors import DeniedError, NotFoundError
 from aeorsync.storage.changes.purge import (
     KeyedEntry,
     PreservedVersions,
@@ -27,6 +27,7 @@ from aeorsync.storage.changes.purge import (
     related_entries,
     related_entries_in_view,
 )
+from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.earlier_paths import later_paths
 from aeorsync.storage.snapshots.snapshots import commit, not_replicated_error, replace_trees
@@ -34,6 +35,8 @@ from aeorsync.storage.snapshots.trash import Trash
 from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree.snapshot_records import (
     FORKS,
+    HISTORY_PREFIXES,
+    REPLACED,
     Fork,
     Snapshot,
     path_in_fork,
@@ -60,7 +63,7 @@ class PurgePreview(msgspec.Struct, frozen=True):
     in_snapshots: Mapping[Dot, bytes] | None = None
     # The first live paths that have more than one content. All of those contents are kept.
     conflicts: list[TreePath] = []
-    later_paths: list[TreePath] = []  # the first moved items that lose their past
+    later_paths: list[TreePath] = []  # the moved items that lose their past
     current_copies: list[TreePath] = []  # the `copies` that have such a content now
 
 
@@ -90,8 +93,60 @@ class _FoundVersions:
         return is_any
 
 
+def require_own_versions(repository: Repository, path: TreePath, access: Access) -> None:
+    """Reject a limited caller unless it may see and delete all that a purge removes. Blocking."""
+    verdicts = set[bool]()
+    with repository.view() as view:
+        snapshots, forks = read_snapshots_and_forks(view, repository.read)
+        records: list[Snapshot | Fork] = [*snapshots, *forks]
+        trees = [
+            view.for_trees(*record.trees)
+            for record in records
+            if repository.has_trees(record.trees)
+        ]
+        for key, entry in chain(*(related_entries_in_view(tree, path) for tree in (view, *trees))):
+            inner = path_in_fork(key) or from_key(key)
+            may_delete = access.may(inner, Op.DELETE)
+            verdicts.update(
+                may_delete and _is_visible(view, access, key, version)
+                for version in entry.versions
+                if is_user_file(key, version) or (inner != path and not may_delete)
+            )
+        if verdicts == {False} and not view.visible_at(path):
+            raise _no_record_error(view, path, access)
+    if False in verdicts:
+        raise affects_others_error(path)
+
+
+def affects_others_error(path: TreePath) -> DeniedError:
+    """Return the error for an owner's purge that reaches beyond their own files."""
+    return DeniedError(
+        f"purging {path} would affect files, forks or history that are not yours alone; nothing "
+        "was removed. Ask an administrator"
+    )
+
+
+def _is_visible(view: View, access: Access, key: bytes, version: Version) -> bool:
+    """Whether a caller may know of a version. A limited caller knows no changes in forks."""
+    if access.is_unrestricted:
+        return True
+    path = path_in_fork(key) or from_key(key)
+    is_in_fork = is_system_key(key) and not key.startswith(HISTORY_PREFIXES)
+    if is_in_fork or not access.may(path, Op.READ):
+        return False
+    if (visible := view.visible_at(path)) and visible.winner.content == version.content:
+        return True
+    past = replaced_versions.parse(key, encode_entry(Entry((version,))))
+    until_ms = past.until if past and key.startswith(REPLACED) else version.updated
+    return access.history_includes(path, until_ms, version.created)
+
+
 def preview_purge(
-    repository: Repository, path: TreePath, *, old_versions: bool = False
+    repository: Repository,
+    path: TreePath,
+    *,
+    old_versions: bool = False,
+    access: Access = EVERYTHING,
 ) -> PurgePreview:
     """Determine what a purge of a path would affect. Blocking; reads the whole live tree.
 
@@ -111,22 +166,18 @@ def preview_purge(
         snapshots, forks = read_snapshots_and_forks(view, repository.read)
         records: list[Snapshot | Fork] = [*snapshots, *forks]
         for record in records:
+            shown = _as_shown(record, access)
             if not repository.has_trees(record.trees):
-                raise not_replicated_error(describe_trees(record))
+                raise not_replicated_error(describe_trees(shown))
             if findings.add(
                 related_entries_in_view(view.for_trees(*record.trees), path), in_snapshots
             ):
-                names.append(record.name)
+                names.append(shown.name)
         if not (is_there or names):
-            if deletion := Trash(Whereabouts(view, EVERYTHING)).at(path):
-                raise NotFoundError(
-                    f"{path} was deleted before its folder was moved; nothing was changed. "
-                    f"Its versions are stored at {deletion.source}"
-                )
-            raise NotFoundError(f"there is no record of {path}")
+            raise _no_record_error(view, path, access)
         known = findings.known
         contents = {content for _, content in known}
-        copies = _find_duplicate_paths(view, path, contents)
+        copies = _find_duplicate_paths(view, path, contents, access)
         current = [
             copy
             for copy in copies
@@ -135,11 +186,28 @@ def preview_purge(
         conflicts = (
             list(islice(_iter_conflicted_paths(view, path), MAX_COPIES)) if old_versions else []
         )
-        later = later_paths(view, path)[:MAX_COPIES] if known else []
-    files, equal = len({key for key, _ in known}), in_snapshots if old_versions else None
+        later = later_paths(view, path) if known else []
+    files = len({key for key, _ in known})
+    equal = in_snapshots if old_versions else None
     return PurgePreview(
         files, len(known), names, copies, findings.seen, equal, conflicts, later, current
     )
+
+
+def _as_shown(record: Snapshot | Fork, access: Access) -> Snapshot | Fork:
+    if access.may_know_exists(ROOT):
+        return record
+    return msgspec.structs.replace(record, name=record.id)
+
+
+def _no_record_error(view: View, path: TreePath, access: Access) -> NotFoundError:
+    deletion = Trash(Whereabouts(view, access)).at(path)
+    if deletion and deletion.source != path and access.may(deletion.source, Op.READ):
+        return NotFoundError(
+            f"{path} was deleted before its folder was moved; nothing was changed. "
+            f"Its versions are stored at {deletion.source}"
+        )
+    return NotFoundError(f"there is no record of {path}")
 
 
 def _iter_conflicted_paths(view: View, path: TreePath) -> Iterator[TreePath]:
@@ -148,7 +216,9 @@ def _iter_conflicted_paths(view: View, path: TreePath) -> Iterator[TreePath]:
             yield path_in_fork(key) or from_key(key)
 
 
-def _find_duplicate_paths(view: View, path: TreePath, contents: set[bytes]) -> list[TreePath]:
+def _find_duplicate_paths(
+    view: View, path: TreePath, contents: set[bytes], access: Access
+) -> list[TreePath]:
     """Return other paths that have or had one of these contents, in the tree or a fork.
 
     A renamed file can still be recovered under its old name. Empty files do not count as copies.
@@ -157,7 +227,10 @@ def _find_duplicate_paths(view: View, path: TreePath, contents: set[bytes]) -> l
     past = view.tombstones(FORKS, system=True), view.walk(FORKS, system=True)
     for key, data in chain(view.walk(), view.tombstones(), *past):
         if any(
-            one.content.hash in contents and one.kind == Kind.FILE and one.content.size
+            one.content.hash in contents
+            and one.kind == Kind.FILE
+            and one.content.size
+            and _is_visible(view, access, key, one)
             for one in decode_entry(data).versions
         ):
             other_path = path_in_fork(key) if is_system_key(key) else from_key(key)

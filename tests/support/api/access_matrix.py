@@ -140,6 +140,9 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("POST", "/system/users"): [Row("/system/users", ROOT, {"username": "{top}"}, 201)],
     ("GET", "/system/users"): [Row("/system/users", ROOT)],
     ("GET", "/system/users/{user_id}"): [Row(f"/system/users/{UNKNOWN}", ROOT, status=404)],
+    ("GET", "/system/users/{user_id}/removal"): [
+        Row(f"/system/users/{UNKNOWN}/removal", ROOT, status=404)
+    ],
     ("PATCH", "/system/users/{user_id}"): [
         Row(f"/system/users/{UNKNOWN}", ROOT, {"is_active": False}, 404)
     ],
@@ -460,8 +463,8 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("GET", "/events/me"): [Row("/events/me", TOKEN)],
     ("POST", "/system/repair"): [Row("/system/repair", ROOT, status=LET_IN)],
     ("POST", "/system/gc"): [Row("/system/gc?dry_run=true", ROOT)],
-    ("GET", "/system/purges"): [Row("/system/purges", ROOT)],
-    ("POST", "/system/purges"): [Row("/system/purges", ROOT, {"path": "/none"}, LET_IN)],
+    ("GET", "/system/purges"): [Row("/system/purges", PERSON)],
+    ("POST", "/system/purges"): [Row("/system/purges", PERSON, {"path": "/"}, 400)],
     ("GET", "/system/tasks"): [Row("/system/tasks", ROOT, status=LET_IN)],
     ("GET", "/system/tasks/{id}"): [Row("/system/tasks/x", ROOT, status=LET_IN)],
     ("DELETE", "/system/tasks/{id}"): [Row("/system/tasks/x", ROOT, status=LET_IN)],
