@@ -132,6 +132,7 @@ class DeviceRevoked(msgspec.Struct, frozen=True, kw_only=True):
         keeps_made: Whether the items in ``made`` stay valid.
         kept: The shares and logins that were made on the device. They belong to people, and stay.
         ends_password: Whether the person's password was set on the device, and ends with it.
+        has_password: Whether the device is a login of a person with a valid password.
     """
 
     revoked: bool
@@ -145,3 +146,4 @@ class DeviceRevoked(msgspec.Struct, frozen=True, kw_only=True):
     keeps_made: bool
     kept: tuple[RevokedItem, ...] = ()
     ends_password: bool = False
+    has_password: bool = False

@@ -126,8 +126,10 @@ def _describe_revocation(
     remaining = [grant for grant in grants if grant.key_id not in ended_ids]
     setter_ids = {login.key_id for login in accounts.password_setters(device.user_id)}
     ends_key = request.folder is None
-    was_revoked = device.is_revoked and not device.keeps_made
-    ends_made = ends_key and not request.keeps_made and not was_revoked
+    has_password = device.kind == "login" and accounts.has_valid_password(device.user_id)
+    ends_made = (
+        ends_key and not request.keeps_made and (device.keeps_made or not device.is_revoked)
+    )
     return DeviceRevoked(
         revoked=not request.is_dry_run,
         id=device.key_id,
@@ -136,7 +138,8 @@ def _describe_revocation(
         folders=visible_folders(accounts, caller, lost),
         remaining=visible_folders(accounts, caller, remaining),
         keeps_made=request.keeps_made,
-        ends_password=ends_made and device.key_id in setter_ids,
+        has_password=has_password,
+        ends_password=has_password and ends_made and device.key_id in setter_ids,
         **msgspec.structs.asdict(ending),
     )
 

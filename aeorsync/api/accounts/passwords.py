@@ -167,7 +167,7 @@ async def sign_in_with_password(
             "the name or the password is wrong. If you have lost your password, ask an "
             "administrator for a new code"
         )
-    if await blocking.run(call.node.accounts.is_password_revoked, user.user_id):
+    if not await blocking.run(call.node.accounts.has_valid_password, user.user_id):
         raise UnauthorizedError(
             "this password was set on a device that has been revoked. Set a new one on another "
             "device, or ask an administrator for a new code"

@@ -87,6 +87,8 @@ def _describe_plan(plan: "JsonOf[DeviceRevoked]", *, has_ended: bool) -> list[st
             "The account's password was set on it, and ends too. Set a new one on another"
         )
         lines.append("device: aeorsync password. Without one, ask an administrator for a code.")
+    elif plan.get("has_password") and plan["ends_key"]:
+        lines.append("The password stays valid. To change it: aeorsync password --sign-out-others")
     return lines
 
 

@@ -120,9 +120,9 @@ class Accounts:
             if key.user_id == user_id
         ]
 
-    def is_password_revoked(self, user_id: UUID) -> bool:
-        """Whether a password has ended with the login on which it was set."""
-        return any(
+    def has_valid_password(self, user_id: UUID) -> bool:
+        """Whether a person has a password that has not ended with the login that set it."""
+        return self.passwords.get(str(user_id)) is not None and not any(
             login.spared is not msgspec.UNSET
             or devices.has_ended_origin(login, self._lookup, set())
             for login in self.password_setters(user_id)

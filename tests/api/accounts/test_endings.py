@@ -110,7 +110,8 @@ def test_a_password_ends_with_the_device_on_which_it_was_set(call, ada):
 
 def test_a_password_outlives_other_devices_and_a_retired_one(call, ada):
     for target in (sign_in(call, "ada", "phone").id, f"{ada.id}?keep_made=true"):
-        assert not call.json("DELETE", f"/devices/{target}")["ends_password"]
+        reply = call.json("DELETE", f"/devices/{target}")
+        assert (reply["has_password"], reply["ends_password"]) == (True, False)
     assert log_in(call).status_code == 201
 
 

@@ -9,7 +9,7 @@ import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
 import { otherNodesNote } from "../sharing/shares.js";
 
-/** @typedef {import("../api-types.js").DeviceRevoked & {ends_password: boolean}} DeviceRevoked */
+/** @typedef {import("../api-types.js").DeviceRevoked & {ends_password: boolean, has_password: boolean}} DeviceRevoked */
 
 /** @param {string} id @param {() => unknown} onRevoked @param {string} [path] the only folder to revoke */
 export async function openRevokeDeviceDialog(id, onRevoked, path) {
@@ -21,9 +21,12 @@ export async function openRevokeDeviceDialog(id, onRevoked, path) {
   const name = displayName(preview.name);
   const madeHeading = h("h3", { "aria-live": "polite" });
   const keepMade = h("input", { type: "checkbox" });
-  const passwordNote = h("p", null, t`The account's password was set on this device, and ends too. Set a new one under Settings on another device.`);
+  const passwordNote = h("p");
   const drawMadeHeading = () => {
-    passwordNote.hidden = keepMade.checked;
+    passwordNote.textContent =
+      preview.ends_password && !keepMade.checked
+        ? t`The account's password was set on this device, and ends too. Set a new one under Settings on another device.`
+        : t`The account's password stays valid. Change it if someone else may know it.`;
     madeHeading.textContent = keepMade.checked ? t`Created with this access, and kept` : t`Created with this access, and also revoked`;
   };
   keepMade.onchange = drawMadeHeading;
@@ -38,7 +41,7 @@ export async function openRevokeDeviceDialog(id, onRevoked, path) {
       enclosing && h("p", { class: "hint" }, t`The device can still access these files through ${describeFolder(enclosing)}.`),
       made.length ? titledList(madeHeading, made) : h("p", null, t`No links or guests that were added with this access are known.`),
       (made.length > 0 || preview.ends_password) && h("label", { class: "check" }, keepMade, t`Keep these. Do not select this if the device was lost or stolen.`),
-      preview.ends_password && passwordNote,
+      preview.has_password && preview.ends_key && passwordNote,
       keptList(preview.kept),
       h("p", { class: "soft" }, t`Files that are already on the device stay there. This cannot be undone.`),
     ],
