@@ -43,7 +43,7 @@ from aeorsync.api.web.idempotency import find_stored_response, to_http_response
 from aeorsync.api.web.json_body import convert_json
 from aeorsync.cluster.write_responses import query_peers_for_response
 from aeorsync.core import modes, paths
-from aeorsync.core.auth.access import Op, not_found_error
+from aeorsync.core.auth.access import Op
 from aeorsync.core.hashing import HASH_SIZE, content_hash, parse_hash, parse_ids
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
@@ -72,6 +72,7 @@ from aeorsync.storage.changes.batch import (
 )
 from aeorsync.storage.changes.operations import FileState, SymlinkState
 from aeorsync.storage.changes.origins import PathOrigin
+from aeorsync.storage.changes.permissions import refusal_error
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken
 from aeorsync.storage.repository import Repository
@@ -146,6 +147,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         reply = await call.commit(
             lambda by: node.repository.commit(step.run, by), step.stored_response
         )
+        await node.files.chunk_access.record_commit(caller.owner, caller.access, chunks.plans)
         return await blocking.run(step.add_position, reply)
 
 
@@ -413,7 +415,7 @@ def _path_and_base(
         if not caller.access.is_unrestricted and not any(
             caller.access.may(path, op) for op in ops
         ):
-            raise not_found_error(path)
+            raise refusal_error(caller.access, path)
         return path, None if item.base is None else etag_headers.base_vector(node, path, item.base)
     except AeorError as error:
         error.details.setdefault("path", item.path)
@@ -631,7 +633,12 @@ class _CommitOperation:
         return since is not None and since == self._position(draft.view.head)
 
     def _position(self, head: Head) -> str:
-        return self.positions.position_at_head(head, self.node.repository.epoch)
+        request = self.request
+        positions = self.positions
+        changes = request.files or request.deletes or request.folders or request.links
+        if changes and request.since_root_hash:
+            positions = positions.continuing(request.since_root_hash, paths.parse(changes[0].path))
+        return positions.position_at_head(head, self.node.repository.epoch)
 
     def _position_after_commit(self, reply: CommitReply) -> tuple[str, tuple[str, ...]] | None:
         """Return the position and implicitly created folders, or None if they are unknown."""

@@ -72,6 +72,7 @@ _STARTUP_GRACE_S: Final = 600
 """Seconds after startup during which no overdue collection starts, to save resources."""
 _POLL_S: Final = 10.0
 _CACHE_TRIM_S: Final = 120.0
+_CHUNK_INDEX_PAUSE_S: Final = 1.0
 _KEY_SCAN_PAUSE_S: Final = 1.0
 """Seconds between scans of newly written files for exposed keys."""
 
@@ -94,6 +95,7 @@ class BackgroundServices:
         ``restart`` restarts the node within its process.
         """
         self.supervisor.start("keys", exposed_keys_loop(self.node))
+        self.supervisor.start("chunk index", partial(maintain_chunk_index, self.node))
         if self.settings.shared is None:
             await self._start_leader_work(port)
             return
@@ -143,6 +145,7 @@ class BackgroundServices:
 
         def clear_copies() -> None:
             remove_search_index()
+            node.files.chunk_access.index.remove()
             file_ids.forget_moves(node.repository)
             if node.thumbnails is not None:
                 node.thumbnails.clear()
@@ -344,6 +347,18 @@ async def _submit_task(node: Node, task_type: str, args: dict[str, object], cron
             cron=cron,
             reason=error.message,
         )
+
+
+async def maintain_chunk_index(node: Node) -> None:
+    """Keep the chunk index up to date, once the node has users or a limited key has needed it."""
+    chunk_access = node.files.chunk_access
+    with node.bus.listen(1) as commit_events:
+        commit_events.wake()
+        async for _ in commit_events:
+            has_users = not await blocking.run(node.accounts.users.records.is_empty)
+            if has_users or await blocking.run(chunk_access.index.exists):
+                await chunk_access.update_index()
+            await asyncio.sleep(_CHUNK_INDEX_PAUSE_S)
 
 
 def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:

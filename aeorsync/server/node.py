@@ -242,7 +242,7 @@ async def _start(
     tls = NodeTls(settings, data.key, web.config.ssl)
     member = Member(
         data.repository,
-        mint=partial(peer_token, data.key, wall),
+        mint=partial(peer_token, data.key, wall, settings.data),
         wall=wall,
         sync_interval_s=settings.sync_interval,
         versionless=AeordbPeers(data.repository, aeordb_book, seal_secret, wall),
@@ -353,6 +353,7 @@ async def _stop(node: Node, supervisor: Supervisor, web: WebServer) -> None:
     await web.stop()
     await node.limits.link_usage.flush(node.record_link_use)
     await node.files.dav_reads.flush()
+    await blocking.run(node.files.chunk_access.index.close)
 
 
 def _register_commit_listeners(data: OpenedData) -> tuple[Bus[Committed], Counters]:

@@ -10,6 +10,7 @@
 
     snapshots/      snapshots, forks and restoring
     chunk_access    the chunks that a client with limited permissions may use
+    chunk_index     the files that contain each chunk
     records/        API keys, users, login sessions, members, tasks
     maintenance/    garbage collection and verification
     transfer/       export, import, moving to another store, and deltas of chunks

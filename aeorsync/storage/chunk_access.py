@@ -5,16 +5,15 @@ Knowing the id of a chunk does not grant access to its data:
     chunk                                                           read    commit
     -----                                                           ----    ------
     of a version that the client may read now, winner or loser      yes     yes
-    listed in a response to it in the last hour (`ReadableChunks.allow_listed`)   yes     yes
+    listed in a response to it in the last hour                     yes     yes
     uploaded by it in the last day (`UploadedChunks`)               no      yes
     any other, whether stored here or not                           no      no
 
-The store does not know which files a chunk belongs to. `ReadableChunks` therefore reads the
-permitted part of the tree once, then follows the feed and rereads each changed path. To save
-memory, it stores the chunk ids by path in a temporary file.
+`storage.chunk_index` finds the chunks of the first kind.
 
 The list of uploads survives restarts, so that a client can resume an interrupted upload. Each
 batch is a local record in `UPLOADED`, named by its time. The oldest records are removed first.
+After many uploads, a commit removes the records that it makes unnecessary.
 """
 
 import sqlite3
@@ -24,148 +23,23 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.chunks.manifest import manifest_piece_ids
-from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.versions import Content, Kind, decode_entry
-from aeorsync.errors import CorruptError
+from aeorsync.core.hashing import parse_ids
+from aeorsync.core.versions import Content
+from aeorsync.errors import AeorError, CorruptError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.database import sql_id_batches
 from aeorsync.storage.store.local_records import RAW, LocalRecordMap
-from aeorsync.storage.tree.views import View, is_system_key
 
 LISTED_ACCESS_MS: Final = 3_600_000
-_MAX_BEHIND = 100_000
-"""Maximum number of changes applied incrementally. With more, the whole tree is reread."""
-_FEED_PAGE_ROWS = 1000
-_SCHEMA = """
-CREATE TABLE held (id BLOB, place INTEGER, PRIMARY KEY (id, place)) WITHOUT ROWID;
-CREATE INDEX places ON held (place);
-"""
-
-
 UPLOADED: Final = LocalRecordMap("brought chunks", RAW)
 DAY_MS: Final = 24 * 3_600_000
 MAX_IDS: Final = 2_000_000
+_QUICKLY_LOADED_IDS: Final = 1000
 _ID_BYTES = 32
-
-
-class ReadableChunks:
-    """The chunks that clients with one set of permissions may read.
-
-    Blocking. One thread at a time may use it, but any thread may call `allow_listed` at any time.
-    """
-
-    def __init__(self, repository: Repository, access: Access, wall: WallClock) -> None:
-        """Start without chunks; the first call of `filter_readable` reads the tree."""
-        self._repository = repository
-        self._access = access
-        self._wall = wall
-        self._recently_listed = TimestampedIdSet()
-        self._base: sqlite3.Connection | None = None
-        self._seq = 0
-
-    def allow_listed(self, ids: Collection[bytes]) -> None:
-        """Allow access for an hour to chunks listed in a response to such a client."""
-        now_ms = self._wall.now_ms()
-        self._recently_listed.remove_older_than(now_ms - LISTED_ACCESS_MS)
-        self._recently_listed.add(ids, now_ms)
-
-    def filter_readable(self, ids: Collection[bytes]) -> set[bytes]:
-        """Return those chunks that may be read."""
-        found = self._recently_listed.find_present(ids, self._wall.now_ms() - LISTED_ACCESS_MS)
-        rest = [name for name in ids if name not in found]
-        if not rest or self._access.is_nobody:
-            return found
-        database = self._refresh_database()
-        for marks, batch in sql_id_batches(rest):
-            rows = database.execute(f"SELECT id FROM held WHERE id IN ({marks})", batch)  # noqa: S608
-            found.update(row[0] for row in rows)
-        return found
-
-    def __del__(self) -> None:
-        # Removes the file when the last user drops this.
-        if hasattr(self, "_base"):
-            self._close_database()
-
-    def _close_database(self) -> None:
-        database, self._base = self._base, None
-        if database is not None:
-            database.close()
-
-    def _refresh_database(self) -> sqlite3.Connection:
-        """Update the temporary database to the current head, and return it."""
-        with self._repository.view() as view:
-            seq = view.head.seq
-            can_follow = self._base is not None and self._repository.has_changes_after(self._seq)
-            try:
-                if self._base is None or not can_follow or seq - self._seq > _MAX_BEHIND:
-                    self._close_database()
-                    self._base = _create_database()
-                    self._index_whole_tree(self._base, view)
-                elif seq > self._seq:
-                    self._index_recent_changes(self._base, view)
-            except BaseException:
-                self._close_database()
-                raise
-            self._seq = seq
-            return self._base
-
-    def _index_whole_tree(self, database: sqlite3.Connection, view: View) -> None:
-        database.execute("BEGIN")
-        self._index_entries(database, self._readable_items(view))
-        database.execute("COMMIT")
-
-    def _readable_items(self, view: View) -> Iterator[tuple[bytes, bytes]]:
-        for text in self._access.allowed_roots(Op.READ):
-            path = TreePath(text)
-            key = to_key(path)
-            data = view.live_data(key) if key else None
-            if data is not None:
-                yield key, data
-            yield from view.walk(path)
-
-    def _index_recent_changes(self, database: sqlite3.Connection, view: View) -> None:
-        seq, end = self._seq, view.head.seq
-        database.execute("BEGIN")
-        while seq < end:
-            rows = self._repository.changes(seq, _FEED_PAGE_ROWS)
-            keys = {row.key for row in rows if row.seq <= end}
-            if not rows:
-                break
-            seq = rows[-1].seq
-            database.executemany(
-                "DELETE FROM held WHERE place = ?", ((hash(key),) for key in keys)
-            )
-            datas = ((key, view.live_data(key)) for key in keys)
-            self._index_entries(database, ((key, data) for key, data in datas if data is not None))
-        database.execute("COMMIT")
-
-    def _index_entries(
-        self, database: sqlite3.Connection, items: Iterable[tuple[bytes, bytes]]
-    ) -> None:
-        database.executemany(
-            "INSERT OR IGNORE INTO held (id, place) VALUES (?, ?)",
-            (
-                (name, hash(key))
-                for key, data in items
-                for name in self._visible_chunk_ids(key, data)
-            ),
-        )
-
-    def _visible_chunk_ids(self, key: bytes, data: bytes) -> Iterator[bytes]:
-        """Yield the chunks of an entry's visible versions; none if the path may not be read."""
-        path = from_key(key)
-        if is_system_key(key) or not self._access.may(path, Op.READ):
-            return
-        visible = visible_versions(decode_entry(data))
-        for version in (visible.winner, *visible.losers):
-            if version.kind == Kind.FILE and not version.deleted:
-                yield from file_chunk_ids(self._repository, version.content)
 
 
 def file_chunk_ids(repository: Repository, content: Content) -> Iterator[bytes]:
@@ -179,18 +53,11 @@ def file_chunk_ids(repository: Repository, content: Content) -> Iterator[bytes]:
         yield from (name for _, name, _ in repository.references(content))
 
 
-def _create_database() -> sqlite3.Connection:
-    database = sqlite3.connect("", isolation_level=None, check_same_thread=False)
-    for setting in ("journal_mode=OFF", "synchronous=OFF", "cache_size=-8192"):
-        database.execute(f"PRAGMA {setting}")
-    database.executescript(_SCHEMA)
-    return database
-
-
 class _UploadBatch(NamedTuple):
     at_ms: int
     name: str
     size: int
+    first_id: bytes
 
 
 class TimestampedIdSet:
@@ -278,7 +145,7 @@ class UploadedChunks:
             name = f"{at_ms:015d} {owner.hex()} {randomness.token_hex(8)}"
             UPLOADED.at(name).write(self._store, b"".join(ids))
             known.add([owner + chunk for chunk in ids], at_ms)
-            self._batches.append(_UploadBatch(at_ms, name, len(ids)))
+            self._batches.append(_UploadBatch(at_ms, name, len(ids), next(iter(ids))))
             self._count += len(ids)
             self._evict_old_batches(known, at_ms)
         return before
@@ -291,6 +158,18 @@ class UploadedChunks:
                 self._ids = None  # another process may have received them
                 found = self._find_uploaded(owner, ids)
         return found
+
+    def remove_committed(self, owner: bytes, ids: Iterable[bytes]) -> None:
+        """Remove the records of chunks that their owner can now read, so no restart loads them."""
+        if self._count <= _QUICKLY_LOADED_IDS:
+            return
+        committed = set(ids)
+        with self._lock, suppress(AeorError):  # a record that remains does no harm
+            for batch in self._batches:
+                if batch.first_id in committed and owner.hex() in batch.name:
+                    record = UPLOADED.at(batch.name)
+                    if committed.issuperset(parse_ids(record.read(self._store) or b"")):
+                        record.remove(self._store)
 
     def _find_uploaded(self, owner: bytes, ids: Collection[bytes]) -> set[bytes]:
         since = self._wall.now_ms() - DAY_MS
@@ -306,9 +185,9 @@ class UploadedChunks:
         for name, joined in UPLOADED.all(self._store).items():  # sorted, so by time
             moment, owner, _ = name.split(" ")
             at_ms, prefix = int(moment), bytes.fromhex(owner)
-            ids = [prefix + joined[at : at + _ID_BYTES] for at in range(0, len(joined), _ID_BYTES)]
+            ids = [prefix + chunk for chunk in parse_ids(joined)]
             known.add(ids, at_ms)
-            self._batches.append(_UploadBatch(at_ms, name, len(ids)))
+            self._batches.append(_UploadBatch(at_ms, name, len(ids), joined[:_ID_BYTES]))
             self._count += len(ids)
         self._ids = known
         self._evict_old_batches(known, self._wall.now_ms())

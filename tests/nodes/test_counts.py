@@ -16,6 +16,7 @@ from http.client import HTTPResponse
 from pathlib import Path
 from typing import Final
 
+import httpx
 import pytest
 
 from tests.benchmarks.folder import make_tiny
@@ -108,10 +109,12 @@ def check(figures: Figures) -> None:
         pytest.fail("\n".join([*deviations, advice]), pytrace=False)
 
 
-def measure_request(name: str, method: str, node: NodeProcess, meters: list[Meter]) -> Figures:
+def measure_request(
+    name: str, method: str, node: NodeProcess, meters: list[Meter], key: str | None = None
+) -> Figures:
     """Count the work of all nodes for a request about 1 KiB, on an open connection."""
     size = 1024 if method == "PUT" else 0
-    fields = f"Host: node\r\nAuthorization: Bearer {node.key}\r\n"
+    fields = f"Host: node\r\nAuthorization: Bearer {key or node.key}\r\n"
     fields += f"Content-Length: {size}\r\n" if size else ""
     with socket.create_connection(("127.0.0.1", node.port), timeout=60) as connection:
 
@@ -132,6 +135,19 @@ def test_a_small_put_and_get_cost_what_is_recorded(work: Path) -> None:
         put = measure_request("small PUT", "PUT", node, meters)
         get = measure_request("small GET", "GET", node, meters)
     check(put | get)
+
+
+def test_a_put_by_a_member_costs_what_is_recorded(work: Path) -> None:
+    with NodeProcess(work / "node", **counted(work)) as node:
+        code = node.post("/invitations", person="small", sign_in=True)["code"]  # owns /small
+        with httpx.Client(
+            base_url=node.url, headers={"Origin": node.url}, trust_env=False, timeout=60
+        ) as browser:
+            browser.post("/console/session", json={"key": code}).raise_for_status()
+            key = browser.post("/auth/keys", json={"label": "app"}).json()["key"]
+        meters = start_meters(work, node)
+        figures = measure_request("small PUT by a member", "PUT", node, meters, key)
+    check(figures)
 
 
 def test_a_replicated_file_costs_what_is_recorded(work: Path) -> None:

@@ -1,26 +1,31 @@
 """Tests for which chunks access rules make readable, and for upload ownership."""
 
 import random
+import sqlite3
+from contextlib import closing
+from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 
 from aeorsync.core.auth.access import EVERYTHING, NOTHING, Access, Op
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage import chunk_access
+from aeorsync.errors import CorruptError
+from aeorsync.storage import chunk_index
 from aeorsync.storage.changes.operations import delete, rename
 from aeorsync.storage.chunk_access import (
     DAY_MS,
     UPLOADED,
-    ReadableChunks,
     TimestampedIdSet,
     UploadedChunks,
 )
+from aeorsync.storage.chunk_index import RETRY_MS, ChunkIndex
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import texts
 from tests.support.clock import FakeClock
-from tests.support.repositories import commit_operation, put
+from tests.support.repositories import commit_operation, open_repository, put, put_many
+from tests.support.seeded import seeded_bytes
 
 ACCESS = Access.from_rule_lists([[("/open/**", "-r------"), ("/single", "-r------")]])
 
@@ -32,15 +37,27 @@ def expected_readable_chunks(node: Repository, paths: list[str]) -> set[bytes]:
     }
 
 
-@pytest.mark.parametrize("behind", [100_000, 3])
+def readable(index: ChunkIndex, *bodies: bytes, access: Access = ACCESS) -> set[bytes]:
+    while (ids := index.filter_readable(access, list(map(chunk_id, bodies)), 0)) is None:
+        pass
+    return ids
+
+
+def update(index: ChunkIndex) -> None:
+    while not index.update():
+        pass
+
+
+@pytest.mark.parametrize("step", [2000, 2])
 def test_incremental_readable_set_matches_a_full_scan(
-    node: Repository, clock: FakeClock, behind: int
+    node: Repository, clock: FakeClock, step: int
 ) -> None:
-    draw, found = random.Random(7), ReadableChunks(node, ACCESS, clock)
+    draw = random.Random(7)
+    index = ChunkIndex(node, clock, None)
     paths = ["/single", "/open/a", "/open/d/b", "/hidden/a", "/hidden/b", "/open/d/c"]
     bodies = [b"text %d" % number for number in range(8)]
-    with patch.object(chunk_access, "_MAX_BEHIND", behind):
-        for _ in range(150):
+    with patch.object(chunk_index, "_STEP_PATHS", step):
+        for _ in range(400):
             path, body = draw.choice(paths), draw.choice(bodies)
             with node.view() as view:
                 free = [other for other in paths if view.visible_at(other) is None]
@@ -50,26 +67,90 @@ def test_incremental_readable_set_matches_a_full_scan(
                 commit_operation(node, rename, path, draw.choice(free))
             else:
                 put(node, path, body, base=() if draw.random() < 0.3 else None)
+            if draw.random() < 0.1:
+                node.store.trim_feed(node.head.seq)
+            if draw.random() < 0.3:
+                index.update()
             if draw.random() < 0.4:
-                assert found.filter_readable(
-                    list(map(chunk_id, bodies))
-                ) == expected_readable_chunks(node, paths)
+                assert readable(index, *bodies) == expected_readable_chunks(node, paths)
 
 
-def test_only_paths_covered_by_the_rules_are_walked(node: Repository, clock: FakeClock) -> None:
-    put(node, "/open/a", b"a")
+def test_only_files_covered_by_the_rules_are_read(node: Repository, clock: FakeClock) -> None:
+    put(node, "/single", b"a")
     put(node, "/hidden/b", b"b")
-    with patch.object(View, "walk", autospec=True, side_effect=View.walk) as walk:
-        assert ReadableChunks(node, ACCESS, clock).filter_readable(
-            [chunk_id(b"a"), chunk_id(b"b")]
-        ) == {chunk_id(b"a")}
-    assert [call.args[1] for call in walk.call_args_list] == ["/open", "/single"]
+    index = ChunkIndex(node, clock, None)
+    with patch.object(View, "live_data", autospec=True, side_effect=View.live_data) as read:
+        assert readable(index, b"a", b"b", access=NOTHING) == set()
+        assert readable(index, b"a", b"b") == {chunk_id(b"a")}
+    assert [call.args[1] for call in read.call_args_list] == [b"single"]
 
 
-def test_no_lookup_happens_without_read_access(node: Repository, clock: FakeClock) -> None:
-    put(node, "/open/a", b"a")
-    with patch.object(node, "view", side_effect=AssertionError):
-        assert ReadableChunks(node, NOTHING, clock).filter_readable([chunk_id(b"a")]) == set()
+def test_a_restart_or_other_rules_read_no_file_again(tmp_path: Path, clock: FakeClock) -> None:
+    with closing(open_repository(tmp_path)) as node:
+        put(node, "/open/a", b"a")
+        put(node, "/open/secret", b"b")
+        update(ChunkIndex(node, clock, tmp_path))
+    narrow = Access.from_rule_lists([[("/open/secret", "--------"), ("/open/**", "-r------")]])
+    with (
+        closing(open_repository(tmp_path)) as node,
+        patch.object(View, "live_data", side_effect=AssertionError),
+    ):
+        index = ChunkIndex(node, clock, tmp_path)
+        assert len(readable(index, b"a", b"b")) == 2
+        assert readable(index, b"a", b"b", access=narrow) == {chunk_id(b"a")}
+
+
+def test_files_in_other_folders_add_no_steps_to_a_lookup(
+    node: Repository, clock: FakeClock
+) -> None:
+    put_many(node, [f"/hidden/{number}" for number in range(200)], b"hidden")
+    index = ChunkIndex(node, clock, None)
+    update(index)
+
+    def count_steps(body: bytes) -> int:
+        steps: list[None] = []
+        assert index._database is not None
+        index._database.set_progress_handler(lambda: steps.append(None), 1)
+        assert readable(index, body) == set()
+        return len(steps)
+
+    count_steps(b"the first call prepares the statements")
+    assert abs(count_steps(b"hidden") - count_steps(b"unknown")) < 20
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_damaged_or_foreign_index_is_rebuilt(
+    node: Repository, other: Repository, clock: FakeClock, tmp_path: Path, *, is_damaged: bool
+) -> None:
+    put(other, "/open/old", b"old")
+    put(node, "/open/new", b"new")
+    update(ChunkIndex(other, clock, tmp_path))
+    if is_damaged:
+        (tmp_path / "chunks.sqlite3").write_bytes(b"damage" * 1000)
+    assert readable(ChunkIndex(node, clock, tmp_path), b"old", b"new") == {chunk_id(b"new")}
+
+
+def test_a_file_is_indexed_after_its_manifest_arrives(node: Repository, clock: FakeClock) -> None:
+    version = put(node, "/open/video", seeded_bytes(9_000_000))
+    ids = [name for _, name, _ in node.references(version.content)]
+    index = ChunkIndex(node, clock, None)
+    with patch.object(node, "references", side_effect=CorruptError("a piece is missing")):
+        update(index)
+        assert index.filter_readable(ACCESS, ids, clock.now) == set()
+    assert index.filter_readable(ACCESS, ids, clock.now + RETRY_MS) == set(ids)
+
+
+def test_the_index_keeps_only_current_chunks(
+    node: Repository, clock: FakeClock, tmp_path: Path
+) -> None:
+    index = ChunkIndex(node, clock, tmp_path)
+    for body in (b"first", b"second"):
+        put_many(node, ["/a", "/copy"], body)
+        update(index)
+    with closing(sqlite3.connect(tmp_path / "chunks.sqlite3")) as db:
+        assert db.execute("SELECT id FROM chunks").fetchall() == [(chunk_id(b"second")[:16],)]
+    index.remove()
+    assert not list(tmp_path.glob("chunks.*"))
 
 
 def test_bounds_cover_all_allowed_paths() -> None:

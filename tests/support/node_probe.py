@@ -80,6 +80,7 @@ _WAITING_PLACES: Final = {
     "_wait_for_stop_or_restart",
     "exchange_with_peers",
     "exposed_keys_loop.<locals>.loop",
+    "maintain_chunk_index",
     "rewrite_future_versions_once",
     "scheduler_loop.<locals>.loop",
     "task_group",

@@ -279,6 +279,7 @@ async def store_upload(
     ``write_wrapper`` writes the version and anything else that belongs in the same commit. It also
     runs as a dry run before a large body is sent, to reject the upload early.
     """
+    call.transfer_paths.append(request.path)
     body = UploadBody(call, headers)
     if body.size > MAX_SMALL_BODY or b"expect" in headers:
         # A client that sent ``Expect: 100-continue`` can skip a body that would be rejected.

@@ -3,51 +3,60 @@
     a caller with rules       chunks of versions it may read; to commit, also those it uploaded
     a caller without rules    all chunks, except those that only the system namespace holds
 
-A denied chunk gets the same response as a missing chunk, and the response takes as long.
-`storage.chunk_access` computes the sets. One tree walk runs at a time for each set of rules, and
-only a few run in total.
+A denied chunk gets the same response as a missing chunk. See `storage.chunk_access`.
 
 `identity_of` computes the hash that identifies a file or symlink, with its path, in responses.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Collection, Iterator
-from contextlib import asynccontextmanager
+from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import chain, takewhile
+from pathlib import Path
 from typing import Final
 
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.hashing import file_identity, symlink_identity
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import SYSTEM, TreePath, from_key, to_key
+from aeorsync.core.paths import SYSTEM, TreePath, from_key, parse, to_key
 from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Kind, Version, decode_entry
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
-from aeorsync.storage.chunk_access import ReadableChunks, UploadedChunks, file_chunk_ids
+from aeorsync.storage.chunk_access import (
+    LISTED_ACCESS_MS,
+    TimestampedIdSet,
+    UploadedChunks,
+    file_chunk_ids,
+)
+from aeorsync.storage.chunk_index import ChunkIndex
+from aeorsync.storage.content.assembly import FilePlan
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.snapshot_records import FORKS
 from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_CACHED_RULE_SETS: Final = 32
-"""Maximum number of rule sets whose readable chunks are cached."""
+"""Maximum number of rule sets whose listed chunks are remembered."""
 _MAX_CONCURRENT_WALKS: Final = 2
+_IDS_PER_LOOKUP: Final = 2000
 _FORKS_KEY = to_key(FORKS)
 
 
 @dataclass(slots=True)
 class _RuleSetCache:
-    """The readable chunks of callers with the same rules, and the lock for its tree walks."""
+    """The chunks listed to callers with the same rules, and the lock for their tree walks."""
 
-    readable: ReadableChunks
+    listed: TimestampedIdSet = field(default_factory=TimestampedIdSet)
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
 
 class ChunkAccess:
     """Decides which chunks callers may read or commit. Async methods belong to one event loop."""
 
-    def __init__(self, repository: Repository, wall: WallClock) -> None:
+    def __init__(self, repository: Repository, wall: WallClock, folder: Path | None) -> None:
+        self.index = ChunkIndex(repository, wall, folder)
+        # Callers take turns between the steps of the index, and occupy no thread while they wait.
+        self._index_lock = asyncio.Lock()
         self._repository = repository
         self._wall = wall
         self._uploaded = UploadedChunks(repository.store, wall)
@@ -61,8 +70,25 @@ class ChunkAccess:
         """Return the given chunks that a caller with this access may read."""
         if access.is_unrestricted:
             return set(ids) - await self.system_only_chunks()
-        async with self._lock_readable_chunks(access) as readable:
-            return await blocking.run(readable.filter_readable, ids)
+        now_ms = self._wall.now_ms()
+        listed = self._cache_for(access).listed
+        readable = await blocking.run(listed.find_present, ids, now_ms - LISTED_ACCESS_MS)
+        rest = [name for name in ids if name not in readable]
+        while rest and not access.is_nobody:
+            batch = rest[-_IDS_PER_LOOKUP:]
+            async with self._index_lock:
+                indexed = await blocking.run(self.index.filter_readable, access, batch, now_ms)
+            if indexed is not None:
+                readable |= indexed
+                del rest[-_IDS_PER_LOOKUP:]
+        return readable
+
+    async def update_index(self) -> None:
+        """Index all changed files, so that no request has to."""
+        while not self._repository.store.disk_space.is_low:
+            async with self._index_lock:
+                if await blocking.run(self.index.update):
+                    return
 
     async def filter_committable(
         self, owner: bytes, access: Access, ids: Collection[bytes]
@@ -92,14 +118,25 @@ class ChunkAccess:
             else recorded
         )
 
+    async def record_commit(self, owner: bytes, access: Access, plans: Iterable[FilePlan]) -> None:
+        """Note that a caller has committed these files."""
+        if not access.is_unrestricted:
+            readable = (plan.chunks for plan in plans if access.may(parse(plan.path), Op.READ))
+            await blocking.run(
+                self._uploaded.remove_committed, owner, chain.from_iterable(readable)
+            )
+
     async def allow_temporarily(self, access: Access, ids: Collection[bytes]) -> None:
         """Let callers with this access read chunks for a while, because a response lists them."""
         if ids and not access.is_unrestricted:
-            await blocking.run(self._cache_for(access).readable.allow_listed, ids)
+            now_ms = self._wall.now_ms()
+            listed = self._cache_for(access).listed
+            await blocking.run(listed.remove_older_than, now_ms - LISTED_ACCESS_MS)
+            await blocking.run(listed.add, ids, now_ms)
 
     async def find_file(self, access: Access, identity: bytes) -> tuple[TreePath, Version] | None:
         """Return a file with this identity (`identity_of`) that the caller may read."""
-        async with self._lock_readable_chunks(access):
+        async with self._cache_for(access).lock, self._walks:
             return await blocking.run(_find_file, self._repository, access, identity)
 
     async def system_only_chunks(self) -> frozenset[bytes]:
@@ -112,17 +149,11 @@ class ChunkAccess:
                 return found
         return self._system_only_cache
 
-    @asynccontextmanager
-    async def _lock_readable_chunks(self, access: Access) -> AsyncIterator[ReadableChunks]:
-        known = self._cache_for(access)
-        async with known.lock, self._walks:
-            yield known.readable
-
     def _cache_for(self, access: Access) -> _RuleSetCache:
         digest = access.digest
         known = self._rule_set_caches.pop(digest, None)
         if known is None:
-            known = _RuleSetCache(ReadableChunks(self._repository, access, self._wall))
+            known = _RuleSetCache()
         self._rule_set_caches[digest] = known
         if len(self._rule_set_caches) > MAX_CACHED_RULE_SETS:
             # A request that is using these rules keeps them until it ends.

@@ -2,6 +2,7 @@
 
 import threading
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Final
 
 from msgspec import UNSET
@@ -38,7 +39,12 @@ class FileServices:
     """The file helpers of a node, shared by all revisions of its tree."""
 
     def __init__(
-        self, repository: Repository, accounts: Accounts, key: SigningKey, wall: WallClock
+        self,
+        repository: Repository,
+        accounts: Accounts,
+        key: SigningKey,
+        wall: WallClock,
+        index_folder: Path | None = None,
     ) -> None:
         self.authors = Authors(repository, accounts)
         self.collector = GarbageCollector(repository, wall, self._release_views)
@@ -46,7 +52,7 @@ class FileServices:
         self.comparison_views = PinnedViews(_monotonic)
         # Finds keys of the cluster among the files.
         self.exposed_keys = ExposedKeyScanner(repository, accounts, key)
-        self.chunk_access = ChunkAccess(repository, wall)
+        self.chunk_access = ChunkAccess(repository, wall, index_folder)
         self.dav_reads = DavReads(repository)
         self.sorted_folders = SortedFolderCache()
         # Views of trees that clients are reading page by page.

@@ -1,0 +1,25 @@
+"""A restart does not reload the uploads that a limited key has already committed."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from aeorsync.storage.chunk_access import UPLOADED
+from tests.api.blob_calls import check, commit_files, file_entry, upload
+from tests.support.api.nodes import run_node_with_client
+
+
+@pytest.mark.parametrize(("flags", "records"), [("crudl---", 1), ("c-------", 2)])
+def test_only_uploads_that_no_readable_file_holds_stay_recorded(
+    loop: asyncio.Runner, tmp_path: Path, flags: str, records: int
+) -> None:
+    chunks = [b"%04d" % number * 300 for number in range(1200)]
+    with run_node_with_client(loop, tmp_path) as call:
+        token = call.here.key(("/open/**", flags))
+        upload(call, *chunks[:600], token=token)
+        upload(call, *chunks[600:], token=token)
+        commit_files(call, file_entry("/open/a", *chunks[:-1]), token=token)
+    with run_node_with_client(loop, tmp_path) as call:
+        assert len(UPLOADED.all(call.repository)) == records
+        assert check(call, *chunks, token=token)[1] == []
