@@ -247,13 +247,19 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
         """Return a stored record without the expiry that older versions set by default."""
         if self.is_expiry_chosen:
             return msgspec.structs.replace(self, is_expiry_chosen=UNSET)
-        if has_former_default(self):
+        if self._has_former_default():
             return msgspec.structs.replace(self, expires_at=NEVER_MS)
         return self
 
+    def _has_former_default(self) -> bool:
+        is_first_root_key = self.user_id == ROOT and not (self.made_by or self.is_limited)
+        if not (self.device or is_first_root_key):
+            return False
+        return has_former_default(self.created_at, self.expires_at, self.login or None)
+
     def to_json(self) -> bytes:
         """Return the record as JSON; equal records have equal bytes."""
-        is_chosen = has_former_default(self) or UNSET
+        is_chosen = self._has_former_default() or UNSET
         return msgspec.json.encode(msgspec.structs.replace(self, is_expiry_chosen=is_chosen))
 
     def matches_key(self, key: ApiKey) -> bool:
@@ -322,13 +328,7 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
     winner = versions[0]
     if len(versions) == 1:
         return winner
-    others = [
-        rules
-        for one in versions[1:]
-        for rules in (() if one.public_link else one.rules, *one.bounds)
-        if rules
-    ]
-    rules, *bounds = merge_rule_lists([winner.rules, *winner.bounds, *others])
+    rules, *bounds = merge_rule_lists(_rule_lists(versions))
     revoked = [one for one in versions if one.is_revoked]
     of_device = next((one for one in versions if one.device), winner)  # older nodes drop the field
     return msgspec.structs.replace(
@@ -351,8 +351,17 @@ def merge_records(versions: Sequence[KeyRecord]) -> KeyRecord:
     )
 
 
+def _rule_lists(versions: Sequence[KeyRecord]) -> list[tuple[KeyRule, ...]]:
+    lists = [versions[0].rules, *versions[0].bounds]
+    for version in versions[1:]:
+        if version.rules and not version.public_link:
+            lists.append(version.rules)
+        lists += filter(None, version.bounds)
+    return lists
+
+
 def _first_id(ids: Iterable[UUID | UnsetType]) -> UUID | UnsetType:
-    return next(filter(None, ids), UNSET)
+    return next((key_id for key_id in ids if key_id), UNSET)
 
 
 def _spared_by_all(versions: Sequence[KeyRecord]) -> tuple[UUID, ...] | UnsetType:
