@@ -242,7 +242,7 @@ async def _start(
     tls = NodeTls(settings, data.key, web.config.ssl)
     member = Member(
         data.repository,
-        mint=partial(peer_token, data.key, wall, settings.data),
+        mint=partial(peer_token, data.key, wall),
         wall=wall,
         sync_interval_s=settings.sync_interval,
         versionless=AeordbPeers(data.repository, aeordb_book, seal_secret, wall),
@@ -273,7 +273,7 @@ async def _start(
         tree=data.repository,
         member=member,
         accounts=data.accounts,
-        files=FileServices(data.repository, data.accounts, data.key, wall),
+        files=FileServices(data.repository, data.accounts, data.key, wall, settings.data),
         signing_key=data.key,
         seal_secret=seal_secret,
         bus=bus,
