@@ -209,7 +209,7 @@ def _no_share_error(
 ) -> NotFoundError:
     if not other_access:
         return NotFoundError(f"{path} is not shared with {name}; nothing was changed")
-    sources = sorted({item.folder or "their permissions" for item in other_access})
+    sources = sorted({item.folder or "keys or permissions" for item in other_access})
     return NotFoundError(
         f"{name} has no share of {path} itself, but has access through {', '.join(sources)}; "
         "nothing was changed. To see how: aeorsync share --list"

@@ -689,7 +689,17 @@ class _Run:
                 if self._is_beyond_released_node(audience):
                     continue
                 self.features.add("released node")
-            self.model.check_seen(audience, self._visit(node, audience), f"on node {number}")
+            seen = self._visit(node, audience)
+            self.model.check_seen(audience, seen, f"on node {number}")
+            if seen and node in self.current and audience in self.people:
+                self._check_is_listed(node, audience)
+
+    def _check_is_listed(self, node: NodeProcess, audience: Audience) -> None:
+        """Check that the node names a person as a reader of each file that they can list."""
+        for path, _ in self._list(node, self.secrets[audience]):
+            reply = self._request(node, node.key, "GET", f"/auth/access?path={path}").json()
+            if self.people[audience] not in {item["username"] for item in reply["items"]}:
+                raise InvariantError("truth", "a reader is not listed", path)
 
     def _is_beyond_released_node(self, audience: Audience) -> bool:
         """Whether a limit of older nodes applies: they suspend nothing, and store no moves."""

@@ -1,0 +1,46 @@
+"""``aeorsync share`` reports the access that people really have."""
+
+import re
+import shlex
+
+import pytest
+
+from aeorsync.config.settings import Exit
+from tests.support.commands.machines import machine
+
+__all__ = ["machine"]
+
+
+@pytest.fixture
+def signed_in(machine, node):
+    def sign_in(person):
+        computer = machine(person)
+        code = node.post("/invitations", person=person, sign_in=True)["code"]
+        computer.run("login", node.url, "--key", code)
+        return computer
+
+    return sign_in
+
+
+def test_every_named_person_loses_the_share_although_one_name_is_wrong(node, signed_in):
+    ada, bo, cy = map(signed_in, ("Ada", "Bo", "Cy"))
+    node.put("/Ada/taxes", b"sums")
+    ada.run("share", "/Ada/taxes", "--with", "Bo", "--with", "Cy")
+    assert bo.run("cat", "/Ada/taxes") == cy.run("cat", "/Ada/taxes") == "sums"
+    names = ["--with", "Bo", "--with", "Zed", "--with", "Cy"]
+    ada.run("share", "/Ada/taxes", *names, "--stop", code=Exit.NOT_FOUND)
+    for computer in (bo, cy):
+        computer.run("cat", "/Ada/taxes", code=Exit.NOT_FOUND)
+
+
+def test_the_advised_command_ends_the_access_that_remains(node, signed_in):
+    di, ed = map(signed_in, ("Di", "Ed"))
+    node.put("/Di/Office/contract", b"signed")
+    di.run("share", "/Di/Office", "--with", "Ed", "--edit")
+    ed.run("share", "/Di/Office")
+    assert "by Ed" in di.run("share", "--list")
+    assert "Ed can edit /Di/Office" in di.run("share", "/Di/Office/contract", "--with", "Ed")
+    output = di.run("share", "/Di/Office/contract", "--with", "Ed", "--stop")
+    assert "no longer shared" not in output
+    di.run(*shlex.split(re.search(r"aeorsync (share .*)", output)[1]))
+    ed.run("cat", "/Di/Office/contract", code=Exit.NOT_FOUND)
