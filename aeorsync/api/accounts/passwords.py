@@ -43,8 +43,7 @@ class LoginRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
         username: The name of the person, in any letter case.
         password: Their password.
         name: The name of the computer.
-        device_keys: Keys that the computer holds. The first valid device key of this person
-            becomes the login, instead of a new key.
+        device_keys: Keys that the computer holds. A valid login of this person is reused.
     """
 
     username: str
