@@ -252,7 +252,7 @@ class PublicAddress:
             raise ConflictError(f"Nothing was changed. {self._unavailable}")
         name, update_url = text.lower().removesuffix("."), request.dns_update_url
         with contextlib.suppress(UnicodeError):
-            name = name.encode("idna").decode()
+            name = name[:1024].encode("idna").decode()  # longer names are invalid, and slow
         if not _NAME.fullmatch(name) or is_local_address(f"https://{name}"):
             raise BadRequestError(
                 "a certificate needs a public DNS name without a port, such as home.example.org; "

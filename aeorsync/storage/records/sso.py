@@ -26,7 +26,10 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import Accounts, user_not_found_error
 from aeorsync.storage.records.json_records import RecordEditor
 from aeorsync.storage.records.key_lookup import KeyLookup
+from aeorsync.storage.records.past_items import item_at_time
 from aeorsync.storage.records.people import People, ShareTerms
+from aeorsync.storage.tree import items
+from aeorsync.storage.tree.views import View
 
 
 class SsoAccounts:
@@ -139,7 +142,7 @@ class SsoAccounts:
             for share in valid
             if share.is_sso and accounts.bindings.suspensions(share)
         }
-        wanted, labels = _resolve_folders(user_id, account, folders, shares)
+        wanted, labels = _resolve_folders(user_id, account, folders, shares, keys.draft.view)
         unshared = []
         missing = set(wanted)
         for share in valid:
@@ -167,12 +170,16 @@ def _path_of(share: KeyRecord) -> str:
 
 
 def _resolve_folders(
-    user_id: UUID, account: Account, folders: Sequence[GroupFolder], shares: Sequence[KeyRecord]
+    user_id: UUID,
+    account: Account,
+    folders: Sequence[GroupFolder],
+    shares: Sequence[KeyRecord],
+    view: View,
 ) -> tuple[dict[str, ShareTerms], dict[str, str]]:
     """Return the terms and the labels of an account's shares, by their current paths."""
     followed = {}
     for share in sorted(shares, key=lambda share: (not share.is_revoked, share.created_at)):
-        for name in _entries_of(share, folders):
+        for name in _entries_of(share, folders, view):
             followed[name] = devices.folder_of(share)
     configured = {(folder.group, folder.path) for folder in folders}
     wanted = {}
@@ -187,16 +194,20 @@ def _resolve_folders(
     return wanted, {path: "\n".join(names[path]) for path in wanted}
 
 
-def _entries_of(share: KeyRecord, folders: Sequence[GroupFolder]) -> list[str]:
+def _entries_of(share: KeyRecord, folders: Sequence[GroupFolder], view: View) -> list[str]:
     """Return the names of the entries that stand for the folder of a share."""
     if share.label:
         return share.label.split("\n")
-    if share.is_sso and not share.is_revoked and (item := share.rules[0].item):
-        # An older node made it. Its latest path that the settings name decides.
-        for path in (item.path, *(stay.path for stay in reversed(item.former))):
-            if names := [folder.name for folder in folders if folder.path == path]:
-                return names
-    return []
+    if share.is_revoked or not share.is_sso or not (item := share.rules[0].item):
+        return []
+    # An older node made it. The settings name its current path, or the one it was made for.
+    if names := [folder.name for folder in folders if folder.path == item.path]:
+        return names
+    for folder in folders:
+        original = item_at_time(view, folder.path, item.bound_at)
+        if original and items.locate(view, original).reference == (item.path, item.created):
+            names.append(folder.name)
+    return names
 
 
 def _remove_links(links: RecordEditor[LinkRecord], user_id: UUID) -> bool:

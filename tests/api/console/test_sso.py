@@ -353,12 +353,16 @@ def test_a_group_follows_its_renamed_folder(call, share):
         call.json("DELETE", "/auth/shares?path=/Family&person=ada")
     elif share == "changed":
         call.json("POST", "/auth/shares", json={"path": "/Family", "person": "ada"})
-    elif share == "older":
-        accounts = call.here.node.accounts
-        [record] = [key for key in accounts.all() if key.is_share]
-        accounts.save(replace(record, label=None)).result(30)
     call.here.wait(1000)
     rename_and_reuse_the_name(call)
+    if share == "older":  # as version 0.3.0 stores it
+        accounts = call.here.node.accounts
+        [record] = [key for key in accounts.all() if key.is_share]
+        rules = [
+            replace(rule, item=rule.item and replace(rule.item, former=()))
+            for rule in record.rules
+        ]
+        accounts.save(replace(record, label=None, rules=tuple(rules))).result(30)
     for name, group in (("bo", "guests"), ("ada", "family"), ("cy", "family")):
         assert readable_folders(call, name, group) == ["Home"]
     assert readable_folders(call, "cy", "strangers") == []
@@ -397,3 +401,18 @@ def test_only_admitted_accounts_become_people(start_node):
     assert Browser(call).sso("eve", group="strangers").status_code == 403
     signed_in(call, "ada", group="/family")
     assert list(user_ids(call)) == ["ada"]
+
+
+@pytest.mark.parametrize("is_shared_first", [False, True])
+def test_a_share_by_hand_is_marked_while_a_group_would_bring_it_back(call, is_shared_first):
+    def is_marked():
+        [share] = [key for key in call.here.node.accounts.all() if key.is_share]
+        return bool(share.label)
+
+    signed_in(call, "ada", group=[] if is_shared_first else "family")
+    call.json("POST", "/auth/shares", json={"path": "/Family", "person": "ada"})
+    if is_shared_first:
+        signed_in(call, "ada", group="family")
+    assert is_marked()
+    signed_in(call, "ada")
+    assert not is_marked()
