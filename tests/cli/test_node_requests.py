@@ -37,6 +37,9 @@ RESPONSES = {
     "/sync/diverged?after=": {"items": [DIVERGED], "next": None},
     "/system/users": USER,
     "/auth/keys": KEY,
+    "/auth/keys/admin": {"items": []},
+    "/auth/shares": {"items": []},
+    "/devices": {"items": []},
     "/auth/suspensions": {"suspensions": []},
 }
 """Each response lacks fields that the current server sends, and has one that it does not know."""

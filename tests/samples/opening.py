@@ -52,6 +52,9 @@ def assert_same_answers(sample: Sample, *flags: str, **environment: str) -> None
                     # Releases with version history also list deleted versions.
                     kept = answers[path].get("kept", ())
                     answers[path]["kept"] = [one for one in kept if one.get("end") != "deleted"]
+        for keys in (sample.answers["/auth/keys"], sample.answers["/auth/keys/admin"]):
+            first_root_key = keys[0] if isinstance(keys, list) else keys["items"][0]
+            first_root_key["expires_at"] = 32_503_680_000_000  # it no longer expires
         assert list(differences(sample.answers, said)) == []
         assert served == sample.facts["contents"]
 

@@ -19,8 +19,8 @@ def store_as_released(call):
             fields = json.loads(keys.get(name).to_json())
             fields.pop("is_expiry_chosen", None)
             latest = fields["created_at"] + TEN_YEARS_MS
-            if fields.get("login") == "app":
-                latest -= 1234  # it expired with the older login that made it
+            if fields.get("login"):
+                latest -= 1234  # it counted from an earlier moment, or from an older login
             fields["expires_at"] = min(fields["expires_at"], latest)
             keys.put(name, SimpleNamespace(to_json=json.dumps(fields).encode))
 
