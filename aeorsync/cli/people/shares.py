@@ -67,7 +67,7 @@ def share_with_people(
     private_root = run_with_client(target.node, partial(_find_private_root, target))
     if private_root not in {None, target.path}:
         raise CommandError(f"{private_root} is private, so it can only be shared as a whole")
-    terms = {
+    terms: dict[str, object] = {
         "path": target.path,
         "role": "edit" if options.edit else "view",
         "with_history": options.with_history,

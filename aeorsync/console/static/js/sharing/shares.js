@@ -8,7 +8,7 @@ import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession, isMember } from "../session.js";
 
-/** Access without an expiry lasts ten years, which is not worth showing. */
+/** Older nodes report ten years for access without an expiry, which is not worth showing. */
 const DISTANT_EXPIRY_MS = 5 * 365 * 86_400_000;
 
 export const ROLE_LABELS = { view: t`Can view`, edit: t`Can edit`, own: t`Owner` };
