@@ -103,11 +103,6 @@ class TimestampedIdSet:
         with self._lock:
             self._base.execute("DELETE FROM ids WHERE at < ?", (before_ms,))
 
-    def __len__(self) -> int:
-        with self._lock:
-            (count,) = self._base.execute("SELECT count(*) FROM ids").fetchone()
-        return int(count)
-
     def __del__(self) -> None:
         # Removes the file when the last user drops the set.
         if hasattr(self, "_base"):

@@ -37,7 +37,7 @@ _STEP_PATHS: Final = 2000
 _PREFIX: Final = 16
 """Stored bytes of an id. Nobody can make a chunk that shares so many with a given chunk."""
 _SCHEMA: Final = """
-PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL; PRAGMA fullfsync=ON;
+PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL; PRAGMA fullfsync=ON; PRAGMA temp_store=MEMORY;
 PRAGMA journal_size_limit=4194304; PRAGMA cache_size=-8192; PRAGMA foreign_keys=ON;
 BEGIN;
 CREATE TABLE IF NOT EXISTS position AS SELECT 0 AS epoch, 0 AS seq;
@@ -61,6 +61,8 @@ CREATE TRIGGER IF NOT EXISTS remove_unused_content AFTER DELETE ON released BEGI
         AND NOT EXISTS (SELECT 1 FROM files WHERE content = old.content);
 END;
 CREATE TEMP TABLE ranges (start BLOB, stop BLOB);
+-- The rows of one step. They enter `chunks` in order, so that each page is written once.
+CREATE TEMP TABLE staged (id BLOB, content INTEGER);
 COMMIT;
 """
 _SPLIT_IDS: Final = f"""
@@ -68,7 +70,6 @@ WITH RECURSIVE offsets (at) AS (
     SELECT 1 UNION ALL SELECT at + {_PREFIX} FROM offsets LIMIT length(:ids) / {_PREFIX}
 ), given (id) AS (SELECT substr(:ids, at, {_PREFIX}) FROM offsets)
 """  # noqa: S608 - a constant
-_INSERT_CHUNKS: Final = "INSERT OR IGNORE INTO chunks SELECT id, :content FROM given"
 # Files outside the caller's ranges are never visited, and the ranges are searched for an unknown
 # chunk too. It therefore takes the same steps as a chunk of a file in somebody else's folder.
 _SELECT_READABLE: Final = """
@@ -172,8 +173,7 @@ class ChunkIndex:
         with self._repository.view() as view:
             self._queue_changes(db, view)
             deadline = self._wall.monotonic() + _STEP_S
-            rows = db.execute(_SELECT_PENDING, (now_ms, _STEP_PATHS)).fetchall()
-            for (key,) in rows:
+            for (key,) in db.execute(_SELECT_PENDING, (now_ms, _STEP_PATHS)).fetchall():
                 db.execute("DELETE FROM files WHERE key = ?", (key,))
                 db.execute("DELETE FROM pending WHERE key = ?", (key,))
                 for content in _visible_contents(view.live_data(key)):
@@ -182,8 +182,10 @@ class ChunkIndex:
                     except CorruptError:
                         db.execute("REPLACE INTO pending VALUES (?, ?)", (key, now_ms + RETRY_MS))
                 if self._wall.monotonic() > deadline:
-                    return False
-        return len(rows) < _STEP_PATHS
+                    break
+        db.execute("INSERT OR IGNORE INTO chunks SELECT * FROM staged ORDER BY id")
+        db.execute("DELETE FROM staged")
+        return not db.execute(_SELECT_PENDING, (now_ms, 1)).fetchall()
 
     def _queue_changes(self, db: sqlite3.Connection, view: View) -> None:
         """Queue the paths that changed up to a view, or all paths if the feed has a gap."""
@@ -220,7 +222,10 @@ class ChunkIndex:
             for _, name, _ in repository.references(content):
                 ids += name[:_PREFIX]
         finally:
-            db.execute(_SPLIT_IDS + _INSERT_CHUNKS, {"ids": ids, "content": number})
+            db.execute(
+                _SPLIT_IDS + "INSERT INTO staged SELECT id, :content FROM given",
+                {"ids": ids, "content": number},
+            )
         # Only a complete list gets a digest, by which other files find it.
         db.execute("UPDATE contents SET digest = ? WHERE content = ?", (digest, number))
 

@@ -208,4 +208,4 @@ def test_id_set_filters_and_expires_by_time() -> None:
     assert ids.find_present([b"a", b"b", b"c", b"d"]) == {b"a", b"b", b"c"}
     assert ids.find_present([b"a", b"b", b"c"], 11) == {b"b", b"c"}
     ids.remove_older_than(11)
-    assert len(ids) == 2
+    assert ids.find_present([b"a", b"b", b"c"]) == {b"b", b"c"}

@@ -3,7 +3,8 @@
     a caller with rules       chunks of versions it may read; to commit, also those it uploaded
     a caller without rules    all chunks, except those that only the system namespace holds
 
-A denied chunk gets the same response as a missing chunk. See `storage.chunk_access`.
+A denied chunk gets the same response as a missing chunk. A refusal has a minimum duration, which
+hides the difference between their lookups. See `storage.chunk_access`.
 
 `identity_of` computes the hash that identifies a file or symlink, with its path, in responses.
 """
@@ -39,6 +40,9 @@ MAX_CACHED_RULE_SETS: Final = 32
 """Maximum number of rule sets whose listed chunks are remembered."""
 _MAX_CONCURRENT_WALKS: Final = 2
 _IDS_PER_LOOKUP: Final = 2000
+_SEARCH_S: Final = 1e-6
+"""About four times the duration of a search for one chunk in one folder."""
+_OVERHEAD_SEARCHES: Final = 8
 _FORKS_KEY = to_key(FORKS)
 
 
@@ -74,6 +78,9 @@ class ChunkAccess:
         listed = self._cache_for(access).listed
         readable = await blocking.run(listed.find_present, ids, now_ms - LISTED_ACCESS_MS)
         rest = [name for name in ids if name not in readable]
+        searches = len(rest) * (len(access.allowed_roots(Op.READ)) + _OVERHEAD_SEARCHES)
+        loop = asyncio.get_running_loop()
+        refuse_at = loop.time() + searches * _SEARCH_S
         while rest and not access.is_nobody:
             batch = rest[-_IDS_PER_LOOKUP:]
             async with self._index_lock:
@@ -81,6 +88,8 @@ class ChunkAccess:
             if indexed is not None:
                 readable |= indexed
                 del rest[-_IDS_PER_LOOKUP:]
+        if not readable.issuperset(ids):
+            await asyncio.sleep(refuse_at - loop.time())
         return readable
 
     async def update_index(self) -> None:

@@ -1,13 +1,15 @@
-"""A restart does not reload the uploads that a limited key has already committed."""
+"""What the chunk checks of a limited key cost."""
 
 import asyncio
+import time
 from pathlib import Path
 
 import pytest
 
+from aeorsync.api.state import chunk_access
 from aeorsync.storage.chunk_access import UPLOADED
 from tests.api.blob_calls import check, commit_files, file_entry, upload
-from tests.support.api.nodes import run_node_with_client
+from tests.support.api.nodes import NodeClient, run_node_with_client
 
 
 @pytest.mark.parametrize(("flags", "records"), [("crudl---", 1), ("c-------", 2)])
@@ -23,3 +25,13 @@ def test_only_uploads_that_no_readable_file_holds_stay_recorded(
     with run_node_with_client(loop, tmp_path) as call:
         assert len(UPLOADED.all(call.repository)) == records
         assert check(call, *chunks, token=token)[1] == []
+
+
+def test_a_refusal_has_a_minimum_duration(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(chunk_access, "_SEARCH_S", 0.03)
+    token = call.here.key(("/open/**", "crudl---"))
+    began = time.monotonic()
+    assert check(call, b"unknown", token=token)[0] == []
+    assert time.monotonic() - began > 0.2
