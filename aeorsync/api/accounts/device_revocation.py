@@ -1,7 +1,7 @@
 """`DELETE /devices/{key_id}`: revokes a device or one of its folders, and what was made with it.
 
 A caller may revoke the devices that it may revoke as keys (`api.accounts.keys`). It may revoke a
-folder of such a device, or a folder that it granted itself.
+folder of such a device, or a folder that it granted or owns.
 """
 
 from collections.abc import Iterator, Sequence
@@ -36,6 +36,7 @@ from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking
+from aeorsync.storage.records.reach import who_reaches
 from aeorsync.wire.devices import DeviceRevoked, Ending, RevokedItem
 
 _FLAG = {"type": "boolean", "default": False}
@@ -108,7 +109,10 @@ def _prepare(
         revocable = {key.key_id for key in known if manager.may("revoke", key)}
         grant_ids = revocable.intersection(grant_ids or ())
         if not grant_ids:
-            raise DeniedError("a limited key can revoke only itself and what was made with it")
+            raise DeniedError(
+                "you may not revoke this device as a whole; nothing was revoked. To end a folder "
+                "that you own or gave to it, add --folder PATH"
+            )
     start = grant_ids or {device.key_id}
     plan = devices.plan_revocation(known, start, node.wall.now_ms())
     return grant_ids, _describe_revocation(node, caller, request, device, plan)
@@ -126,7 +130,16 @@ def _describe_revocation(
     remaining = [grant for grant in grants if grant.key_id not in ended_ids]
     setter_ids = {login.key_id for login in accounts.password_setters(device.user_id)}
     ends_key = request.folder is None
-    has_password = device.kind == "login" and accounts.has_valid_password(device.user_id)
+    if request.folder is not None and device.login:
+        folder = paths.parse(request.folder)
+        for route, _, _ in who_reaches(accounts, folder, device.user_id):
+            if route.record.is_share:
+                remaining.append(route.record)
+            elif route.through == "rules":
+                remaining.append(msgspec.structs.replace(route.record, folder=folder))
+    has_password = (
+        ends_key and device.kind == "login" and accounts.has_valid_password(device.user_id)
+    )
     ends_made = (
         ends_key and not request.keeps_made and (device.keeps_made or not device.is_revoked)
     )

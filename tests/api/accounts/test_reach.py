@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from tests.support.api.people import sign_in
+from tests.support.api.people import Login, sign_in
 from tests.support.api.public_links import CURL
 
 FOLDERS = ["/ada", "/ada/a", "/ada/a/x", "/ada/a/y", "/ada/ab", "/bob", "/bob/a"]
@@ -195,3 +195,12 @@ def test_the_share_of_a_deleted_item_is_listed_as_missing(ada, bob):
     ada.json("DELETE", "/files/ada/a/x/file")
     shares = bob.json("GET", "/auth/shares")["items"]
     assert [share["path"] for share in shares if share.get("is_missing")] == ["/ada/a/x/file"]
+
+
+def test_revoking_a_folder_of_a_login_names_the_share_that_still_gives_it(call, ada, bob):
+    code = call.json("POST", "/invitations", json={"path": "/ada/a/x", "person": "bob"})["code"]
+    assert Login(call, code, "laptop", bob.key).id == bob.id
+    ada.share("/ada/a", "bob")
+    reply = ada.json("DELETE", f"/devices/{bob.id}?folder=/ada/a/x")
+    assert bob.can_read("/ada/a/x/file")
+    assert [folder["path"] for folder in reply["remaining"]] == ["/ada/a"]
