@@ -70,8 +70,9 @@ WITH RECURSIVE offsets (at) AS (
     SELECT 1 UNION ALL SELECT at + {_PREFIX} FROM offsets LIMIT length(:ids) / {_PREFIX}
 ), given (id) AS (SELECT substr(:ids, at, {_PREFIX}) FROM offsets)
 """  # noqa: S608 - a constant
+_STAGE_CHUNKS: Final = "INSERT INTO staged SELECT id, :content FROM given"
 # Files outside the caller's ranges are never visited, and the ranges are searched for an unknown
-# chunk too. It therefore takes the same steps as a chunk of a file in somebody else's folder.
+# chunk too. It therefore takes about as long as a chunk of a file in somebody else's folder.
 _SELECT_READABLE: Final = """
 SELECT id FROM given WHERE EXISTS (
     SELECT 1 FROM (SELECT 1) LEFT JOIN chunks ON chunks.id = given.id
@@ -222,10 +223,7 @@ class ChunkIndex:
             for _, name, _ in repository.references(content):
                 ids += name[:_PREFIX]
         finally:
-            db.execute(
-                _SPLIT_IDS + "INSERT INTO staged SELECT id, :content FROM given",
-                {"ids": ids, "content": number},
-            )
+            db.execute(_SPLIT_IDS + _STAGE_CHUNKS, {"ids": ids, "content": number})
         # Only a complete list gets a digest, by which other files find it.
         db.execute("UPDATE contents SET digest = ? WHERE content = ?", (digest, number))
 
