@@ -391,7 +391,7 @@ def _read_app_password(text: bytes) -> str:
     if not password.startswith((api_keys.PREFIX, "eyJ")):  # neither a key nor a token
         raise UnauthorizedError(
             "apps need an app password or an API key, not the password of your account; "
-            "create one under Devices in the web console"
+            "create one under Settings in the web console"
         )
     return password
 
