@@ -192,7 +192,10 @@ def test_commit_enforces_key_rules_without_revealing_hidden_paths(
     reply = common("POST", "/blobs/commit", json={"files": [], kind: [change]}, token=token)
     assert reply.status_code == status, reply.text
     if status == 404:
-        assert reply.json() == {"error": f"not found: {path}", "code": "NOT_FOUND", "path": path}
+        text = f"not found: {path}"
+        if "r" in flags and "/open/" in path:
+            text = f"you may view {path}, but have no permission for this change. Ask its owner"
+        assert reply.json() == {"error": text, "code": "NOT_FOUND", "path": path}
         assert common.repository.head == before
 
 

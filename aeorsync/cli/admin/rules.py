@@ -110,7 +110,7 @@ def patch_user(node: TargetNode, url_path: str, body: dict[str, object]) -> "Jso
     try:
         reply = cast("JsonOf[UserReply]", send_request(node, "PATCH", url_path, body))
     except CommandError as error:
-        if "`hide`" not in error.message:
+        if "no field 'hide'" not in error.message:
             raise
         raise CommandError(
             "this node is too old for --deny alone; nothing was changed. Upgrade it, or name "

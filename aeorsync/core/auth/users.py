@@ -6,6 +6,7 @@ renamed or limited.
 
 import unicodedata
 from collections.abc import Iterable, Sequence
+from itertools import takewhile
 from uuid import UUID
 
 import msgspec
@@ -78,11 +79,14 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
 
     def with_denials(self, denials: Sequence[KeyRule]) -> "UserRecord":
         """Return a user who has lost the denied paths, and neither lost nor gained any other."""
+        first, *others = self.bounds or [(KeyRule("**", LETTERS),)]
+        leading = takewhile(lambda rule: rule.is_denial, self.rules or first)
+        hidden = {rule.glob for rule in leading if rule.item and rule.item.bound_at}
+        denials = [rule for rule in denials if rule.glob not in hidden]
         if not denials:
             return self
         if self.rules:
             return msgspec.structs.replace(self, rules=(*denials, *self.rules))
-        first, *others = self.bounds or [(KeyRule("**", LETTERS),)]
         return msgspec.structs.replace(self, bounds=((*denials, *first), *others))
 
 

@@ -177,7 +177,7 @@ def test_a_read_only_person_sees_the_history_but_restores_nothing(call, app):
     write(call, "/club/plan", "one", "two")
     delete(call, "/club/gone")
     assert restore(app, versions(app, versions_url(app, "/club/plan"))["one"]).status_code == 403
-    assert "cannot restore" in restore(app, trash(app)["club/gone"]).text
+    assert "no permission for this change" in restore(app, trash(app)["club/gone"]).text
     assert (call.read("/club/plan"), list(trash(app))) == (b"two", ["club/gone"])
 
 

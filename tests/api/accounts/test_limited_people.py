@@ -25,7 +25,8 @@ def change(call, **patch):
 
 def test_hiding_a_folder_takes_only_that_folder_and_grants_nothing(call, kim):
     assert "reduced" not in change(call, hide=["/family/gifts"])
-    change(call, hide=["/family/tax"])
+    once = change(call, hide=["/family/tax"])
+    assert change(call, hide=["/family/tax"])["bounds"] == once["bounds"]
     call.json("PATCH", "/files/family/gifts", json={"to": "/family/presents"})
     assert [item["path"] for item in kim.json("GET", "/files/family/")["items"]] == ["/family/a"]
     assert kim.can_write("/kim/a")
