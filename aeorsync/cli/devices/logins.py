@@ -1,7 +1,6 @@
 """Stores logins, so that a synced folder or a mount keeps the one that it has."""
 
 import os
-import time
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -23,6 +22,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError, UntrustedError
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.address_cache import AddressCache, cluster_fingerprint
+from aeorsync.runtime import clock
 from aeorsync.runtime.redact import escape_unprintable
 
 _RELOAD_WAIT_S: Final = 15  # for a running client to apply a changed aeorsync.toml
@@ -239,7 +239,7 @@ def _update_records(local: Path, profile: str) -> None:
                 record.write(replace(status, profile=profile))
         if not is_pending:
             return
-        time.sleep(1)
+        clock.sleep(1)
 
 
 def _claim_profile_name(node: TargetNode, local: Path, entry: SyncFolder | None) -> str:
