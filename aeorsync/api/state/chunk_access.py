@@ -43,6 +43,8 @@ _IDS_PER_LOOKUP: Final = 2000
 _SEARCH_S: Final = 1e-6
 """About four times the duration of a search for one chunk in one folder."""
 _OVERHEAD_SEARCHES: Final = 8
+_MIN_REFUSAL_S: Final = 0.003
+"""Covers the call of the index, and the rule checks for files hidden in a readable folder."""
 _FORKS_KEY = to_key(FORKS)
 
 
@@ -80,7 +82,7 @@ class ChunkAccess:
         rest = [name for name in ids if name not in readable]
         searches = len(rest) * (len(access.allowed_roots(Op.READ)) + _OVERHEAD_SEARCHES)
         loop = asyncio.get_running_loop()
-        refuse_at = loop.time() + searches * _SEARCH_S
+        refuse_at = loop.time() + _MIN_REFUSAL_S + searches * _SEARCH_S
         while rest and not access.is_nobody:
             batch = rest[-_IDS_PER_LOOKUP:]
             async with self._index_lock:
