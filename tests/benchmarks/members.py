@@ -136,6 +136,7 @@ def bench_members(folder: Path, figures: Figures) -> None:
         add_photos(node.data)
         node.start()
         measure_activity(node, bo, cy, figures)
+        run(letters)  # it passes over the changes that added the photos
         node.restart()
         measure_save(node, letters, "a restart", figures)
         cy.share("/Cy/Trip", "Bo")
