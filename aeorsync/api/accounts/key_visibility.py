@@ -7,7 +7,7 @@ from uuid import UUID
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.core import paths
 from aeorsync.core.auth import devices
-from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.api_keys import KeyRecord, access_of
 from aeorsync.core.auth.coverage import allowed_parts
 from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.tokens import ROOT
@@ -78,7 +78,12 @@ def visible_folders(
     accounts: Accounts, caller: Caller, grants: Sequence[KeyRecord]
 ) -> tuple[DeviceFolder, ...]:
     """Return the folders of a device's grants that the caller may see, each once."""
-    shown = [one for one in grants if may_see_grant(caller, one)]
+    shown = []
+    for grant in grants:
+        # A grant also follows its folder to where its maker cannot see it.
+        has_left = grant.bounds and not access_of(grant).may_list(devices.folder_of(grant))
+        if may_see_grant(caller, grant) and not (has_left and grant.device == caller.key_id):
+            shown.append(grant)
     return tuple(
         DeviceFolder(
             path=folder,

@@ -29,6 +29,7 @@ from aeorsync.storage.commit import path_state
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.bound_rules import is_link_served, merged_identities
 from aeorsync.storage.records.public_links import LinkUsage
+from aeorsync.storage.records.reach import reach_of, route_of
 from aeorsync.storage.tree.items import IMPLICIT
 from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
@@ -100,7 +101,7 @@ class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):
         downloads: Number of downloads started, as far as the nodes have synced their counts.
         handed_in: Number of files uploaded.
         last_used_at: When the link was last used. Null if it was never used.
-        state: ``resting`` means that the link is suspended because the shared entry is missing.
+        state: ``resting`` means that the shared entry is missing, or its creator cannot reach it.
     """
 
     url: str | None
@@ -244,6 +245,9 @@ def link_item(
     with node.repository.view() as view:
         state = link_state(node, view, record, link, use)
     is_visible = not is_link_path_hidden(record, access)
+    reach = reach_of(node.accounts, route_of(node.accounts, record), TreePath(link.path))
+    if state == "open" and not (is_visible and reach):
+        state = "resting"
     return PublicLinkItem(
         url=f"{base}/s/{secret}" if is_known and is_visible else None,
         path=link.path if is_visible else "",
@@ -255,7 +259,7 @@ def link_item(
         downloads=use.downloads,
         handed_in=use.handed_in,
         last_used_at=use.last_used_at or None,
-        state="resting" if state == "open" and not is_visible else state,
+        state=state,
     )
 
 

@@ -8,6 +8,7 @@ from typing import Annotated
 from uuid import UUID
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.accounts.folder_access import FolderAccessItem, describe_access
 from aeorsync.api.accounts.key_visibility import manager_of, usernames
@@ -36,7 +37,8 @@ from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.bound_rules import RuleList
-from aeorsync.storage.records.people import ShareTerms
+from aeorsync.storage.records.people import ShareTerms, may_change_files
+from aeorsync.storage.records.reach import reach_of, route_of
 from aeorsync.storage.tree import items
 
 routes = Routes()
@@ -76,6 +78,8 @@ class ShareItem(msgspec.Struct, frozen=True, kw_only=True):
         is_suspended: Whether another file or folder has taken its place.
         may_end: Whether the caller may end the share.
         is_missing: Whether the file or folder was deleted.
+        is_blocked: Whether it allows nothing now, such as for a disabled person.
+        others: After sharing, the number of links, keys and guests that a lower role has ended.
         is_from_group: Whether a group of the single sign-on provider gives the share.
         other_access: After sharing, the person's other ways to reach these files.
     """
@@ -87,6 +91,8 @@ class ShareItem(msgspec.Struct, frozen=True, kw_only=True):
     is_suspended: bool = False
     may_end: bool = True
     is_missing: bool = False
+    is_blocked: bool = False
+    others: int = 0
     is_from_group: bool = False
     other_access: Sequence[FolderAccessItem] = ()
 
@@ -155,9 +161,12 @@ async def create_share(call: Call) -> Json[ShareItem]:
         limits,
     )
     other_access = await blocking.run(_find_other_access, node, manager, user, path)
+    others = _count_writers(manager, existing) if request.role == "view" else 0
     return await call.commit(
         lambda by: node.people.share(terms, by),
-        lambda share: json_response(_describe(share, user.username, other_access), 201),
+        lambda share: json_response(
+            replace(_describe(share, user.username), other_access=other_access, others=others), 201
+        ),
     )
 
 
@@ -224,40 +233,50 @@ async def list_shares(call: Call) -> Json[SharesReply]:
 
 
 def _list_shares(node: Node, caller: Caller) -> list[ShareItem]:
-    accounts, now_ms = node.accounts, node.wall.now_ms()
     manager = manager_of(node, caller)
-    names = usernames(accounts)
-    valid = (key for key in manager.records if key.is_share and key.is_usable(now_ms))
-    shares = [
-        msgspec.structs.replace(
-            _describe(share, names[share.user_id]),
-            is_suspended=bool(accounts.bindings.suspensions(share)),
-            is_missing=_is_missing(node, devices.folder_of(share)),
-            may_end=manager.may("revoke", share),
-        )
-        for share in valid
-        if share.user_id in names and manager.may("see", share)
-    ]
+    names = usernames(node.accounts)
+    shares = []
+    for share in manager.records:
+        is_valid = share.is_share and share.is_usable(manager.now_ms) and share.user_id in names
+        if is_valid and manager.may("see", share):
+            item = _describe_effect(node, share, names[share.user_id])
+            if item.is_suspended or manager.knows(item.path):
+                shares.append(replace(item, may_end=manager.may("revoke", share)))
     # Two nodes may each have made the same share. The person has the higher role.
     shares.sort(key=lambda share: (share.path, share.person, share.role != "view", share.role))
     return list({(share.path, share.person): share for share in shares}.values())
 
 
-def _is_missing(node: Node, path: TreePath) -> bool:
+def _count_writers(manager: Manager, shares: Sequence[KeyRecord]) -> int:
+    """Count what was made with some shares and can change files."""
+    ids = devices.dependent_ids(manager.records, [share.key_id for share in shares])
+    made = (key for key in manager.records if key.key_id in ids)
+    return sum(key.is_usable(manager.now_ms) and may_change_files(key) for key in made)
+
+
+def _describe_effect(node: Node, share: KeyRecord, person: str) -> ShareItem:
+    accounts = node.accounts
+    path = devices.folder_of(share)
+    reach = reach_of(accounts, route_of(accounts, share), path)
+    item = _describe(share, person)
+    if item.role == "edit" and reach and not reach.may_write:
+        item = replace(item, role="view")
     with node.repository.view() as view:
-        return path != paths.ROOT and items.identity_at(view, path) is None
+        return replace(
+            item,
+            is_blocked=reach is None,
+            is_suspended=bool(accounts.bindings.suspensions(share)),
+            is_missing=path != paths.ROOT and items.identity_at(view, path) is None,
+        )
 
 
-def _describe(
-    share: KeyRecord, person: str, other_access: Sequence[FolderAccessItem] = ()
-) -> ShareItem:
+def _describe(share: KeyRecord, person: str) -> ShareItem:
     return ShareItem(
         path=devices.folder_of(share),
         person=person,
         role=role_of(share),
         expires_at=share.expires_at,
         is_from_group=bool(share.is_sso),
-        other_access=other_access,
     )
 
 

@@ -7,6 +7,7 @@ from urllib.parse import urlencode
 from rich.console import RenderableType
 from rich.text import Text
 
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.people.requests import OlderNodeError, fetch_person, send_person_request
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
@@ -40,8 +41,10 @@ def list_other_access(
     for folder in owned:
         url_path = f"/auth/access?{urlencode({'path': folder})}"
         reply = cast("JsonOf[FolderAccess]", send_person_request(node, "GET", url_path))
-        if not reply.get("is_complete"):
-            continue  # an older node
+        if "links" not in reply:
+            text = "warning: this older node may omit the links and guests that others have added"
+            print_lines(Text(text, "yellow"), err=True)
+            break
         for item in (*reply["items"], *reply["links"]):
             is_listed = item["role"] and is_inside(
                 TreePath(item["folder"] or ""), TreePath(folder)

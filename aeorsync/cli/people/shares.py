@@ -143,10 +143,19 @@ def _render_share(node: TargetNode, share: "JsonOf[ShareItem]") -> list[Renderab
     if other_access := share.get("other_access"):
         return [
             Text(f"Shared {share['path']} with {person} to {share['role']}{end}"),
+            *_render_others(share.get("others", 0)),
             Text("This access applies as well:", "yellow"),
             *render_access(node, other_access),
         ]
-    return [Text(f"{person} {_ROLES[share['role']]} {share['path']}{end}")]
+    return [
+        Text(f"{person} {_ROLES[share['role']]} {share['path']}{end}"),
+        *_render_others(share.get("others", 0)),
+    ]
+
+
+def _render_others(count: int) -> list[Text]:
+    made = format_count(count, "link or guest", "links or guests")
+    return [Text(f"This also ends {made} that they had added.")] if count else []
 
 
 def _render_ended(node: TargetNode, ended: "JsonOf[ShareEnded]") -> list[RenderableType]:
@@ -163,9 +172,7 @@ def _render_ended(node: TargetNode, ended: "JsonOf[ShareEnded]") -> list[Rendera
             f"{person} gets it back at the next sign-in, unless removed from the provider's group."
         )
         lines.append(Text(text, "yellow"))
-    if ended["others"]:
-        made = format_count(ended["others"], "link or guest", "links or guests")
-        lines.append(Text(f"This also ends {made} that they had added."))
+    lines += _render_others(ended["others"])
     return [*lines, Text("Files that they have downloaded stay with them.", "dim")]
 
 
@@ -188,6 +195,8 @@ def _format_state(share: "JsonOf[ShareItem]") -> Text:
         return Text("suspended", "red")
     if share.get("is_missing"):
         return Text("deleted", "red")
+    if share.get("is_blocked"):
+        return Text("blocked", "red")
     if share.get("is_from_group"):
         return Text("while in a group")
     return Text(_format_end(share) or "-")

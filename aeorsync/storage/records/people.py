@@ -137,7 +137,7 @@ class People:
         for key in known:
             if key.key_id not in made_ids or key.is_revoked or key.is_device:
                 continue
-            if people.role_of(share) == "view" and _may_change_files(key):
+            if people.role_of(share) == "view" and may_change_files(key):
                 self._accounts.revoke_in(keys, [key.key_id])
             elif key.expires_at > share.expires_at:
                 keys.put(str(key.key_id), replace(key, expires_at=share.expires_at))
@@ -258,5 +258,6 @@ def _change_share(old: KeyRecord, new: KeyRecord) -> KeyRecord:
     return replace(new, key_id=old.key_id, created_at=old.created_at, rules=rules, label=label)
 
 
-def _may_change_files(key: KeyRecord) -> bool:
+def may_change_files(key: KeyRecord) -> bool:
+    """Whether a key ends when the share that it was made with is reduced to viewing."""
     return any(set("cud") & set(rule.permitted) for rule in key.rules) or not key.rules

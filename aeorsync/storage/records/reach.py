@@ -44,16 +44,18 @@ class Reach(NamedTuple):
 
 def who_reaches(accounts: Accounts, path: TreePath, user_id: UUID | None = None) -> list[Reach]:
     """Return the routes of everyone, or of one user, that can read or change a file or folder."""
-    reaches = []
+    reaches = (reach_of(accounts, route, path) for route in find_routes(accounts, user_id))
+    return list(filter(None, reaches))
+
+
+def reach_of(accounts: Accounts, route: Route | None, path: TreePath) -> Reach | None:
+    """Return what a route allows at a path, or None if that is nothing."""
     with accounts.keys.repository.view() as view:
-        for route in find_routes(accounts, user_id):
-            if route.through == "link" and has_private_store(view, path):
-                continue
-            may_read = _allows(view, route.access, path, Op.READ)
-            may_write = any(_allows(view, route.access, path, op) for op in WRITE_OPS)
-            if may_read or may_write:
-                reaches.append(Reach(route, may_read, may_write))
-    return reaches
+        if route is None or (route.through == "link" and has_private_store(view, path)):
+            return None
+        may_read = _allows(view, route.access, path, Op.READ)
+        may_write = any(_allows(view, route.access, path, op) for op in WRITE_OPS)
+    return Reach(route, may_read, may_write) if may_read or may_write else None
 
 
 def _allows(view: View, access: Access, path: TreePath, op: Op) -> bool:

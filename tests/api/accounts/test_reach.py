@@ -204,3 +204,33 @@ def test_revoking_a_folder_of_a_login_names_the_share_that_still_gives_it(call, 
     reply = ada.json("DELETE", f"/devices/{bob.id}?folder=/ada/a/x")
     assert bob.can_read("/ada/a/x/file")
     assert [folder["path"] for folder in reply["remaining"]] == ["/ada/a"]
+
+
+def listed_share(login):
+    shares = login.json("GET", "/auth/shares")["items"]
+    return next((share for share in shares if share["role"] != "own"), None)
+
+
+def test_lists_show_what_the_rules_leave_of_a_share(call, ada, bob):
+    ada.share("/ada/a", "bob", "edit")
+    bob.json("POST", "/auth/keys", json={"public_link": {"path": "/ada/a"}})
+    change_user(call, "bob", rules=rules_for("/ada", "-r--l---"))
+    assert listed_share(ada)["role"] == "view"
+    change_user(call, "bob", rules=rules_for("/bob"))
+    assert listed_share(ada)["is_blocked"]
+    assert ada.json("GET", "/auth/keys")[-1]["public_link"]["state"] == "resting"
+    assert listed_share(bob) is None
+
+
+def test_a_guest_does_not_learn_where_a_folder_went_out_of_their_hosts_share(ada, bob):
+    ada.share("/ada/a", "bob", "edit")
+    guest = bob.invite(path="/ada/a/x")
+    ada.json("PATCH", "/files/ada/a/x", json={"to": "/ada/secret"})
+    assert "secret" not in guest("GET", "/auth/keys").text + guest("GET", "/devices").text
+
+
+def test_reducing_a_share_counts_the_guests_that_it_ends(ada, bob):
+    ada.share("/ada/a", "bob", "edit")
+    bob.invite(path="/ada/a", may_write=True)
+    bob.invite(path="/ada/a", may_write=False)
+    assert ada.share("/ada/a", "bob").json()["others"] == 1

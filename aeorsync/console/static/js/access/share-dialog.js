@@ -89,6 +89,7 @@ function personForm(entry, people) {
     const sentences = [
       t`${shared.person} now has access to ${pathLabel(path)}.`,
       canStillEdit && t`They can also edit there, through the other access in the list.`,
+      shared.others && t`Their links and guests that could change files have ended.`,
       privateRoot && t`The folder is private, so they also need its passphrase.`,
     ];
     showNotice(sentences.filter(Boolean).join(" "));

@@ -164,7 +164,7 @@ export function describeLinkUsage(key, link) {
     t`expires ${formatDay(key.expires_at)}`,
     times || (link.hand_in ? t`no uploads` : t`no downloads`),
     link.last_used_at && t`last used ${formatRelativeTime(link.last_used_at)}`,
-    link.state === "resting" && t`suspended because the path no longer exists`,
+    link.state === "resting" && t`suspended because the path no longer exists for its creator`,
   ]
     .filter(Boolean)
     .join(", ");

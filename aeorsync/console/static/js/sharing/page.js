@@ -51,7 +51,7 @@ export async function show(main, _, signal) {
 const listSection = (heading, rows, emptyText) => cardSection(heading, [], rows.length ? h("ul", { class: "lines" }, rows) : h("p", { class: "soft" }, emptyText));
 
 /** @param {Share} share */
-function shareRow({ path, person, role, expires_at: expiresAt, is_suspended: isSuspended, is_missing: isMissing, is_from_group: isFromGroup, may_end: mayEnd }) {
+function shareRow({ path, person, role, expires_at: expiresAt, is_suspended: isSuspended, is_missing: isMissing, is_blocked: isBlocked, is_from_group: isFromGroup, may_end: mayEnd }) {
   const isOwn = person === currentSession().person?.name;
   const name = path === "/" ? t`All files` : displayName(path.slice(1));
   const facts = [!isOwn && person, ROLE_LABELS[role], isFromGroup && t`from a group`, describeExpiry(expiresAt)].filter(Boolean);
@@ -63,6 +63,7 @@ function shareRow({ path, person, role, expires_at: expiresAt, is_suspended: isS
     h("a", { class: "grow", href: `#/files${encodePath(path)}` }, h("strong", null, h("bdi", null, name)), h("small", null, facts.join(" · "))),
     isSuspended && h("span", { class: "tag waiting" }, t`suspended`),
     isMissing && h("span", { class: "tag waiting" }, t`deleted`),
+    isBlocked && !isSuspended && h("span", { class: "tag waiting" }, t`blocked`),
     mayEnd && h("button", { class: "quiet", "aria-label": label, onclick: withBusyButton(() => endShare(path, person)) }, isOwn ? t`Leave` : t`Stop`),
   );
 }
