@@ -194,7 +194,7 @@ def test_commit_enforces_key_rules_without_revealing_hidden_paths(
     if status == 404:
         text = f"not found: {path}"
         if "r" in flags and "/open/" in path:
-            text = f"you may view {path}, but have no permission for this change. Ask its owner"
+            text = f"you can open {path}, but have no permission for this change. Ask its owner"
         assert reply.json() == {"error": text, "code": "NOT_FOUND", "path": path}
         assert common.repository.head == before
 

@@ -9,6 +9,7 @@ import pytest
 from aeorsync import Client
 from aeorsync.config.settings import Exit
 from tests.support.advice import find_recommended_command
+from tests.support.commands import machines
 from tests.support.commands.device_keys import accept, add_folders, admin, nas, profile_names
 from tests.support.commands.machines import Machine, Make, machine
 from tests.support.commands.processes import COMMAND
@@ -252,3 +253,12 @@ def test_library_lists_and_revokes_devices(machine: Make, nas: NodeProcess) -> N
         assert kept.path == "/notes"
         assert client.revoke_device(str(device.id)).ends_key
         assert client.devices().items == []
+
+
+def test_a_revocation_never_advises_revoking_the_login_of_another_person(tmp_path, machine):
+    with NodeProcess(tmp_path / "data") as node:
+        machines.accept(node, None, person="Flo", sign_in=True)
+        machines.accept(node, None, person="Gil", sign_in=True, name="laptop 2")
+        admin = machine("admin")
+        admin.run("login", node.url, "--key", node.key)
+        assert "laptop 2" not in all_output(admin, "devices", "revoke", "laptop", "--yes")

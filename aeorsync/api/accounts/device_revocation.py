@@ -37,6 +37,7 @@ from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.reach import who_reaches
+from aeorsync.storage.records.sso import SsoAccounts
 from aeorsync.wire.devices import DeviceRevoked, Ending, RevokedItem
 
 _FLAG = {"type": "boolean", "default": False}
@@ -131,15 +132,13 @@ def _describe_revocation(
     setter_ids = {login.key_id for login in accounts.password_setters(device.user_id)}
     ends_key = request.folder is None
     if request.folder is not None and device.login:
-        folder = paths.parse(request.folder)
-        for route, _, _ in who_reaches(accounts, folder, device.user_id):
-            if route.record.is_share:
-                remaining.append(route.record)
-            elif route.through == "rules":
-                remaining.append(msgspec.structs.replace(route.record, folder=folder))
+        remaining += _grants_of_person(node, device.user_id, paths.parse(request.folder))
     has_password = (
         ends_key and device.kind == "login" and accounts.has_valid_password(device.user_id)
     )
+    if ends_key and device.kind == "login":
+        kept = ending.kept + describe_linked_account(node, device.user_id)
+        ending = msgspec.structs.replace(ending, kept=kept)
     ends_made = (
         ends_key and not request.keeps_made and (device.keeps_made or not device.is_revoked)
     )
@@ -155,6 +154,15 @@ def _describe_revocation(
         ends_password=has_password and ends_made and device.key_id in setter_ids,
         **msgspec.structs.asdict(ending),
     )
+
+
+def _grants_of_person(node: Node, user_id: UUID, folder: paths.TreePath) -> Iterator[KeyRecord]:
+    """Yield the shares and rules through which each login of a person reaches a folder."""
+    for route, _, _ in who_reaches(node.accounts, folder, user_id):
+        if route.record.is_share:
+            yield route.record
+        elif route.through == "rules":
+            yield msgspec.structs.replace(route.record, folder=folder)
 
 
 def _grants_of_folder(
@@ -205,6 +213,15 @@ def describe_ending(
 
     made = tuple(describe(listed, user_id))
     return Ending(made=made, hidden=len(listed) - len(made), kept=tuple(describe(kept, None)))
+
+
+def describe_linked_account(node: Node, user_id: UUID) -> tuple[RevokedItem, ...]:
+    """Describe the provider's account that still signs a person in, if any. Blocking."""
+    link = SsoAccounts(node.accounts).link_of(user_id)
+    if link is None:
+        return ()
+    name = f"{link.name or 'account'} (single sign-on; unlink it in Settings)"
+    return (RevokedItem(kind="key", id=user_id, name=name),)  # older clients reject new kinds
 
 
 def _describe(node: Node, caller: Caller, key: KeyRecord) -> RevokedItem:

@@ -8,7 +8,7 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.api.accounts.device_revocation import describe_ending
+from aeorsync.api.accounts.device_revocation import describe_ending, describe_linked_account
 from aeorsync.api.accounts.new_devices import Machine, sign_in_machine
 from aeorsync.api.accounts.people import describe_person
 from aeorsync.api.request import credentials, permissions
@@ -148,7 +148,10 @@ async def set_password(call: Call) -> Json[PasswordSet]:
     plan = await blocking.await_result(setting)
     made = [key for key in plan.ended if not key.login]
     ending = await blocking.run(describe_ending, node, caller, user.user_id, made, plan.kept)
-    reply = PasswordSet(len(plan.ended) - len(made), ending.made, ending.kept)
+    kept = ending.kept
+    if request.sign_out_others:
+        kept += await blocking.run(describe_linked_account, node, user.user_id)
+    reply = PasswordSet(len(plan.ended) - len(made), ending.made, kept)
     return json_response(reply, headers=NO_STORE)
 
 

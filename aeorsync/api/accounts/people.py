@@ -335,12 +335,13 @@ def _missing_shares(
     held: Sequence[KeyRecord],
     made_on: UUID | None,
 ) -> list[ShareTerms]:
-    owned = []
+    shares = []
     if new_folder is not None:
-        owned.append(new_folder)
+        # It exposes no files, so it does not end with the login that has added the person.
+        shares.append(ShareTerms(user.user_id, new_folder, "own"))
     if terms.is_admin:
-        owned.append(paths.ROOT)
-    shares = [ShareTerms(user.user_id, path, "own", made_on=made_on) for path in owned]
+        shares.append(ShareTerms(user.user_id, paths.ROOT, "own", made_on=made_on))
+    owned = [share.path for share in shares]
     owned += (devices.folder_of(share) for share in held if share.is_owner)
     if terms.path is not None and not any(paths.is_inside(terms.path, path) for path in owned):
         role: people.Role = "edit" if terms.may_write else "view"

@@ -84,14 +84,18 @@ def warn_of_numbered_keys(node: TargetNode, revoked_id: str, label: str | None) 
     # The revocation has succeeded, so a failed check must not fail the command.
     with suppress(CommandError):
         now, computer = SystemClock().now_ms(), _NUMBER_SUFFIX.sub("", label)
-        keys = [one for one in list_visible_keys(node)["items"] if key_state(one, now) == "works"]
-        labels = [one["label"] for one in keys]
-        for one in keys:
-            other = one["label"] or ""
-            if "public_link" in one or one["key_id"] == revoked_id:
+        visible = list_visible_keys(node)["items"]
+        user_ids = {key["user_id"] for key in visible if key["key_id"] == revoked_id}
+        keys = [key for key in visible if key_state(key, now) == "works"]
+        labels = [key["label"] for key in keys]
+        for key in keys:
+            other = key["label"] or ""
+            if "public_link" in key or key["key_id"] == revoked_id:
+                continue
+            if key.get("login") and key["user_id"] not in user_ids:
                 continue
             if other != label and _NUMBER_SUFFIX.sub("", other) == computer:
-                name = other if labels.count(other) == 1 else one["key_id"]
+                name = other if labels.count(other) == 1 else key["key_id"]
                 text = (
                     f'warning: the key "{escape_unprintable(other)}" still works. If it is on the '
                     f"same computer, run: {node_command(node, 'keys', 'revoke', name)}"

@@ -191,7 +191,8 @@ class KeyRecord(msgspec.Struct, frozen=True, kw_only=True):
     made_on: UUID | UnsetType = UNSET  # the login on which it was made
     may_reset_until: int | UnsetType = UNSET  # until when a login may replace a lost password
     is_sso: bool | UnsetType = UNSET  # whether single sign-on made this login or share
-    generation: UUID | UnsetType = UNSET  # of a login; see `core.auth.people.generation_id`
+    # Of a login, `core.auth.people.generation_id`. Of an ownership, its giver's share of ``/``.
+    generation: UUID | UnsetType = UNSET
     # The shares and logins that outlive this revoked login or generation. Absent means all.
     spared: tuple[UUID, ...] | UnsetType = UNSET
 

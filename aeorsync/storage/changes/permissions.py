@@ -27,7 +27,7 @@ def refusal_error(access: Access, path: TreePath, text: str | None = None) -> No
     Clients expect 404. The message depends only on the rules, and not on what is at the path.
     """
     if access.may(path, Op.READ):
-        text = f"you may view {path}, but have no permission for this change. Ask its owner"
+        text = f"you can open {path}, but have no permission for this change. Ask its owner"
     return not_found_error(path) if text is None else NotFoundError(text)
 
 

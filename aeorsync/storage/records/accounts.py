@@ -261,6 +261,11 @@ class Accounts:
         if made.kind == "login" and not made.generation:
             generation = people.generation_id(made.user_id, KeyLookup.in_draft(keys))
             made = msgspec.structs.replace(made, generation=generation)
+        elif made.is_owner and login is not None:
+            # Only an administrator gives ownership, so that role is its generation.
+            shares = KeyLookup.in_draft(keys).valid_grants(login.user_id, keys.draft.now_ms)
+            for role in filter(people.makes_administrator, shares):
+                made = msgspec.structs.replace(made, generation=role.key_id)
         if len(made.to_json()) > MAX_NEW_RECORD_BYTES:
             text = "the rules of this key, combined with those of its parent keys, are too long"
             raise BadRequestError(text)
@@ -476,7 +481,7 @@ class Accounts:
             if old is not None and (not old.is_revoked or (old.keeps_made and not keeps_made)):
                 spares = keeps_made or msgspec.UNSET
                 new = msgspec.structs.replace(old, is_revoked=True, keeps_made=spares)
-                if old.kind == "login" and not keeps_made:
+                if not keeps_made and (old.kind == "login" or people.makes_administrator(old)):
                     new = msgspec.structs.replace(new, spared=_spared_ids(keys, load_all(), old))
                 keys.put(str(key_id), new)
                 if not (old.is_revoked or old.is_grant):
@@ -520,13 +525,15 @@ class Accounts:
 
 
 def _spared_ids(
-    keys: RecordEditor[KeyRecord], records: Sequence[KeyRecord], login: KeyRecord
+    keys: RecordEditor[KeyRecord], records: Sequence[KeyRecord], origin: KeyRecord
 ) -> tuple[UUID, ...]:
-    """Return the shares and logins that were made on a login, unless they have ended with it."""
-    if devices.has_ended_origin(login, KeyLookup.in_draft(keys), set()):
+    """Return the shares and logins made with a login or role, unless they have ended with it."""
+    if devices.has_ended_origin(origin, KeyLookup.in_draft(keys), set()):
         return ()
     return tuple(
-        key.key_id for key in records if key.made_on == login.key_id and not key.ends_with
+        key.key_id
+        for key in records
+        if origin.key_id in {key.made_on, key.generation} and not key.ends_with
     )
 
 

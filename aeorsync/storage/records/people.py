@@ -255,7 +255,14 @@ def _change_share(old: KeyRecord, new: KeyRecord) -> KeyRecord:
     label = old.label
     if old.is_sso and not label:
         label = "group"  # an older node made it; see `storage.records.sso`
-    return replace(new, key_id=old.key_id, created_at=old.created_at, rules=rules, label=label)
+    return replace(
+        new,
+        key_id=old.key_id,
+        created_at=old.created_at,
+        rules=rules,
+        label=label,
+        generation=old.generation,
+    )
 
 
 def may_change_files(key: KeyRecord) -> bool:

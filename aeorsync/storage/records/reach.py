@@ -16,7 +16,6 @@ from aeorsync.core.auth.coverage import allowed_parts
 from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.bound_rules import is_link_served
 from aeorsync.storage.tree.private_folders import has_private_store
@@ -73,7 +72,6 @@ def find_routes(accounts: Accounts, user_id: UUID | None = None) -> Iterator[Rou
     """Yield the routes of everyone, or of one user."""
     records = accounts.all()
     for record in (*records, *_keys_for_rules(accounts, records)):
-        blocking.raise_if_cancelled()
         if user_id in {None, record.user_id} and (route := route_of(accounts, record)):
             yield route
 

@@ -132,6 +132,7 @@ def test_a_password_that_two_nodes_changed_works_only_if_they_agree(call, second
 def test_the_preview_of_removing_a_user_names_what_others_lose_and_keep(call):
     admin = sign_in(call, "ines", is_admin=True)
     bo = admin.invite(person="bo", sign_in=True)
+    admin.share("/ines", "bo")
     rules = [{"/bo/**": "crudl---"}]
     user = admin.json("POST", "/system/users", json={"username": "scanner", "rules": rules})
     key = admin.json("POST", "/auth/keys", json={"label": "tray", "user_id": user["user_id"]})
@@ -173,3 +174,23 @@ def test_one_owner_cannot_use_up_the_shares_of_a_person(call, ada, monkeypatch):
     assert all(ada.can_write(f"/ada/{name}") for name in "abc")
     assert [ada.share(f"/ada/{name}", "bo").status_code for name in "abc"] == [201, 201, 409]
     assert sign_in(call, "cy").share("/cy", "bo").status_code == 201
+
+
+def test_a_person_who_arrives_after_a_revocation_gets_their_folder_with_a_new_code(call):
+    admin = sign_in(call, "ines", is_admin=True)
+    _, arrive = on_another_node(call, lambda: admin.invite(person="kim", sign_in=True))
+    call.json("DELETE", f"/devices/{admin.id}")
+    arrive()
+    assert sign_in(call, "kim").can_write("/kim/note")
+
+
+def test_a_demotion_ends_only_the_administrators_that_arrive_later(call):
+    admin = sign_in(call, "ines", is_admin=True)
+    terms = {"sign_in": True, "is_admin": True}
+    known = admin.invite(person="bo", **terms)
+    late, arrive = on_another_node(call, lambda: admin.invite(person="cy", **terms))
+    call.json("DELETE", "/auth/shares?path=/&person=ines")
+    arrive()
+    for _ in range(2):
+        assert [who("GET", "/system/users").status_code for who in (known, late)] == [200, 403]
+        remove_old_records(call)

@@ -416,3 +416,11 @@ def test_a_share_by_hand_is_marked_while_a_group_would_bring_it_back(call, is_sh
     assert is_marked()
     signed_in(call, "ada")
     assert not is_marked()
+
+
+def test_endings_name_the_linked_account_that_still_signs_in(call):
+    laptop, phone = sign_in(call, "ada"), sign_in(call, "ada", "phone")
+    assert signed_in_by_code(call, "ada").sso("1", link=True, name="stranger").is_success
+    body = {"password": "a long new password", "sign_out_others": True}
+    assert "stranger" in laptop("DELETE", f"/devices/{phone.id}").text
+    assert "stranger" in laptop("PUT", "/auth/password", json=body).text
