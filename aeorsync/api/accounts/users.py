@@ -27,6 +27,7 @@ from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_
 from aeorsync.core import paths
 from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.auth.api_keys import NO_FLAGS, KeyRule, without_items
+from aeorsync.core.auth.coverage import reduced_paths
 from aeorsync.core.auth.devices import plan_revocation
 from aeorsync.core.auth.users import (
     UserRecord,
@@ -34,7 +35,6 @@ from aeorsync.core.auth.users import (
     check_tags,
     check_username,
     duplicate_user_ids,
-    reduced_paths,
 )
 from aeorsync.errors import (
     BadRequestError,

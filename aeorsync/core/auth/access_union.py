@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
-from os.path import commonprefix
 from typing import Final
 
 from blake3 import blake3
@@ -31,6 +30,13 @@ def _index_names(path: str) -> list[str]:
     return list(filter(None, to_nfc(path).replace(SUFFIX, "").split("/")))
 
 
+def _common_start(paths: list[list[str]]) -> list[str]:
+    start = paths[0]
+    while any(names[: len(start)] != start for names in paths):
+        start = start[:-1]
+    return start
+
+
 class _GrantIndex:
     """A tree of folders, with each grant at a folder outside which it allows nothing."""
 
@@ -45,7 +51,7 @@ class _GrantIndex:
             targets = [_index_names(rule.target) for rule in rules.rules if rule.flags]
             if not targets:
                 return
-            names = max(names, commonprefix(targets), key=len)  # noqa: RUF071  # lists of names
+            names = max(names, _common_start(targets), key=len)
         folder = self
         for name in names:
             folder.below.append(grant)

@@ -11,18 +11,12 @@ from uuid import UUID
 
 import msgspec
 
-from aeorsync.core.auth.access import LETTERS, Access, Op
-from aeorsync.core.auth.access_union import unite
+from aeorsync.core.auth.access import LETTERS
 from aeorsync.core.auth.api_keys import (
-    KeyRecord,
     KeyRule,
-    access_of,
     merge_rule_lists,
     read_record,
 )
-from aeorsync.core.auth.people import makes_administrator
-from aeorsync.core.globs import literal_prefix
-from aeorsync.core.paths import ROOT, TreePath, join
 from aeorsync.core.unicode import normalize
 from aeorsync.errors import BadRequestError
 
@@ -88,33 +82,6 @@ class UserRecord(msgspec.Struct, frozen=True, kw_only=True):
         if self.rules:
             return msgspec.structs.replace(self, rules=(*denials, *self.rules))
         return msgspec.structs.replace(self, bounds=((*denials, *first), *others))
-
-
-def reduced_paths(old: UserRecord, new: UserRecord, grants: Sequence[KeyRecord]) -> list[str]:
-    """Return the granted paths in which new rules allow less. ``grants`` includes shares."""
-    if any(map(makes_administrator, grants)) and any(new.rule_lists) and not any(old.rule_lists):
-        return [ROOT]
-    before = _total_access(old, grants)
-    after = _total_access(new, grants)
-
-    def is_reduced(path: str) -> bool:
-        return any(before.may(path, op) and not after.may(path, op) for op in Op)
-
-    granted = {grant.folder or ROOT for grant in grants}
-    granted.update(literal_prefix(rule.glob) or ROOT for rule in old.rules)
-    return [
-        path
-        for path in sorted(granted)
-        if is_reduced(path) or is_reduced(join(TreePath(path), "*"))
-    ]
-
-
-def _total_access(user: UserRecord, grants: Sequence[KeyRecord]) -> Access:
-    if user.rules:  # they grant all that they allow
-        return Access.from_rule_lists(
-            [(rule.glob, rule.permitted) for rule in rules] for rules in user.rule_lists
-        )
-    return unite(access_of(grant, user.rule_lists) for grant in grants)
 
 
 def merge_records(versions: Sequence[UserRecord]) -> UserRecord:
