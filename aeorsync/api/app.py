@@ -32,7 +32,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from aeorsync.api import blobs, commits, conflicts, events, items
+from aeorsync.api import blobs, commits, events
 from aeorsync.api.accounts import (
     device_revocation,
     devices,
@@ -50,12 +50,8 @@ from aeorsync.api.cluster import (
     absence,
     addresses,
     certificates,
-    chunks,
-    comparisons,
     cycles,
-    deleted_paths,
     device_reports,
-    diff,
     diverged,
     joining,
     members,
@@ -68,7 +64,6 @@ from aeorsync.api.cluster import (
     public_address,
     push,
     roles,
-    seen_versions,
     status,
 )
 from aeorsync.api.console import archives, markdown, qr_codes, sessions, sign_in_links, sso
@@ -106,6 +101,15 @@ from aeorsync.api.snapshots import (
     timelines,
 )
 from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.sync import (
+    chunks,
+    comparisons,
+    conflicts,
+    deleted_paths,
+    diff,
+    items,
+    seen_versions,
+)
 from aeorsync.api.web import problems
 from aeorsync.api.web.cors import NO_CORS, Cors
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Endpoint

@@ -27,7 +27,6 @@ from weakref import WeakKeyDictionary
 from starlette.responses import Response
 
 from aeorsync import __version__
-from aeorsync.api.cluster.diff import omitted_parts
 from aeorsync.api.file_events import (
     CONFLICT,
     CREATED,
@@ -43,6 +42,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.transient_events import LinksUsed, TransientEvent
+from aeorsync.api.sync.diff import omitted_parts
 from aeorsync.api.web.endpoint import Access, Call, Parameter, Routes
 from aeorsync.api.web.sse import (
     KEEPALIVE_HEADER,

@@ -9,7 +9,7 @@ from typing import Any
 import msgspec
 from hypothesis import strategies as st
 
-from aeorsync.api.cluster import diff
+from aeorsync.api.sync import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.core.paths import from_key, parse
 from aeorsync.core.replication.cursors import parse_cursor

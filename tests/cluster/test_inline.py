@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.api.cluster import diff
+from aeorsync.api.sync import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.inline import (
     INLINE_FILE_LIMIT,

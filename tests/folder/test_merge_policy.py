@@ -7,7 +7,7 @@ from unittest.mock import patch
 
 import pytest
 
-from aeorsync.api import conflicts
+from aeorsync.api.sync import conflicts
 from aeorsync.cli.sync.messages import format_event
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.model.events import Event, Report

@@ -48,7 +48,7 @@ from aeorsync.adapters.aeordb.states import (
     parse_token,
     union_vectors,
 )
-from aeorsync.api.cluster.diff_page import DiffPage
+from aeorsync.api.sync.diff_page import DiffPage
 from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.connections.session import ClockOffError
 from aeorsync.cluster.connections.status import (

@@ -23,7 +23,7 @@ from aeorsync.adapters.dnsplane import messages as dns_messages
 from aeorsync.adapters.dnsplane import records as dns_records
 from aeorsync.adapters.nextcloud.photos import parse_search
 from aeorsync.api import events
-from aeorsync.api.cluster import diff, peers
+from aeorsync.api.cluster import peers
 from aeorsync.api.cluster.device_reports import parse_exchange_reply
 from aeorsync.api.commits import CommitChunks
 from aeorsync.api.commits import _parse_header as parse_commit
@@ -32,6 +32,7 @@ from aeorsync.api.files import change_groups
 from aeorsync.api.files.listing import parse_glob
 from aeorsync.api.request import credentials, parameters, positions
 from aeorsync.api.state.device_reports import parse_saved_reports
+from aeorsync.api.sync import diff
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.cli.sync.overlaps import parse_sync_marker
 from aeorsync.client.private import pieces, vault

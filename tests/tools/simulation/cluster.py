@@ -1,7 +1,7 @@
 """An in-process cluster on a fake clock, whose nodes write, lag, restart, join and leave.
 
 Every node runs the real code to pull (`cluster.pull.cycle`), to respond to pulls
-(`api.cluster.diff`) and to remove tombstones. A separate record keeps every version that was ever
+(`api.sync.diff`) and to remove tombstones. A separate record keeps every version that was ever
 written and everything that each node has ever stored.
 """
 
@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from aeorsync.api.cluster import diff
+from aeorsync.api.sync import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.members.tombstones import TombstoneCollector
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore

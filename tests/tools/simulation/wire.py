@@ -14,7 +14,7 @@ from typing import Literal, TypeVar
 
 import msgspec
 
-from aeorsync.api.cluster import diff
+from aeorsync.api.sync import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.peers.scope import PeerScope
 from aeorsync.cluster.push import PushPolicy, PushReceiver, read_offer

@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, patch
 import msgspec
 import pytest
 
-from aeorsync.api.cluster import chunks
+from aeorsync.api.sync import chunks
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.paths import parse, to_key
@@ -63,7 +63,7 @@ def test_frames_carry_chunks_as_stored_and_name_the_missing(common: NodeClient) 
     assert (sent, missing) == ([(two, b"two" * 1000), (one, b"one")], [UNKNOWN])
     assert fetch_chunks_framed(common, []) == ([], [])
     strangers = [chunk_id(b"no %d" % number) for number in range(10)]
-    with patch("aeorsync.api.cluster.chunks._MAX_IDS_PER_FRAME", 3):
+    with patch("aeorsync.api.sync.chunks._MAX_IDS_PER_FRAME", 3):
         assert fetch_chunks_framed(common, strangers)[1] == strangers
 
 
@@ -103,7 +103,7 @@ def test_oversized_json_response_is_refused_before_it_begins(
 ) -> None:
     ids = store(common, b"a" * 300, b"b" * 300, b"c" * 300)
     hashes = [name.hex() for name in ids]
-    with patch("aeorsync.api.cluster.chunks.MAX_CHUNKS_JSON_BYTES", fitting * 528):
+    with patch("aeorsync.api.sync.chunks.MAX_CHUNKS_JSON_BYTES", fitting * 528):
         reply = common("POST", "/sync/chunks", json={"hashes": [UNKNOWN.hex(), *hashes]})
         assert (reply.status_code, reply.json()["code"]) == (413, "PAYLOAD_TOO_LARGE")
         assert reply.json()["chunks_so_far"] == fitting + 1

@@ -28,10 +28,10 @@ from aeorsync.api.bodies.frames import (
     wants_frames,
 )
 from aeorsync.api.bodies.streaming import BatchSink, FileResponse
-from aeorsync.api.cluster.diff_page import MAX_CHUNKS_JSON_BYTES, projected_json_size
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.sync.diff_page import MAX_CHUNKS_JSON_BYTES, projected_json_size
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.core.hashing import HASH_SIZE, Buffer, parse_hash, parse_ids
 from aeorsync.errors import (

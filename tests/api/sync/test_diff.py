@@ -212,7 +212,7 @@ def test_pages_follow_the_cursor_and_fit_the_chunk_limit_of_a_peer(call: NodeCli
         token = reply["root_hash"]
         assert (paths_by_change(reply)["files_added"], len(token) > 64) == (wanted, reply["more"])
     assert token == call.repository.head.root.hex()
-    with patch("aeorsync.api.cluster.diff_page.MAX_CHUNKS_JSON_BYTES", 3000):
+    with patch("aeorsync.api.sync.diff_page.MAX_CHUNKS_JSON_BYTES", 3000):
         reply = diff(call, call.here.mint(scope=SYNC_SCOPE))
         assert (paths_by_change(reply)["files_added"], reply["more"]) == (["/0", "/1"], True)
         assert not diff(call)["more"]

@@ -12,7 +12,7 @@ import pytest
 import uvloop
 from starlette.types import Receive, Scope, Send
 
-from aeorsync.api.cluster import chunks
+from aeorsync.api.sync import chunks
 from aeorsync.core.hashing import chunk_id
 from aeorsync.runtime import blocking
 from aeorsync.server.response import ResponseSender

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from aeorsync.api.cluster.seen_versions import VersionStatus, version_status
+from aeorsync.api.sync.seen_versions import VersionStatus, version_status
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.versions import Entry

@@ -30,7 +30,6 @@ from aeorsync.api.bodies.frames import (
     wants_frames,
 )
 from aeorsync.api.bodies.streaming import with_async_recovery, with_recovery
-from aeorsync.api.cluster.diff_page import DiffPage, inline_chunks
 from aeorsync.api.cluster.members import (
     record_caller_pull,
     register_calling_node,
@@ -42,6 +41,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.sync.diff_page import DiffPage, inline_chunks
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.connections.versionless import VersionlessPullRequest
 from aeorsync.cluster.feed import (

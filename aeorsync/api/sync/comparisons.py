@@ -21,10 +21,10 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.bodies.frames import wants_frames
-from aeorsync.api.cluster.diff import require_full_tree_access
 from aeorsync.api.cluster.members import register_calling_node, require_may_sync, scope_of_caller
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
+from aeorsync.api.sync.diff import require_full_tree_access
 from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.placement.confirmations import MAX_PER_REQUEST
 from aeorsync.cluster.placement.history_handover import fetch_requested_versions

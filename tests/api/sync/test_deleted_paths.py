@@ -61,7 +61,7 @@ def test_a_limited_key_learns_nothing_of_hidden_deletions(call: NodeClient, dele
 
 
 def test_a_long_response_names_the_remaining_paths(call, deleted, monkeypatch) -> None:
-    monkeypatch.setattr("aeorsync.api.cluster.deleted_paths._VERSIONS_PER_RESPONSE", 1)
+    monkeypatch.setattr("aeorsync.api.sync.deleted_paths._VERSIONS_PER_RESPONSE", 1)
     reply = call.json("POST", "/sync/trash", json={"paths": ["/a/d/x", "/a/d"]})
     assert reply == {"items": [deleted], "remaining": ["/a/d"]}
 

@@ -1,0 +1,1 @@
+"""The endpoints through which clients and nodes exchange changes, chunks and conflicts."""
