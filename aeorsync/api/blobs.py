@@ -51,7 +51,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Parameter, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.chunks.chunking import Chunker
 from aeorsync.core.chunks.signature import apply_delta, chunk_signature
@@ -106,7 +106,7 @@ MAX_STRETCH_BYTES: Final = 64 * MIB
 routes = Routes()
 
 
-@routes.add("GET", "/blobs/config", access=Access.USER)
+@routes.add("GET", "/blobs/config", access=Audience.USER)
 async def get_chunking_config(call: Call) -> Json[ConfigReply]:
     """Get the cluster id and the chunking parameters."""
     return json_response(
@@ -132,7 +132,7 @@ async def get_chunking_config(call: Call) -> Json[ConfigReply]:
 @routes.add(
     "POST",
     "/blobs/check",
-    access=Access.USER,
+    access=Audience.USER,
     request=CheckRequest,
     media=(IDS_TYPE,),
     parameters=(
@@ -180,7 +180,7 @@ async def _pin_chunks(call: Call, wanted: set[bytes]) -> set[bytes]:
 @routes.add(
     "PUT",
     "/blobs/chunks/{hash}",
-    access=Access.USER,
+    access=Audience.USER,
     status=201,
     extra_statuses=(200,),
     takes_bytes=True,
@@ -226,7 +226,7 @@ def _store_chunk(call: Call, chunk: StoredChunk) -> Taken:
 @routes.add(
     "POST",
     "/blobs/chunks",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(OverloadedError,),
     parameters=(
         FRAMES_CONTENT_TYPE,
@@ -264,7 +264,7 @@ async def put_chunks(call: Call) -> Json[BatchReply]:
 @routes.add(
     "GET",
     "/blobs/{hash}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError, PreconditionError, BadRangeError),
     parameters=(*READ_CONDITIONS, *RANGE_HEADERS),
     media=("*/*",),
@@ -313,7 +313,7 @@ def _may_exist_in_cluster(node: Node, name: bytes) -> bool:
 @routes.add(
     "POST",
     "/blobs/parts",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(OverloadedError,),
     parameters=(
         Parameter(
@@ -362,7 +362,7 @@ def read_plain_chunks(
 @routes.add(
     "POST",
     "/blobs/recipes",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(OverloadedError,),
     parameters=(
         Parameter("Content-Type", {"type": "string"}, f"{FRAMES_TYPE}: frames.", "header"),
@@ -434,7 +434,7 @@ class StretchReply(msgspec.Struct, frozen=True):
 @routes.add(
     "POST",
     "/blobs/stretches",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(OverloadedError, TooLargeError, MediaTypeError),
     parameters=(
         Parameter("last", {"type": "boolean"}, "Whether this is the last part of the file."),

@@ -31,7 +31,7 @@ from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -109,7 +109,7 @@ routes = Routes()
 @routes.add(
     "POST",
     "/blobs/commit",
-    access=Access.USER,
+    access=Audience.USER,
     request=CommitRequest,
     errors=(ConflictError, PreconditionError, OverloadedError),
     parameters=(FRAMES_CONTENT_TYPE, IDEMPOTENCY_KEY),
@@ -151,7 +151,7 @@ async def commit(call: Call) -> Json[CommitReply]:
         return await blocking.run(step.add_position, reply)
 
 
-@routes.add("GET", "/blobs/commits/{op}", access=Access.USER, errors=(NotFoundError,))
+@routes.add("GET", "/blobs/commits/{op}", access=Audience.USER, errors=(NotFoundError,))
 async def get_commit_response(call: Call) -> Json[CommitReply] | Response:
     """Get the stored response to a commit.
 

@@ -43,7 +43,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.transient_events import LinksUsed, TransientEvent
 from aeorsync.api.sync.diff import omitted_parts
-from aeorsync.api.web.endpoint import Access, Call, Parameter, Routes
+from aeorsync.api.web.endpoint import Audience, Call, Parameter, Routes
 from aeorsync.api.web.sse import (
     KEEPALIVE_HEADER,
     EventStream,
@@ -196,7 +196,7 @@ class _ReplayFilter(_EventFilter):
 @routes.add(
     "GET",
     "/system/events",
-    access=Access.USER,
+    access=Audience.USER,
     media=("text/event-stream",),
     is_event_source=True,
     response_headers=(KEEPALIVE_HEADER,),

@@ -10,7 +10,7 @@ from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.app import App
-from aeorsync.api.web.endpoint import Access, Call, Endpoint
+from aeorsync.api.web.endpoint import Audience, Call, Endpoint
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.errors import BadRequestError, CorruptError, UnavailableError
@@ -98,7 +98,7 @@ def fail(call: NodeClient, error: Exception) -> httpx.Response:
 
     gate = StartupGate(FakeClock())
     gate.open(call.here.node)
-    app = App(gate, (Endpoint("GET", "/fail", handler, "Fails.", access=Access.OPEN),))
+    app = App(gate, (Endpoint("GET", "/fail", handler, "Fails.", access=Audience.OPEN),))
     return call.run(client_of(app).get("/fail", headers={"X-Request-Id": "findme"}))
 
 

@@ -3,7 +3,7 @@
 import re
 
 from aeorsync.api.web import cors, endpoint
-from aeorsync.api.web.endpoint import Access, Revisions
+from aeorsync.api.web.endpoint import Audience, Revisions
 from aeorsync.api.web.router import Router
 from aeorsync.desktop.page.forwarding import is_forwarded
 from aeorsync.errors import AeorError
@@ -21,7 +21,7 @@ def test_every_route_has_a_row_in_the_authorization_matrix() -> None:
 def test_routes_are_unique_declare_only_our_errors_and_few_are_public() -> None:
     assert len({(row.method, row.path) for row in ENDPOINTS}) == len(ENDPOINTS)
     assert all(issubclass(kind, AeorError) for row in ENDPOINTS for kind in row.errors)
-    assert {row.path for row in ENDPOINTS if row.access is Access.OPEN} <= {
+    assert {row.path for row in ENDPOINTS if row.access is Audience.OPEN} <= {
         "/system/health",
         "/system/ready",
         "/system/authority.pem",
@@ -86,7 +86,7 @@ def test_every_fork_aware_route_has_a_request_in_the_fork_tests() -> None:
 
 def test_web_pages_may_send_and_read_the_headers_that_the_document_names() -> None:
     described = [row for row in ENDPOINTS if row.is_in_openapi]
-    open_to_pages = [row for row in described if row.access in {Access.OPEN, Access.USER}]
+    open_to_pages = [row for row in described if row.access in {Audience.OPEN, Audience.USER}]
     sent = {
         one.name for row in open_to_pages for one in row.parameters if one.location == "header"
     }

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator
 
 from starlette.responses import Response
 
-from aeorsync.api.web.endpoint import Access, Call, Routes
+from aeorsync.api.web.endpoint import Audience, Call, Routes
 from aeorsync.api.web.sse import (
     KEEPALIVE_HEADER,
     EventStream,
@@ -25,7 +25,7 @@ routes = Routes()
 @routes.add(
     "GET",
     "/events/me",
-    access=Access.USER,
+    access=Audience.USER,
     media=("text/event-stream",),
     is_event_source=True,
     response_headers=(KEEPALIVE_HEADER,),

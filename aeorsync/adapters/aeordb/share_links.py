@@ -31,7 +31,7 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -106,7 +106,7 @@ class ShareLinkRevoked(msgspec.Struct, frozen=True):
 @routes.add(
     "POST",
     "/files/share-link",
-    access=Access.USER,
+    access=Audience.USER,
     request=ShareLinkRequest,
     status=201,
     errors=(NotFoundError, ConflictError),
@@ -137,7 +137,7 @@ async def create_share_link(call: Call) -> Json[ShareLink]:
 @routes.add(
     "GET",
     "/files/share-links",
-    access=Access.USER,
+    access=Audience.USER,
     parameters=(Parameter("path", {"type": "string"}, "The shared path."),),
     required_parameter="path",
     errors=(NotFoundError,),
@@ -154,7 +154,7 @@ async def list_links(call: Call) -> Json[ShareLinks]:
 @routes.add(
     "DELETE",
     "/files/share-links/{key_id}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError, ConflictError, PreconditionError),
     parameters=changes.DELETE_PARAMETERS,
     revisions=Revisions.FORKS,

@@ -15,7 +15,7 @@ from aeorsync.api.dav.xml_documents import XML_DECLARATION
 from aeorsync.api.request.credentials import DAV_PREFIX
 from aeorsync.api.state.node import Node
 from aeorsync.api.web import problems
-from aeorsync.api.web.endpoint import Access, Call, ErrorFormat
+from aeorsync.api.web.endpoint import Audience, Call, ErrorFormat
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import AeorError, BadRequestError, UnauthorizedError, UnavailableError
 
@@ -55,19 +55,19 @@ def error_response(node: Node, error: Exception) -> Response:
 
 
 class _RouteOptions(TypedDict):
-    access: Access
+    access: Audience
     ignores_unknown_parameters: bool
     is_in_openapi: bool
     error_response: ErrorFormat
 
 
 ROUTE_OPTIONS: Final[_RouteOptions] = {
-    "access": Access.USER,
+    "access": Audience.USER,
     "ignores_unknown_parameters": True,
     "is_in_openapi": False,
     "error_response": error_response,
 }
-OPEN_ROUTE_OPTIONS: Final[_RouteOptions] = {**ROUTE_OPTIONS, "access": Access.OPEN}
+OPEN_ROUTE_OPTIONS: Final[_RouteOptions] = {**ROUTE_OPTIONS, "access": Audience.OPEN}
 
 
 def split_user(call: Call) -> tuple[bytes, bytes]:

@@ -28,7 +28,7 @@ from aeorsync.api.state.attempts import RateLimit
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Routes,
@@ -141,7 +141,7 @@ def _find_login(call: Call) -> _PendingLogin:
     return login
 
 
-@routes.add("GET", _APPROVAL_ROUTE, access=Access.USER, errors=(NotFoundError,))
+@routes.add("GET", _APPROVAL_ROUTE, access=Audience.USER, errors=(NotFoundError,))
 async def show_app_login(call: Call) -> Json[AppLogin]:
     """Get the app that waits for approval."""
     return json_response(_find_login(call).app, headers=NO_STORE)
@@ -150,7 +150,7 @@ async def show_app_login(call: Call) -> Json[AppLogin]:
 @routes.add(
     "POST",
     _APPROVAL_ROUTE,
-    access=Access.USER,
+    access=Audience.USER,
     request=AppApproval,
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),

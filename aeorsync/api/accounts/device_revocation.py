@@ -23,7 +23,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -63,7 +63,7 @@ class _Request:
 @routes.add(
     "DELETE",
     "/devices/{key_id}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError,),
     parameters=_PARAMETERS,
 )

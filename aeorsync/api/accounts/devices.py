@@ -25,7 +25,7 @@ from aeorsync.api.accounts.key_visibility import (
 )
 from aeorsync.api.state.device_status import client_statuses, granted_folder_status
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import NO_STORE, Audience, Call, Json, Routes, json_response
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.paths import TreePath
 from aeorsync.wire.device_reports import ClientStatus
@@ -37,7 +37,7 @@ _CLIENT_LISTED_MS: Final = 30 * 86_400_000
 routes = Routes()
 
 
-@routes.add("GET", "/devices", access=Access.USER)
+@routes.add("GET", "/devices", access=Audience.USER)
 async def list_devices(call: Call) -> Json[DevicesReply]:
     """List the devices that the caller may see, with the state of their folders."""
     reply = await call.run_queued(lambda: _describe_devices(call.node, call.caller))

@@ -14,7 +14,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -85,7 +85,7 @@ class FolderAccess(msgspec.Struct, frozen=True):
 @routes.add(
     "GET",
     "/auth/access",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError,),
     parameters=(Parameter("path", {"type": "string"}, "The folder. Defaults to the root."),),
 )

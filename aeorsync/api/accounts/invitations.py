@@ -41,7 +41,7 @@ from aeorsync.api.request import credentials, permissions
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.invitations import LIFETIME_S, Admission, Invitation, InvitationTerms
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import NO_STORE, Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.core import dots, paths
 from aeorsync.core.addresses import expand_address, parse_address, replace_host, shorten_address
@@ -166,7 +166,7 @@ class InvitationState(msgspec.Struct, frozen=True):
 @routes.add(
     "POST",
     "/invitations",
-    access=Access.USER,
+    access=Audience.USER,
     request=InvitationRequest,
     status=201,
     errors=(NotFoundError, ConflictError),
@@ -273,7 +273,7 @@ async def _folder_terms(
     )
 
 
-@routes.add("GET", "/invitations/{number}", access=Access.USER, errors=(NotFoundError,))
+@routes.add("GET", "/invitations/{number}", access=Audience.USER, errors=(NotFoundError,))
 async def show_invitation(call: Call) -> Json[InvitationState]:
     """Get the status of an invitation that the caller created."""
     found = _find_invitation(call)
@@ -292,7 +292,7 @@ async def show_invitation(call: Call) -> Json[InvitationState]:
 @routes.add(
     "POST",
     "/invitations/{number}/hello",
-    access=Access.OPEN,
+    access=Audience.OPEN,
     request=HelloRequest,
     errors=(UnauthorizedError, NotFoundError),
 )
@@ -310,7 +310,7 @@ async def begin_code_exchange(call: Call) -> Json[HelloReply]:
 @routes.add(
     "POST",
     "/invitations/{number}/take",
-    access=Access.OPEN,
+    access=Audience.OPEN,
     request=RedeemRequest,
     errors=(UnauthorizedError, NotFoundError, StaleError, ConflictError),
 )

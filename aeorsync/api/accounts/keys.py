@@ -52,7 +52,7 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -61,8 +61,7 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.core import paths
 from aeorsync.core.auth import delegation, devices
-from aeorsync.core.auth.access import NOTHING, Op
-from aeorsync.core.auth.access import Access as KeyAccess
+from aeorsync.core.auth.access import NOTHING, Access, Op
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of, without_items
 from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.auth.management import Manager
@@ -93,7 +92,7 @@ routes = Routes()
 @routes.add(
     "POST",
     "/auth/keys",
-    access=Access.USER,
+    access=Audience.USER,
     request=KeyRequest,
     status=201,
     errors=(NotFoundError, ConflictError),
@@ -123,14 +122,14 @@ def _key_reply(text: str, record: KeyRecord) -> KeyMade:
     )
 
 
-@routes.add("GET", "/auth/keys", access=Access.USER, parameters=PAGING_PARAMETERS)
+@routes.add("GET", "/auth/keys", access=Audience.USER, parameters=PAGING_PARAMETERS)
 async def list_keys(call: Call) -> Json[list[KeyItem]]:
     """List the caller's API keys, including revoked keys, and the keys to the caller's folders."""
     reply = await blocking.run(_list_visible_keys, call.node, call.caller, link_base_url(call))
     return list_response(call, reply, lambda one: one.key_id)
 
 
-@routes.add("GET", "/auth/keys/users", access=Access.USER, parameters=PAGING_PARAMETERS)
+@routes.add("GET", "/auth/keys/users", access=Audience.USER, parameters=PAGING_PARAMETERS)
 async def list_user_names(call: Call) -> Json[UserNames]:
     """List the users for whom the caller may create keys."""
     names = await blocking.run(usernames, call.node.accounts)
@@ -144,7 +143,7 @@ async def list_user_names(call: Call) -> Json[UserNames]:
 @routes.add(
     "DELETE",
     "/auth/keys/{key_id}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY, WITH_DESCENDANTS_PARAMETER),
 )
@@ -159,7 +158,7 @@ async def revoke_key(call: Call) -> Json[KeyRevoked]:
 @routes.add(
     "PATCH",
     "/auth/keys/{key_id}",
-    access=Access.USER,
+    access=Audience.USER,
     request=KeyPatch,
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
@@ -350,7 +349,7 @@ def parent_key_id(node: Node, caller: Caller, rules: Sequence[KeyRule]) -> UUID 
         return caller.key_id
     if key.login and (user := accounts.users.get(key.user_id)) and user.rules:
         return caller.key_id  # these rules include all of the person's shares
-    wanted = KeyAccess.from_rule_lists([[(rule.glob, rule.permitted) for rule in rules]])
+    wanted = Access.from_rule_lists([[(rule.glob, rule.permitted) for rule in rules]])
     return devices.choose_grant(
         [(one, accounts.access(one) or NOTHING) for one in accounts.valid_grants(key)],
         [(path, op) for op in Op for path in wanted.allowed_roots(op)],

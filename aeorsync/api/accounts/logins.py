@@ -2,7 +2,7 @@
 
 from msgspec import UNSET
 
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import NO_STORE, Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import RefreshRequest, TokenReply, TokenRequest
 from aeorsync.core.auth import api_keys, refresh_tokens, tokens
 from aeorsync.core.auth.api_keys import ApiKey, KeyRecord
@@ -18,7 +18,7 @@ routes = Routes()
 
 
 @routes.add(
-    "POST", "/auth/token", access=Access.OPEN, request=TokenRequest, errors=(UnauthorizedError,)
+    "POST", "/auth/token", access=Audience.OPEN, request=TokenRequest, errors=(UnauthorizedError,)
 )
 async def issue_token(call: Call) -> Json[TokenReply]:
     """Exchange an API key for an access token."""
@@ -65,7 +65,7 @@ async def require_valid_key(call: Call, record: KeyRecord) -> None:
 @routes.add(
     "POST",
     "/auth/refresh",
-    access=Access.OPEN,
+    access=Audience.OPEN,
     request=RefreshRequest,
     errors=(UnauthorizedError,),
 )

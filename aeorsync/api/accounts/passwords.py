@@ -14,7 +14,7 @@ from aeorsync.api.accounts.people import describe_person
 from aeorsync.api.request import credentials, permissions
 from aeorsync.api.web.endpoint import (
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Routes,
@@ -99,7 +99,7 @@ class PasswordSet(msgspec.Struct, frozen=True, omit_defaults=True):
 @routes.add(
     "POST",
     "/auth/logins",
-    access=Access.OPEN,
+    access=Audience.OPEN,
     request=LoginRequest,
     status=201,
     errors=(UnauthorizedError, DeniedError, ConflictError, RateLimitedError),
@@ -117,7 +117,7 @@ async def create_login(call: Call) -> Json[LoginMade]:
 @routes.add(
     "PUT",
     "/auth/password",
-    access=Access.USER,
+    access=Audience.USER,
     request=PasswordRequest,
     errors=(RateLimitedError,),
 )

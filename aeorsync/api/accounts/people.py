@@ -15,7 +15,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -24,8 +24,7 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.core import paths
 from aeorsync.core.auth import devices, people
-from aeorsync.core.auth.access import Access as KeyAccess
-from aeorsync.core.auth.access import Op
+from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.auth.api_keys import KeyRecord, LoginKind
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.equivalent_paths import to_nfc
@@ -94,7 +93,7 @@ class PeopleReply(msgspec.Struct, frozen=True):
     items: list[PersonItem]
 
 
-@routes.add("GET", "/auth/person", access=Access.USER)
+@routes.add("GET", "/auth/person", access=Audience.USER)
 async def show_person(call: Call) -> Json[CurrentPerson]:
     """Get the person who is signed in."""
     person = await blocking.run(describe_person, call.node, call.caller)
@@ -104,7 +103,7 @@ async def show_person(call: Call) -> Json[CurrentPerson]:
 @routes.add(
     "GET",
     "/auth/people",
-    access=Access.USER,
+    access=Audience.USER,
     parameters=(
         Parameter("sizes", {"type": "boolean"}, "For administrators: measure the own folders."),
     ),
@@ -207,7 +206,7 @@ async def find_user(call: Call, name: str) -> UserRecord | None:
 
 def require_can_use(user: UserRecord, folder: TreePath | None, role: people.Role) -> None:
     """Raise `ConflictError` if a user is suspended, or could not use a role in a folder."""
-    limits = KeyAccess.from_rule_lists(
+    limits = Access.from_rule_lists(
         [(rule.glob, rule.permitted) for rule in rules] for rules in user.rule_lists
     )
     if not user.is_active:
@@ -225,7 +224,7 @@ def require_can_use(user: UserRecord, folder: TreePath | None, role: people.Role
     raise ConflictError(f"{problem}. Nothing was shared")
 
 
-def _allows(access: KeyAccess, folder: TreePath, *, may_write: bool) -> bool:
+def _allows(access: Access, folder: TreePath, *, may_write: bool) -> bool:
     needed = (Op.READ, Op.UPDATE) if may_write else (Op.READ,)
     return all(access.may_inside(folder, op) or access.may(folder, op) for op in needed)
 

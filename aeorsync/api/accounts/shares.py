@@ -18,7 +18,7 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -126,7 +126,7 @@ class ShareEnded(msgspec.Struct, frozen=True, kw_only=True):
 @routes.add(
     "POST",
     "/auth/shares",
-    access=Access.USER,
+    access=Audience.USER,
     request=ShareRequest,
     status=201,
     errors=(NotFoundError, ConflictError),
@@ -173,7 +173,7 @@ async def create_share(call: Call) -> Json[ShareItem]:
 @routes.add(
     "DELETE",
     "/auth/shares",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError, ConflictError),
     parameters=(
         IDEMPOTENCY_KEY,
@@ -225,7 +225,7 @@ def _no_share_error(
     )
 
 
-@routes.add("GET", "/auth/shares", access=Access.USER)
+@routes.add("GET", "/auth/shares", access=Audience.USER)
 async def list_shares(call: Call) -> Json[SharesReply]:
     """List the caller's shares, and those in the caller's folders."""
     shares = await call.run_queued(lambda: _list_shares(call.node, call.caller))

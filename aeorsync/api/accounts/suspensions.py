@@ -13,7 +13,7 @@ import msgspec
 from aeorsync.api.accounts.key_visibility import manager_of, usernames
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Audience, Call, Json, Routes, json_response
 from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import NotFoundError
@@ -35,7 +35,7 @@ class ResumeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     path: str
 
 
-@routes.add("GET", "/auth/suspensions", access=Access.USER)
+@routes.add("GET", "/auth/suspensions", access=Audience.USER)
 async def list_suspensions(call: Call) -> Json[SuspensionsReply]:
     """List the suspended links, invitations, keys and users that the caller can resume."""
     permissions.require_login(call)
@@ -46,7 +46,7 @@ async def list_suspensions(call: Call) -> Json[SuspensionsReply]:
 @routes.add(
     "POST",
     "/auth/suspensions/resume",
-    access=Access.USER,
+    access=Audience.USER,
     request=ResumeRequest,
     errors=(NotFoundError,),
     parameters=(IDEMPOTENCY_KEY,),

@@ -9,7 +9,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -47,7 +47,7 @@ _HOW_TO_WITHDRAW: Final = {
 routes = Routes()
 
 
-@routes.add("GET", "/addresses", access=Access.USER, errors=(DeniedError,))
+@routes.add("GET", "/addresses", access=Audience.USER, errors=(DeniedError,))
 async def list_addresses(call: Call) -> Json[AddressList]:
     """List the addresses and roles of all nodes."""
     permissions.require_login(call)

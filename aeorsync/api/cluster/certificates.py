@@ -10,7 +10,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.serials import Serial, format_serial
@@ -57,7 +57,7 @@ class CertificatesReply(ListReply, frozen=True):
     items: list[CertificateState]
 
 
-@routes.add("GET", CA_CERTIFICATE_PATH, access=Access.OPEN, media=(CA_MEDIA_TYPE,))
+@routes.add("GET", CA_CERTIFICATE_PATH, access=Audience.OPEN, media=(CA_MEDIA_TYPE,))
 async def download_ca_certificate(call: Call) -> Response:
     """Download the cluster's CA certificate, for clients to trust."""
     ca = await blocking.run(get_cluster_ca, call.node.signing_key)

@@ -21,7 +21,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import caller_node_id
 from aeorsync.api.state.device_reports import Now
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.cluster.connections.peer_connection import active_aeorsync_connections
 from aeorsync.cluster.peers.scope import scope_for_node
@@ -50,7 +50,7 @@ routes = Routes()
 
 
 @routes.add(
-    "POST", "/devices/reports", access=Access.USER, request=ReportRequest, errors=(DeniedError,)
+    "POST", "/devices/reports", access=Audience.USER, request=ReportRequest, errors=(DeniedError,)
 )
 async def receive_report(call: Call) -> Json[ReportReply]:
     """Report the state of a synced folder, for `GET /devices`."""

@@ -13,7 +13,7 @@ from aeorsync.api.state.download_selections import MAX_BYTES_PER_CALLER
 from aeorsync.api.web.endpoint import (
     ATTACHMENT,
     SNAPSHOT,
-    Access,
+    Audience,
     Call,
     Json,
     Revisions,
@@ -38,7 +38,7 @@ class ArchiveLink(msgspec.Struct, frozen=True):
 @routes.add(
     "POST",
     "/console/archives",
-    access=Access.USER,
+    access=Audience.USER,
     request=DownloadRequest,
     status=201,
     errors=(NotFoundError, OverloadedError),
@@ -60,7 +60,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
 @routes.add(
     "GET",
     "/console/archives/{name}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError, TooLargeError),
     parameters=(SNAPSHOT,),
     media=("application/zip",),

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Final
 
 from aeorsync.api.state.caller_limits import MemoryReservation
-from aeorsync.api.web.endpoint import Access, Call, Json, Routes, walk_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, walk_response
 from aeorsync.errors import TooLargeError
 from aeorsync.runtime import blocking, clock
 from aeorsync.wire.limits import MIB
@@ -25,7 +25,7 @@ routes = Routes()
 @routes.add(
     "POST",
     "/console/markdown",
-    access=Access.USER,
+    access=Audience.USER,
     request=MarkdownSource,
     errors=(TooLargeError,),
 )

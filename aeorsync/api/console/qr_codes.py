@@ -5,7 +5,7 @@ from io import BytesIO
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Routes
+from aeorsync.api.web.endpoint import NO_STORE, Audience, Call, Routes
 from aeorsync.errors import BadRequestError
 from aeorsync.runtime import blocking
 from aeorsync.wire import limits
@@ -25,7 +25,7 @@ class QrText(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     text: str
 
 
-@routes.add("POST", "/console/qr", access=Access.USER, request=QrText, media=(SVG_MEDIA_TYPE,))
+@routes.add("POST", "/console/qr", access=Audience.USER, request=QrText, media=(SVG_MEDIA_TYPE,))
 async def render_qr_code(call: Call) -> Response:
     """Render text as a QR code. The text is sent in the body because it may be secret."""
     request = await call.body(QrText, limits.MAX_LOGIN_JSON)

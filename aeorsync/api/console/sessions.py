@@ -21,7 +21,7 @@ from aeorsync.api.request.credentials import base_url, format_cookie
 from aeorsync.api.state.node import Caller
 from aeorsync.api.web.endpoint import (
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -95,7 +95,7 @@ class Session(msgspec.Struct, frozen=True, kw_only=True):
 @routes.add(
     "POST",
     "/console/session",
-    access=Access.GUEST,
+    access=Audience.GUEST,
     request=SignIn,
     response_headers=(SET_COOKIE_HEADER,),
 )
@@ -153,7 +153,9 @@ async def _redeem_sign_in_link(call: Call, code: str) -> KeyRecord:
     return record
 
 
-@routes.add("GET", "/console/session", access=Access.GUEST, response_headers=(SET_COOKIE_HEADER,))
+@routes.add(
+    "GET", "/console/session", access=Audience.GUEST, response_headers=(SET_COOKIE_HEADER,)
+)
 async def show_session(call: Call) -> Json[Session | None]:
     """Get the current session, or null if no one is signed in."""
     if call.caller is ANONYMOUS:
@@ -168,7 +170,7 @@ async def show_session(call: Call) -> Json[Session | None]:
 @routes.add(
     "DELETE",
     "/console/session",
-    access=Access.GUEST,
+    access=Audience.GUEST,
     status=204,
     response_headers=(SET_COOKIE_HEADER,),
 )

@@ -12,7 +12,7 @@ from aeorsync.api.console.pages import CONSOLE_PREFIX
 from aeorsync.api.request.credentials import base_url
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.sign_in_links import LIFETIME_S
-from aeorsync.api.web.endpoint import NO_STORE, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import NO_STORE, Audience, Call, Json, Routes, json_response
 from aeorsync.runtime import blocking
 
 routes = Routes()
@@ -30,7 +30,7 @@ class SignInLink(msgspec.Struct, frozen=True):
     expires_at: int
 
 
-@routes.add("POST", "/console/links", access=Access.USER, status=201)
+@routes.add("POST", "/console/links", access=Audience.USER, status=201)
 async def create_sign_in_link(call: Call) -> Json[SignInLink]:
     """Create a single-use sign-in link for a browser."""
     node = call.node

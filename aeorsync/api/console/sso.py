@@ -26,7 +26,7 @@ from aeorsync.api.request import credentials, permissions
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     NO_STORE,
-    Access,
+    Audience,
     Call,
     Json,
     Routes,
@@ -127,7 +127,7 @@ class SsoLink(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     user_id: UUID | None = None
 
 
-@routes.add("GET", "/console/sso", access=Access.GUEST)
+@routes.add("GET", "/console/sso", access=Audience.GUEST)
 async def show_sso(call: Call) -> Json[SsoOffer | None]:
     """Get the node's single sign-on, or null if it has none."""
     if (settings := call.node.sso) is None:
@@ -139,7 +139,7 @@ async def show_sso(call: Call) -> Json[SsoOffer | None]:
     return json_response(offer, headers=NO_STORE)
 
 
-@routes.add("POST", "/console/sso", access=Access.GUEST, request=SsoStart, errors=_ERRORS)
+@routes.add("POST", "/console/sso", access=Audience.GUEST, request=SsoStart, errors=_ERRORS)
 async def start_sso(call: Call) -> Json[SsoStarted]:
     """Start to sign a browser in at the provider."""
     request = await call.body(SsoStart, _MAX_BODY)
@@ -159,7 +159,7 @@ async def start_sso(call: Call) -> Json[SsoStarted]:
 @routes.add(
     "PUT",
     "/console/sso",
-    access=Access.GUEST,
+    access=Audience.GUEST,
     request=SsoReturn,
     errors=_ERRORS,
     response_headers=(SET_COOKIE_HEADER,),
@@ -203,7 +203,7 @@ async def finish_sso(call: Call) -> Json[Session]:
 @routes.add(
     "PUT",
     "/auth/sso-link",
-    access=Access.USER,
+    access=Audience.USER,
     request=SsoLink,
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),

@@ -8,7 +8,7 @@ from starlette.responses import Response
 from starlette.types import Scope
 
 from aeorsync.api.request.credentials import DAV_PREFIX
-from aeorsync.api.web.endpoint import Access, Call, Parameter, Revisions
+from aeorsync.api.web.endpoint import Audience, Call, Parameter, Revisions
 from aeorsync.errors import BadRequestError
 from aeorsync.wire.headers import parse_etags
 
@@ -19,14 +19,14 @@ _DEPTHS: Final = {"0": 0, "1": 1, "infinity": None}
 
 
 class _DavRouteOptions(TypedDict):
-    access: Access
+    access: Audience
     ignores_unknown_parameters: bool
     is_in_openapi: bool
     revisions: Revisions
 
 
 DAV_ROUTE_OPTIONS: Final[_DavRouteOptions] = {
-    "access": Access.USER,
+    "access": Audience.USER,
     "ignores_unknown_parameters": True,
     "is_in_openapi": False,
     "revisions": Revisions.CURRENT,

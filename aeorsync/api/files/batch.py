@@ -17,7 +17,7 @@ from aeorsync.api.files import changes, trash
 from aeorsync.api.files.change_groups import ChangeExtent, commit_in_groups, result_or_error
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Revisions,
@@ -90,7 +90,7 @@ class BatchResults(msgspec.Struct, frozen=True):
 @routes.add(
     "POST",
     "/files/batch",
-    access=Access.USER,
+    access=Audience.USER,
     request=BatchRequest,
     parameters=(changes.CONFIRMED_HEADER, IDEMPOTENCY_KEY),
     revisions=Revisions.CURRENT,

@@ -27,7 +27,7 @@ from aeorsync.api.web.endpoint import (
     ETAG,
     FORK,
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -95,7 +95,7 @@ routes = Routes()
 @routes.add(
     "DELETE",
     "/files/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(ConflictError, PreconditionError),
     parameters=DELETE_PARAMETERS,
     revisions=Revisions.FORKS,
@@ -150,7 +150,7 @@ async def prepare_delete(
 @routes.add(
     "PATCH",
     "/files/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     request=RenameRequest,
     extra_statuses=(201,),
     errors=(ConflictError, PreconditionError, MediaTypeError),
@@ -218,7 +218,7 @@ async def prepare_move(
 @routes.add(
     "POST",
     "/files/mkdir",
-    access=Access.USER,
+    access=Audience.USER,
     request=PathRequest,
     status=201,
     errors=(ConflictError,),
@@ -246,7 +246,7 @@ async def make_folder(call: Call) -> Json[MadeReply]:
 @routes.add(
     "POST",
     "/files/copy",
-    access=Access.USER,
+    access=Audience.USER,
     request=CopyRequest,
     errors=(ConflictError,),
     parameters=(IDEMPOTENCY_KEY, FORK),

@@ -27,7 +27,7 @@ from aeorsync.api.files import resolve
 from aeorsync.api.request import etag_headers
 from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS, MemoryReservation
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import FORK, SNAPSHOT, Access, Call, Json, Revisions, Routes
+from aeorsync.api.web.endpoint import FORK, SNAPSHOT, Audience, Call, Json, Revisions, Routes
 from aeorsync.core import paths
 from aeorsync.core.json_documents import check_json, resolve_pointer
 from aeorsync.core.paths import TreePath
@@ -247,7 +247,7 @@ class _ScanBudget:
 @routes.add(
     "POST",
     "/files/fetch",
-    access=Access.USER,
+    access=Audience.USER,
     request=FetchRequest,
     extra_schemas=(FetchedFile, FetchedItem, FailedItem),
     errors=(StaleError, BadRangeError),

@@ -10,7 +10,7 @@ from aeorsync.api.accounts.key_visibility import manager_of
 from aeorsync.api.accounts.people import require_person
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.peers.scope import PeerScope
 from aeorsync.core import paths
@@ -168,7 +168,7 @@ class PurgesReply(ListReply, frozen=True):
 @routes.add(
     "POST",
     "/system/purges",
-    access=Access.USER,
+    access=Audience.USER,
     request=PurgeRequest,
     errors=(NotFoundError, PreconditionError, TooLargeError, UnavailableError),
     parameters=(IDEMPOTENCY_KEY,),
@@ -208,7 +208,7 @@ async def purge(call: Call) -> Json[PurgedReply]:
     )
 
 
-@routes.add("GET", "/system/purges", access=Access.USER, parameters=PAGING_PARAMETERS)
+@routes.add("GET", "/system/purges", access=Audience.USER, parameters=PAGING_PARAMETERS)
 async def list_purges(call: Call) -> Json[PurgesReply]:
     """List purges and the nodes that have not completed them. An owner sees only their own."""
     require_person(call, "list purges")

@@ -29,7 +29,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -82,7 +82,7 @@ class NodeSearch(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 @routes.add(
     "GET",
     "/search",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError,),
     parameters=(
         Parameter("q", {"type": "string", "maxLength": MAX_QUERY_CHARS}, "The search terms."),

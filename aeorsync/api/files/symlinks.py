@@ -15,7 +15,7 @@ from aeorsync.api.web.endpoint import (
     FORK,
     IDEMPOTENCY_KEY,
     SNAPSHOT,
-    Access,
+    Audience,
     Call,
     Json,
     Revisions,
@@ -48,7 +48,7 @@ routes = Routes()
 @routes.add(
     "PUT",
     "/links/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     request=LinkRequest,
     status=201,
     errors=(ConflictError, PreconditionError),
@@ -78,7 +78,7 @@ async def put(call: Call) -> Json[LinkReply]:
 @routes.add(
     "GET",
     "/links/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     parameters=(SNAPSHOT, FORK),
     response_headers=(ETAG,),
     revisions=Revisions.ALL,
@@ -97,7 +97,7 @@ async def get(call: Call) -> Json[LinkReply]:
 @routes.add(
     "DELETE",
     "/links/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(PreconditionError,),
     parameters=(IDEMPOTENCY_KEY, *WRITE_CONDITIONS, FORK),
     revisions=Revisions.FORKS,

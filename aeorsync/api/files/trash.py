@@ -24,7 +24,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -68,7 +68,7 @@ routes = Routes()
 @routes.add(
     "GET",
     "/files/deleted",
-    access=Access.USER,
+    access=Audience.USER,
     parameters=(
         Parameter("path", {"type": "string"}, "A folder or a single path."),
         Parameter(
@@ -120,7 +120,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
 @routes.add(
     "POST",
     "/files/restore",
-    access=Access.USER,
+    access=Audience.USER,
     request=RestoreRequest,
     errors=(ConflictError,),
     revisions=Revisions.CURRENT,

@@ -26,7 +26,7 @@ from aeorsync.api.web.endpoint import (
     ETAG,
     FORK,
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -227,7 +227,7 @@ class UploadBody:
 @routes.add(
     "PUT",
     "/files/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     status=201,
     response_headers=(ETAG,),
     errors=(ConflictError, PreconditionError, TooLargeError, MediaTypeError),

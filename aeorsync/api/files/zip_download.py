@@ -44,7 +44,7 @@ from aeorsync.api.web.endpoint import (
     ATTACHMENT,
     FORK,
     SNAPSHOT,
-    Access,
+    Audience,
     Call,
     Parameter,
     Revisions,
@@ -183,7 +183,7 @@ class _ArchivePlan:
 @routes.add(
     "POST",
     "/files/download",
-    access=Access.USER,
+    access=Audience.USER,
     request=DownloadRequest,
     parameters=(SNAPSHOT, FORK),
     media=("application/zip",),
@@ -201,7 +201,7 @@ async def download(call: Call) -> Response:
 @routes.add(
     "GET",
     "/files/download",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(TooLargeError,),
     parameters=(
         Parameter(

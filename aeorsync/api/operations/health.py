@@ -2,7 +2,7 @@
 
 from aeorsync import __version__
 from aeorsync.api.state.data_disk import disk_status, disk_used_fraction, is_accessible
-from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import HealthReply, ReadyReply
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime import blocking
@@ -13,12 +13,16 @@ routes = Routes()
 @routes.add(
     "HEAD",
     "/system/health",
-    access=Access.OPEN,
+    access=Audience.OPEN,
     needs_ready=False,
     ignores_unknown_parameters=True,
 )
 @routes.add(
-    "GET", "/system/health", access=Access.OPEN, needs_ready=False, ignores_unknown_parameters=True
+    "GET",
+    "/system/health",
+    access=Audience.OPEN,
+    needs_ready=False,
+    ignores_unknown_parameters=True,
 )
 async def health(call: Call) -> Json[HealthReply]:
     """Get the node's health, based on its disk, exposed keys and cluster membership."""
@@ -30,8 +34,8 @@ async def health(call: Call) -> Json[HealthReply]:
     return json_response(HealthReply(status, __version__))
 
 
-@routes.add("HEAD", "/system/ready", access=Access.OPEN)
-@routes.add("GET", "/system/ready", access=Access.OPEN)
+@routes.add("HEAD", "/system/ready", access=Audience.OPEN)
+@routes.add("GET", "/system/ready", access=Audience.OPEN)
 async def check_readiness(call: Call) -> Json[ReadyReply]:
     """Check readiness: 503 while the node starts, stops, lacks data or is excluded.
 

@@ -11,7 +11,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.counters import MEDIA_TYPE, ScrapeValues
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.lag import SyncHealth, sync_health
@@ -57,12 +57,12 @@ class SyncHealthReply(msgspec.Struct, frozen=True, rename="camel"):
 @routes.add(
     "GET",
     "/system/metrics",
-    access=Access.USER,
+    access=Audience.USER,
     media=("text/plain",),
     ignores_unknown_parameters=True,
 )
 @routes.add(
-    "GET", "/metrics", access=Access.USER, media=("text/plain",), ignores_unknown_parameters=True
+    "GET", "/metrics", access=Audience.USER, media=("text/plain",), ignores_unknown_parameters=True
 )
 async def show_metrics(call: Call) -> Response:
     """Get all metrics in the Prometheus text format."""

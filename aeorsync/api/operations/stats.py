@@ -17,7 +17,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.state.data_disk import disk_status, disk_used_fraction
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import TaskControl
-from aeorsync.api.web.endpoint import Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, json_response
 from aeorsync.cluster.peers.lag import sync_health
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.bus import Bus
@@ -149,7 +149,7 @@ _cached_stats: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[Stat
 )
 
 
-@routes.add("GET", "/system/stats", access=Access.USER)
+@routes.add("GET", "/system/stats", access=Audience.USER)
 async def show_stats(call: Call) -> Json[StatsReply]:
     """Get the statistics of the node."""
     permissions.require_node_access(call)

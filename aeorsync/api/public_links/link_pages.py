@@ -33,7 +33,7 @@ from aeorsync.api.public_links.visits import (
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, VALIDATOR_HEADERS
 from aeorsync.api.request.paging import PAGING_PARAMETERS
 from aeorsync.api.request.parameters import Query
-from aeorsync.api.web.endpoint import ATTACHMENT, Access, Call, Json, Parameter, Routes
+from aeorsync.api.web.endpoint import ATTACHMENT, Audience, Call, Json, Parameter, Routes
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core.auth.public_links import UNTITLED
 from aeorsync.errors import (
@@ -97,7 +97,7 @@ routes = Routes()
     "HEAD",
     _LINK_ROUTE,
     summary="Get the headers of `GET /s/{path}`, without the body.",
-    access=Access.OPEN,
+    access=Audience.OPEN,
     errors=(*_ERRORS, PreconditionError, MediaTypeError),
     parameters=_OPEN_LINK_PARAMETERS,
     extra_statuses=(304,),
@@ -107,7 +107,7 @@ routes = Routes()
 @routes.add(
     "GET",
     _LINK_ROUTE,
-    access=Access.OPEN,
+    access=Audience.OPEN,
     reply=SharedReply,
     media=("text/html", "*/*"),
     errors=(*_ERRORS, PreconditionError, BadRangeError, MediaTypeError),
@@ -137,7 +137,7 @@ async def open_link(call: Call) -> Response:
 @routes.add(
     "POST",
     _LINK_ROUTE,
-    access=Access.OPEN,
+    access=Audience.OPEN,
     errors=_ERRORS,
     parameters=AUTH_HEADERS,
     status=201,

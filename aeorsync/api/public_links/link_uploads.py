@@ -35,7 +35,7 @@ from aeorsync.api.public_links.visits import (
 )
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.state.unfinished_uploads import UploadMeter
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.core import paths
 from aeorsync.core.auth.access import not_found_error
@@ -81,7 +81,7 @@ class HandedIn(msgspec.Struct, frozen=True):
 @routes.add(
     "PUT",
     f"{LINK_PREFIX}{{path:path}}",
-    access=Access.OPEN,
+    access=Audience.OPEN,
     status=201,
     errors=(NotFoundError, LinkExpiredError, TooLargeError, MediaTypeError),
     parameters=(*AUTH_HEADERS, MTIME_HEADER, *CHECKSUM_HEADERS, IDEMPOTENCY_KEY),

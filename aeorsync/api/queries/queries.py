@@ -37,7 +37,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     FORK,
     SNAPSHOT,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -69,7 +69,7 @@ routes = Routes()
 @routes.add(
     "POST",
     "/query",
-    access=Access.USER,
+    access=Audience.USER,
     request=QueryRequest,
     extra_schemas=(Item, live.Left),
     media=(_EVENT_STREAM_TYPE,),

@@ -41,7 +41,7 @@ from aeorsync.api.request.credentials import (
     record_host,
 )
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.api.web.endpoint import Access
+from aeorsync.api.web.endpoint import Audience
 from aeorsync.core.auth import api_keys, tokens
 from aeorsync.core.auth.access import EVERYTHING, NOTHING
 from aeorsync.core.auth.api_keys import KeyRecord
@@ -119,7 +119,7 @@ class Authenticator:
         )  # rules also grant their stores
         node.accounts.bindings.watch(lambda: self._invalidate_cache([]))
 
-    async def authorize(self, scope: Scope, access: Access) -> Caller:
+    async def authorize(self, scope: Scope, access: Audience) -> Caller:
         """Return the caller of a request, after checking that the caller may make it.
 
         Raises:
@@ -145,7 +145,7 @@ class Authenticator:
         return caller
 
     def find_recent_caller(self, scope: Scope) -> Caller | None:
-        """Return what `authorize` would return for `Access.USER`, if that needs no lookup."""
+        """Return what `authorize` would return for `Audience.USER`, if that needs no lookup."""
         try:
             text = _bearer_token(scope, in_query=False)
         except AeorError:
@@ -165,17 +165,17 @@ class Authenticator:
         if scope.get("scheme") == "https" and caller.is_root:
             record_host(scope, self.node.seen_hosts)
 
-    async def _authenticate(self, scope: Scope, access: Access) -> Caller:
+    async def _authenticate(self, scope: Scope, access: Audience) -> Caller:
         if self.node.is_auth_disabled:
             _require_loopback_request(scope)
-        if access is Access.OPEN:
+        if access is Audience.OPEN:
             return ANONYMOUS
-        if access is Access.GUEST:
+        if access is Audience.GUEST:
             return await self._authenticate_guest(scope)
         is_sync = scope["raw_path"].startswith(b"/sync/")
         if self.node.is_auth_disabled:
             return _PEER if is_sync else _ROOT
-        text = _bearer_token(scope, in_query=access is not Access.SYNC)
+        text = _bearer_token(scope, in_query=access is not Audience.SYNC)
         if text is None:
             caller = await self._authenticate_console(scope, access)
         else:
@@ -183,7 +183,7 @@ class Authenticator:
             caller = self._recent_caller(digest) or await self._authenticate_bearer(
                 scope, text, digest, is_sync=is_sync
             )
-        if access is Access.ROOT and not caller.is_root:
+        if access is Audience.ROOT and not caller.is_root:
             raise DeniedError("Root access required")
         return caller
 
@@ -216,8 +216,8 @@ class Authenticator:
         except UnauthorizedError:
             return ANONYMOUS
 
-    async def _authenticate_console(self, scope: Scope, access: Access) -> Caller:
-        if access is Access.SYNC or scope["raw_path"] == _JOIN_PATH:
+    async def _authenticate_console(self, scope: Scope, access: Audience) -> Caller:
+        if access is Audience.SYNC or scope["raw_path"] == _JOIN_PATH:
             raise _no_bearer_error()
         caller = await self._authenticate_cookie(scope)
         credentials.require_same_origin(scope)

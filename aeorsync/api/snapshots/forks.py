@@ -14,7 +14,7 @@ from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.snapshots.snapshots import commit_snapshot_operation
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Access, Call, Json, Routes, json_response
+from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.replies import ListReply
 from aeorsync.core.paths import ROOT
 from aeorsync.errors import ConflictError, NotFoundError
@@ -105,7 +105,7 @@ async def create_fork(call: Call) -> Json[ForkReply]:
     return await commit_snapshot_operation(call, operation, lambda made: json_response(made, 201))
 
 
-@routes.add("GET", "/versions/forks", access=Access.USER, parameters=PAGING_PARAMETERS)
+@routes.add("GET", "/versions/forks", access=Audience.USER, parameters=PAGING_PARAMETERS)
 async def list_forks(call: Call) -> Json[ForksReply]:
     """List the forks, oldest first. The list is empty for a key that cannot read the root."""
     permissions.require_login(call)

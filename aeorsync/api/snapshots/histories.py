@@ -10,7 +10,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.web.endpoint import (
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -119,7 +119,7 @@ class HistoryReply(msgspec.Struct, frozen=True):
 @routes.add(
     "GET",
     "/versions/history/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     parameters=(
         AFTER,
         Parameter(

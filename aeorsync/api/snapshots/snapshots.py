@@ -28,7 +28,7 @@ from aeorsync.api.snapshots.restores import (
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -212,7 +212,7 @@ async def create_snapshot(call: Call) -> Json[SnapshotReply]:
     return await commit_snapshot_operation(call, making, make_reply)
 
 
-@routes.add("GET", "/versions/snapshots", access=Access.USER, parameters=PAGING_PARAMETERS)
+@routes.add("GET", "/versions/snapshots", access=Audience.USER, parameters=PAGING_PARAMETERS)
 async def list_snapshots(call: Call) -> Json[SnapshotsReply]:
     """List snapshots, oldest first. The list is empty for a key that cannot read the root."""
     permissions.require_login(call)
@@ -291,7 +291,7 @@ async def restore_tree(call: Call) -> Json[RestoredTreeReply]:
 @routes.add(
     "POST",
     "/versions/restore/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     request=SourceRequest,
     errors=(ConflictError, PreconditionError),
     revisions=Revisions.CURRENT,

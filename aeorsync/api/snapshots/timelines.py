@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.snapshots.timeline_details import describe_group
 from aeorsync.api.web.endpoint import (
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -36,7 +36,7 @@ routes = Routes()
 @routes.add(
     "GET",
     "/versions/timeline/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     parameters=(
         Parameter(
             "before",

@@ -32,7 +32,7 @@ from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.sync.diff_page import MAX_CHUNKS_JSON_BYTES, projected_json_size
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Parameter, Routes, json_response
 from aeorsync.core.hashing import HASH_SIZE, Buffer, parse_hash, parse_ids
 from aeorsync.errors import (
     AeorError,
@@ -106,7 +106,7 @@ class ChunksTooLargeBody(msgspec.Struct, frozen=True):
 @routes.add(
     "POST",
     "/sync/chunks",
-    access=Access.SYNC,
+    access=Audience.SYNC,
     request=ChunksRequest,
     errors=(OverloadedError,),
     parameters=(

@@ -25,7 +25,7 @@ from aeorsync.api.cluster.members import register_calling_node, require_may_sync
 from aeorsync.api.request.parameters import Query
 from aeorsync.api.state.node import Node
 from aeorsync.api.sync.diff import require_full_tree_access
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.placement.confirmations import MAX_PER_REQUEST
 from aeorsync.cluster.placement.history_handover import fetch_requested_versions
 from aeorsync.core.hashing import parse_hash, parse_ids
@@ -64,7 +64,7 @@ routes = Routes()
 @routes.add(
     "POST",
     "/sync/nodes",
-    access=Access.SYNC,
+    access=Audience.SYNC,
     request=NodesRequest,
     errors=(NotFoundError,),
     parameters=(

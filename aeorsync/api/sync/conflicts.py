@@ -28,7 +28,7 @@ from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Parameter,
@@ -110,7 +110,7 @@ routes = Routes()
 # Listing
 
 
-@routes.add("GET", "/sync/conflicts", access=Access.USER, parameters=PAGING_PARAMETERS)
+@routes.add("GET", "/sync/conflicts", access=Audience.USER, parameters=PAGING_PARAMETERS)
 async def list_conflicts(call: Call) -> Json[ConflictsReply]:
     """List the conflicts."""
     permissions.require_login(call)
@@ -123,7 +123,7 @@ async def list_conflicts(call: Call) -> Json[ConflictsReply]:
 @routes.add(
     "GET",
     "/sync/conflicts/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(NotFoundError,),
     parameters=(_CHECK_MERGE,),
 )
@@ -409,7 +409,7 @@ def _conflict_copies(copies: list[ConflictCopy]) -> list[SavedConflictCopy]:
 @routes.add(
     "POST",
     "/sync/conflicts/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     request=PickRequest,
     errors=(ConflictError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
@@ -448,7 +448,7 @@ def _check_by_policy(request: PickRequest | BulkResolveRequest) -> None:
 @routes.add(
     "POST",
     "/sync/resolve/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     request=ResolveRequest,
     errors=(ConflictError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
@@ -465,7 +465,7 @@ async def resolve_conflict(call: Call) -> Json[ResolvedReply]:
 @routes.add(
     "POST",
     "/sync/dismiss/{path:path}",
-    access=Access.USER,
+    access=Audience.USER,
     errors=(ConflictError, PreconditionError),
     parameters=(IDEMPOTENCY_KEY, _IF_MATCH),
     revisions=Revisions.CURRENT,
@@ -534,7 +534,7 @@ async def _commit_decision(
 @routes.add(
     "POST",
     "/sync/conflicts",
-    access=Access.USER,
+    access=Audience.USER,
     request=BulkResolveRequest,
     revisions=Revisions.CURRENT,
     parameters=(IDEMPOTENCY_KEY,),

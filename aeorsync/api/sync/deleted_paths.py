@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from aeorsync.api.cluster.members import require_may_sync
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Node
-from aeorsync.api.web.endpoint import Access, Call, Json, Revisions, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Revisions, Routes, json_response
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
@@ -61,7 +61,7 @@ class _DeletedPathVersions(NamedTuple):
 
 
 @routes.add(
-    "POST", "/sync/trash", access=Access.SYNC, request=TrashRequest, revisions=Revisions.CURRENT
+    "POST", "/sync/trash", access=Audience.SYNC, request=TrashRequest, revisions=Revisions.CURRENT
 )
 async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     """Check which paths were deleted, and which of their versions can be restored."""

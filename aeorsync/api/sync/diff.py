@@ -42,7 +42,7 @@ from aeorsync.api.request.parameters import Query
 from aeorsync.api.request.positions import FeedPosition, FeedPositions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.sync.diff_page import DiffPage, inline_chunks
-from aeorsync.api.web.endpoint import Access, Call, Json, Parameter, Routes, json_response
+from aeorsync.api.web.endpoint import Audience, Call, Json, Parameter, Routes, json_response
 from aeorsync.cluster.connections.versionless import VersionlessPullRequest
 from aeorsync.cluster.feed import (
     ReaderFilter,
@@ -102,7 +102,7 @@ routes = Routes()
 @routes.add(
     "POST",
     "/sync/diff",
-    access=Access.SYNC,
+    access=Audience.SYNC,
     request=DiffRequest,
     parameters=(
         Parameter("Accept", {"type": "string"}, f"{FRAMES_TYPE} for frames.", "header"),

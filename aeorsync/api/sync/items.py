@@ -15,7 +15,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Revisions,
@@ -55,7 +55,11 @@ routes = Routes()
 
 
 @routes.add(
-    "POST", "/sync/locate", access=Access.SYNC, request=LocateRequest, revisions=Revisions.CURRENT
+    "POST",
+    "/sync/locate",
+    access=Audience.SYNC,
+    request=LocateRequest,
+    revisions=Revisions.CURRENT,
 )
 async def locate_items(call: Call) -> Json[LocateReply]:
     """Find where files and folders are now."""
@@ -69,7 +73,7 @@ async def locate_items(call: Call) -> Json[LocateReply]:
 @routes.add(
     "POST",
     "/sync/exposure",
-    access=Access.SYNC,
+    access=Audience.SYNC,
     request=ExposureRequest,
     revisions=Revisions.CURRENT,
 )
@@ -85,7 +89,7 @@ async def find_exposing_moves(call: Call) -> Json[ExposureReply]:
 @routes.add(
     "POST",
     "/sync/move",
-    access=Access.USER,
+    access=Audience.USER,
     request=MoveItemRequest,
     errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
@@ -117,7 +121,7 @@ async def move_item(call: Call) -> Json[MoveItemReply]:
 @routes.add(
     "POST",
     "/sync/copies",
-    access=Access.USER,
+    access=Audience.USER,
     request=CopiesRequest,
     parameters=(IDEMPOTENCY_KEY,),
     revisions=Revisions.CURRENT,

@@ -37,7 +37,7 @@ from aeorsync.api.request.etag_headers import base_vector
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
-    Access,
+    Audience,
     Call,
     Json,
     Revisions,
@@ -96,7 +96,7 @@ class VersionStatus(Enum):
 @routes.add(
     "POST",
     "/sync/seen",
-    access=Access.SYNC,
+    access=Audience.SYNC,
     request=VersionStatusRequest,
     revisions=Revisions.CURRENT,
 )
@@ -137,7 +137,7 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
 @routes.add(
     "POST",
     "/sync/deletions",
-    access=Access.USER,
+    access=Audience.USER,
     request=DeletionsRequest,
     parameters=(IDEMPOTENCY_KEY,),
     revisions=Revisions.CURRENT,

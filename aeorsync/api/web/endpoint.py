@@ -56,7 +56,7 @@ _MAX_INLINE_JSON: Final = 256 * limits.KIB
 """JSON bodies larger than this are parsed in a thread, to keep the event loop responsive."""
 
 
-class Access(Enum):
+class Audience(Enum):
     """The callers that may use an endpoint. Peers may also use root endpoints under /sync."""
 
     OPEN = "anyone, without authentication"
@@ -261,7 +261,7 @@ class Endpoint:
     path: str
     handler: Handler
     summary: str  # one sentence for the OpenAPI document
-    access: Access = Access.ROOT
+    access: Audience = Audience.ROOT
     request: Any = None  # type of the JSON body; None if there is no body or it is raw
     reply: Any = None  # type or types of the JSON response; None if the response is raw
     status: int = 200  # status code on success
@@ -320,7 +320,7 @@ class Endpoint:
 class EndpointOptions(TypedDict, total=False):
     """The keyword options of `Routes.add`; see `Endpoint`."""
 
-    access: Access
+    access: Audience
     request: Any
     status: int
     errors: tuple[type[AeorError], ...]

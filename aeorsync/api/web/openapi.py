@@ -18,7 +18,7 @@ from msgspec import NODEFAULT, inspect
 from starlette.responses import Response
 
 from aeorsync import __version__
-from aeorsync.api.web.endpoint import Access, Call, Endpoint, Parameter, Revisions
+from aeorsync.api.web.endpoint import Audience, Call, Endpoint, Parameter, Revisions
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import (
     AeorError,
@@ -87,7 +87,7 @@ def endpoint(table: Sequence[Endpoint]) -> Endpoint:
         "/openapi.json",
         show,
         "Get this OpenAPI document.",
-        access=Access.OPEN,
+        access=Audience.OPEN,
         reply=dict[str, Any],
         ignores_unknown_parameters=True,
     )
@@ -124,7 +124,7 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
         "description": f"For {_describe_callers(row)}.",
         "operationId": _operation_id(row),
         "responses": _responses(row, kinds),
-        "security": [] if row.access in {Access.OPEN, Access.GUEST} else _SECURITY,
+        "security": [] if row.access in {Audience.OPEN, Audience.GUEST} else _SECURITY,
     }
     parameters = [_path_parameter(name) for name in _SEGMENT.findall(row.path)]
     parameters += [
@@ -147,7 +147,7 @@ def _operation(row: Endpoint, kinds: dict[Any, Json]) -> Json:
 
 def _describe_callers(row: Endpoint) -> str:
     """Describe which callers may use an endpoint."""
-    has_peers = row.access is Access.ROOT and row.path.startswith("/sync/")
+    has_peers = row.access is Audience.ROOT and row.path.startswith("/sync/")
     return f"{row.access.value} and for peers" if has_peers else f"{row.access.value}"
 
 
@@ -211,7 +211,7 @@ def _error_descriptions(row: Endpoint) -> dict[str, str]:
     kinds: list[type[AeorError]] = [*row.errors, UnavailableError, RateLimitedError]
     if row.method not in {"GET", "HEAD"}:
         kinds.append(DiskFullError)
-    if row.access is not Access.OPEN:
+    if row.access is not Audience.OPEN:
         kinds += [UnauthorizedError, DeniedError]
     if not row.ignores_unknown_parameters or "{" in row.path:
         kinds.append(BadRequestError)
