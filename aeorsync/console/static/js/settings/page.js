@@ -2,6 +2,7 @@
 import { openRevokeDeviceDialog } from "../devices/revoke-dialog.js";
 import { displayName } from "../files/names.js";
 import { getJson, requestJson } from "../parts/api.js";
+import { setTheme } from "../parts/appearance.js";
 import { cardSection, pageHeading, relativeTime } from "../parts/components.js";
 import { copyableText, formField, openDialog, openFormDialog } from "../parts/dialogs.js";
 import { h, replaceContent } from "../parts/dom.js";
@@ -9,7 +10,6 @@ import { icon } from "../parts/icons.js";
 import { withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
-import { setTheme } from "../shell.js";
 import { getSsoOffer, startSso } from "../sso.js";
 import { openPasswordDialog } from "./password.js";
 
