@@ -129,19 +129,14 @@ def _describe_revocation(
     grants = accounts.grants_of(device.key_id)
     lost = [grant for grant in grants if grant.key_id in ended_ids]
     remaining = [grant for grant in grants if grant.key_id not in ended_ids]
-    setter_ids = {login.key_id for login in accounts.password_setters(device.user_id)}
     ends_key = request.folder is None
     if request.folder is not None and device.login:
         remaining += _grants_of_person(node, device.user_id, paths.parse(request.folder))
-    has_password = (
-        ends_key and device.kind == "login" and accounts.has_valid_password(device.user_id)
-    )
+    has_password = False
     if ends_key and device.kind == "login":
+        has_password = accounts.has_valid_password(device.user_id)
         kept = ending.kept + describe_linked_account(node, device.user_id)
         ending = msgspec.structs.replace(ending, kept=kept)
-    ends_made = (
-        ends_key and not request.keeps_made and (device.keeps_made or not device.is_revoked)
-    )
     return DeviceRevoked(
         revoked=not request.is_dry_run,
         id=device.key_id,
@@ -151,9 +146,15 @@ def _describe_revocation(
         remaining=visible_folders(accounts, caller, remaining),
         keeps_made=request.keeps_made,
         has_password=has_password,
-        ends_password=has_password and ends_made and device.key_id in setter_ids,
+        ends_password=has_password and not request.keeps_made and _ends_password(node, device),
         **msgspec.structs.asdict(ending),
     )
+
+
+def _ends_password(node: Node, login: KeyRecord) -> bool:
+    if login.is_revoked and not login.keeps_made:
+        return False
+    return any(key.key_id == login.key_id for key in node.accounts.password_setters(login.user_id))
 
 
 def _grants_of_person(node: Node, user_id: UUID, folder: paths.TreePath) -> Iterator[KeyRecord]:

@@ -15,7 +15,7 @@ Paths come from `Call.path` or `paths.parse`, decoded once and normalized. The t
 is checked separately.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 from aeorsync.api.request.positions import FeedPositions
 from aeorsync.api.web.endpoint import Call
@@ -103,14 +103,6 @@ def require_node_access(call: Call) -> None:
 def feed_positions_for(call: Call) -> FeedPositions:
     """Return the encoder of roots, cursors and feed row numbers for the caller."""
     return FeedPositions(call.node.seal_secret, call.caller.access)
-
-
-def read_predicate(call: Call) -> Callable[[TreePath], bool]:
-    """Return a predicate for whether the caller may read a path."""
-    access = call.caller.access
-    if access.is_unrestricted:
-        return lambda _: True
-    return lambda path: access.may(path, Op.READ)
 
 
 def is_listed(access: Access, path: TreePath, kind: Kind) -> bool:

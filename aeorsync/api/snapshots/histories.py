@@ -145,34 +145,53 @@ def _no_history_error(path: TreePath) -> NotFoundError:
 
 
 def _history_reply(call: Call, paging: Paging, positions: FeedPositions) -> HistoryReply:
-    node, path = call.node, call.path
-    found = history(node.repository, path, call.caller.access)
-    if not (found.steps or found.unseen or found.past):
+    path = call.path
+    known = history(call.node.repository, path, call.caller.access)
+    if not (known.steps or known.unseen or known.past):
         raise _no_history_error(path)
-    head = positions.mask_root(found.head.hex())
+    head = positions.mask_root(known.head.hex())
+    steps, versions, cursor = _take_page(known, paging)
+    rows = [_history_row(call, head, step) for step in steps]
+    merged = set()
+    if any(version.end == "given up" for version in versions):
+        merged = _merged_sides(call, known)
+    past_versions = [_describe_retained_version(call, version, merged) for version in versions]
+    unseen = [_snapshot_label(call, snapshot) for snapshot in known.unseen]
+    earlier = [EarlierPath(move.source, move.when_ms) for move in known.moves]
+    return HistoryReply(
+        path.removeprefix("/"),
+        rows,
+        unseen,
+        past_versions,
+        cursor,
+        earlier or UNSET,
+        known.moved_to or UNSET,
+    )
+
+
+def _take_page(
+    known: History, paging: Paging
+) -> tuple[list[HistoryStep], list[PastVersion], str | None]:
+    """Return the next steps and past versions, with one cursor that continues both."""
     # Cursors from servers that listed versions only on the first page have no second part.
     step_cursor, _, past_cursor = paging.after.partition("/")
-    older = (step for step in found.steps if not step_cursor or _step_sort_key(step) < step_cursor)
-    page, last_step = paging.take_page(older, _step_sort_key)
-    past = (one for one in found.past if not paging.after or _version_sort_key(one) < past_cursor)
+    older = (step for step in known.steps if not step_cursor or _step_sort_key(step) < step_cursor)
+    steps, last_step = paging.take_page(older, _step_sort_key)
+    past = (
+        version
+        for version in known.past
+        if not paging.after or _version_sort_key(version) < past_cursor
+    )
     versions, last_past = paging.take_page(past, _version_sort_key)
-    rows = [_history_row(call, head, step) for step in page]
-    has_discarded = any(one.end == "given up" for one in versions)
-    merged = _merged_sides(call, found) if has_discarded else set()
-    past_versions = [_describe_retained_version(call, one, merged) for one in versions]
-    unseen = [_snapshot_label(call, one) for one in found.unseen]
-    cursor = None
     if last_step or last_past:
-        cursor = f"{last_step or _END_CURSOR}/{last_past or _END_CURSOR}"
-    earlier = [EarlierPath(move.source, move.when_ms) for move in found.moves]
-    moves = earlier or UNSET, found.moved_to or UNSET
-    return HistoryReply(path.removeprefix("/"), rows, unseen, past_versions, cursor, *moves)
+        return steps, versions, f"{last_step or _END_CURSOR}/{last_past or _END_CURSOR}"
+    return steps, versions, None
 
 
-def _merged_sides(call: Call, found: History) -> set[Dot]:
+def _merged_sides(call: Call, known: History) -> set[Dot]:
     """Return the versions that merges replaced, also under the file's earlier names."""
     with call.node.repository.view() as view:
-        paths = {call.path, *(move.source for move in found.moves)}
+        paths = {call.path, *(move.source for move in known.moves)}
         return {side for path in paths for side in merged_sides(view, path)}
 
 
