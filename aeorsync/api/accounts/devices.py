@@ -8,7 +8,7 @@
     a key of another user          the devices of that user, without the logins
 
 Of each device, it sees only the folders that it may see itself. The same rules apply to computers
-that sync with an ordinary key. The states come from reports (`api.state.device_status`).
+that sync with an ordinary key. The states come from reports (`api.accounts.device_status`).
 """
 
 from collections.abc import Sequence
@@ -16,6 +16,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from aeorsync.api.accounts.device_status import client_statuses, granted_folder_status
 from aeorsync.api.accounts.key_visibility import (
     manager_of,
     may_write,
@@ -23,7 +24,6 @@ from aeorsync.api.accounts.key_visibility import (
     visible_device_keys,
     visible_folders,
 )
-from aeorsync.api.state.device_status import client_statuses, granted_folder_status
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Audience, Call, Json, Routes, json_response
 from aeorsync.core.auth.tokens import ROOT

@@ -6,8 +6,9 @@ from typing import Any
 
 import pytest
 
-from aeorsync.api.state import device_reports, device_status
-from aeorsync.api.state.device_status import granted_folder_status
+from aeorsync.api.accounts import device_status
+from aeorsync.api.accounts.device_status import granted_folder_status
+from aeorsync.api.state import device_reports
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.storage.store.local_records import RAW, LocalRecord
