@@ -224,7 +224,7 @@ async def refuse_purge(_call: Call) -> Response:
 
 def _find_file(call: Call, file_id: int) -> TreePath:
     """Return the path of the readable file with an id. Blocking."""
-    node, access, listed = call.node, call.caller.access, call.node.adapter_state(ListedFiles)
+    node, access, listed = call.node, call.caller.access, call.node.feature_state(ListedFiles)
     with node.repository.view() as view:
         ids = FileIds(node.repository, view, node.seal_secret)
 

@@ -171,7 +171,7 @@ class RowSerializer:
         if self._last_id is None or self._last_id[0] is not resource:
             self._last_id = resource, self._ids.of(resource.path, resource.created)
             if not (resource.is_folder or self._is_sync_client):
-                self._node.adapter_state(ListedFiles).add(self._last_id[1], resource.path)
+                self._node.feature_state(ListedFiles).add(self._last_id[1], resource.path)
         return self._last_id[1]
 
     def etag(self, view: View, resource: Resource) -> str:
@@ -213,7 +213,7 @@ class RowSerializer:
         is_image = (media_type_of(resource) or "").startswith("image/")
         if not is_image or self._node.thumbnails is None:
             return "false"
-        self._node.adapter_state(ListedImages).add(self.file_id(view, resource), resource.path)
+        self._node.feature_state(ListedImages).add(self.file_id(view, resource), resource.path)
         return "true"
 
 

@@ -88,7 +88,7 @@ class _PendingLogins:
 
     @classmethod
     def of(cls, call: Call) -> "_PendingLogins":
-        logins, now = call.node.adapter_state(cls), call.node.wall.monotonic()
+        logins, now = call.node.feature_state(cls), call.node.wall.monotonic()
         for token, login in list(logins.by_token.items()):  # oldest first
             if login.expires_at > now:
                 break

@@ -70,7 +70,7 @@ routes = Routes()
 async def preview_by_id(call: Call) -> Response:
     """Get a thumbnail of the image with an id."""
     query = Query.from_call(call)
-    file_id, images = query.integer("fileId", 0) or 0, call.node.adapter_state(ListedImages)
+    file_id, images = query.integer("fileId", 0) or 0, call.node.feature_state(ListedImages)
     if file_id not in images:
         await _list_images_again(call)
     path = images.get(file_id)
@@ -122,7 +122,7 @@ class _Rescans(RateLimit):
 async def _list_images_again(call: Call) -> None:
     """Find the ids that an app still knows after this node has restarted."""
     try:
-        rescans = call.node.adapter_state(_Rescans)
+        rescans = call.node.feature_state(_Rescans)
         rescans.count_attempt(call.caller.quota_account.hex(), call.node.wall.monotonic())
     except RateLimitedError:
         return
@@ -130,7 +130,7 @@ async def _list_images_again(call: Call) -> None:
     def scan() -> None:
         serializer, images = (
             RowSerializer(call, PropfindRequest()),
-            call.node.adapter_state(ListedImages),
+            call.node.feature_state(ListedImages),
         )
         with call.node.tree.view() as view:
             for resource in walk_shown(call, view, ROOT):

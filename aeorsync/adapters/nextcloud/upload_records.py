@@ -75,7 +75,7 @@ class PartedUpload:
     def __init__(self, node: Node, caller: Caller, upload_id: str) -> None:
         self._store, self._account = node.repository, caller.quota_account
         self._now_ms = node.wall.now_ms()
-        shared = node.adapter_state(_SharedState)
+        shared = node.feature_state(_SharedState)
         self._lock, self._checksums = shared.lock, shared.checksums
         self._name = blake3(caller.owner + upload_id.encode()).hexdigest(16)
         self._record, self._parts = _UPLOADS.at(self._name), _parts_of(self._name)

@@ -221,13 +221,13 @@ class Node:
     seen_hosts: set[str] = field(default_factory=set)
     leader: LeaderTracker = field(default_factory=LeaderTracker)
     forwarder: Forwarder = field(default_factory=Forwarder)  # forwards requests to the leader
-    _adapter_states: dict[object, Any] = field(default_factory=dict)
+    _feature_states: dict[object, Any] = field(default_factory=dict)
 
-    def adapter_state(self, kind: Callable[[], T]) -> T:
-        """Return this node's only instance of a class that an adapter defines. Thread-safe."""
-        if kind not in self._adapter_states:
-            self._adapter_states.setdefault(kind, kind())
-        state: T = self._adapter_states[kind]
+    def feature_state(self, kind: Callable[[], T]) -> T:
+        """Return this node's only instance of a class that one feature owns. Thread-safe."""
+        if kind not in self._feature_states:
+            self._feature_states.setdefault(kind, kind())
+        state: T = self._feature_states[kind]
         return state
 
     @property

@@ -122,7 +122,7 @@ def test_android_restores_a_version_by_its_date_even_if_several_share_a_second(c
         call.json("PUT", "/files/ada/a", content=text)
         call.here.wait(1)
     url = versions_url(app, "/ada/a")
-    call.here.node.adapter_state(ListedFiles).clear()  # as after a restart
+    call.here.node.feature_state(ListedFiles).clear()  # as after a restart
     listed = versions(app, url)
     assert list(listed) == ["three", "two", "one"]
     for href, row in members(app, url).items():
