@@ -7,9 +7,9 @@ page cannot detect a failed download.
 import msgspec
 from starlette.responses import Response
 
+from aeorsync.api.console.download_selections import MAX_BYTES_PER_CALLER, DownloadSelections
 from aeorsync.api.files import zip_download
 from aeorsync.api.files.zip_download import DownloadRequest
-from aeorsync.api.state.download_selections import MAX_BYTES_PER_CALLER
 from aeorsync.api.web.endpoint import (
     ATTACHMENT,
     SNAPSHOT,
@@ -51,7 +51,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
     if not request.paths:
         raise BadRequestError("paths must not be empty")
     selected = await zip_download.check_archive_paths(call, request.paths)
-    name = call.node.download_selections.add(
+    name = call.node.feature_state(DownloadSelections).add(
         call.caller.owner, selected, call.node.wall.monotonic()
     )
     return json_response(ArchiveLink(f"/console/archives/{name}"), 201)
@@ -70,7 +70,7 @@ async def prepare_archive(call: Call) -> Json[ArchiveLink]:
 async def send_archive(call: Call) -> Response:
     """Download a prepared archive, with the current content of its files."""
     name = call.request.path_params["name"]
-    selected = call.node.download_selections.find(
+    selected = call.node.feature_state(DownloadSelections).find(
         call.caller.owner, name, call.node.wall.monotonic()
     )
     if selected is None:

@@ -13,7 +13,6 @@ from starlette.types import Scope
 from aeorsync.api.state.caller_limits import Limits
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.device_reports import DeviceReports
-from aeorsync.api.state.download_selections import DownloadSelections
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.invitations import Invitations
 from aeorsync.api.state.leader import LeaderTracker
@@ -186,9 +185,6 @@ class Node:
     limits: Limits = field(default_factory=Limits)
     read_batcher: CallBatcher = field(default_factory=CallBatcher)  # see `run_short_read`
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
-    download_selections: DownloadSelections = field(
-        default_factory=DownloadSelections
-    )  # paths that browsers are about to download
     invitations: Invitations = field(default_factory=Invitations)
     device_reports: DeviceReports = field(default_factory=DeviceReports)
     sync_stats: SyncStats = field(default_factory=SyncStats)

@@ -5,7 +5,7 @@ import zipfile
 
 import pytest
 
-from aeorsync.api.state.download_selections import (
+from aeorsync.api.console.download_selections import (
     LIFETIME_S,
     MAX_BYTES_PER_CALLER,
     MAX_TOTAL_BYTES,
