@@ -30,6 +30,13 @@ from aeorsync.api.accounts.new_devices import (
     sign_in_machine,
     unused_label,
 )
+from aeorsync.api.accounts.open_invitations import (
+    LIFETIME_S,
+    Admission,
+    Invitation,
+    Invitations,
+    InvitationTerms,
+)
 from aeorsync.api.accounts.people import (
     SignInTerms,
     identify_person,
@@ -39,7 +46,6 @@ from aeorsync.api.accounts.people import (
 from aeorsync.api.address_list import find_outside_url
 from aeorsync.api.request import credentials, permissions
 from aeorsync.api.request.credentials import base_url
-from aeorsync.api.state.invitations import LIFETIME_S, Admission, Invitation, InvitationTerms
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import NO_STORE, Audience, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import parse_body
@@ -187,7 +193,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         terms, person, is_new = await _sign_in_terms(call, request, person)
     else:
         terms = await _folder_terms(call, request, person)
-    created = node.invitations.create(terms, node.wall.monotonic())
+    created = node.feature_state(Invitations).create(terms, node.wall.monotonic())
     browser_url = (request.address is None and node.own_addresses.public_url) or url
     reply = InvitationMade(
         code=str(created.code),
@@ -350,7 +356,7 @@ async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
     """
     node, code = call.node, InvitationCode.parse(text)
     try:
-        found = node.invitations.get(code.number)
+        found = node.feature_state(Invitations).get(code.number)
         found.verify_code(code, node.wall.monotonic())
     except (NotFoundError, UnauthorizedError) as error:
         node.count_failed_login(call.request.scope)
@@ -367,7 +373,7 @@ async def redeem_code(call: Call, text: str, name: str) -> KeyRecord:
 async def add_device(call: Call, path: str, name: str) -> Admission:
     """Create a device that has the caller's access to one folder, without showing a code."""
     terms = await _folder_terms(call, InvitationRequest(path=path), None)
-    invitation = call.node.invitations.create(terms, call.node.wall.monotonic())
+    invitation = call.node.feature_state(Invitations).create(terms, call.node.wall.monotonic())
     guest = Invitee(name, is_device=True)
     return await admit_guest(call.node, invitation, guest, Machine(name), randomness.token_hex(16))
 
@@ -475,7 +481,7 @@ def _find_invitation(call: Call) -> Invitation:
     text = call.request.scope["path_params"]["number"]
     if not (text.isascii() and text.isdigit()) or len(text) > 6:  # noqa: PLR2004  # digits
         raise NotFoundError("there is no such invitation code")
-    return call.node.invitations.get(int(text))
+    return call.node.feature_state(Invitations).get(int(text))
 
 
 async def _reachable_url(call: Call, address: str | None) -> str:

@@ -14,7 +14,6 @@ from aeorsync.api.state.caller_limits import Limits
 from aeorsync.api.state.counters import Counters
 from aeorsync.api.state.device_reports import DeviceReports
 from aeorsync.api.state.files import FileServices
-from aeorsync.api.state.invitations import Invitations
 from aeorsync.api.state.leader import LeaderTracker
 from aeorsync.api.state.own_addresses import OwnAddresses
 from aeorsync.api.state.sign_in_links import SignInLinks
@@ -185,7 +184,6 @@ class Node:
     limits: Limits = field(default_factory=Limits)
     read_batcher: CallBatcher = field(default_factory=CallBatcher)  # see `run_short_read`
     sign_in_links: SignInLinks = field(default_factory=SignInLinks)
-    invitations: Invitations = field(default_factory=Invitations)
     device_reports: DeviceReports = field(default_factory=DeviceReports)
     sync_stats: SyncStats = field(default_factory=SyncStats)
     counters: Counters = field(default_factory=Counters)

@@ -5,7 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.api.accounts import invitations
-from aeorsync.api.state.invitations import (
+from aeorsync.api.accounts.open_invitations import (
     LIFETIME_S,
     MAX_CODES_PER_KEY,
     MAX_WRONG_ATTEMPTS,
@@ -204,7 +204,7 @@ def test_exchanges_of_one_address_are_limited(few_tries: NodeClient) -> None:
 
 def test_too_many_exchanges_for_one_code_evict_the_oldest(call: NodeClient) -> None:
     text = invite(call, path="/notes")["code"]
-    with patch("aeorsync.api.state.invitations._MAX_EXCHANGES", 2):
+    with patch("aeorsync.api.accounts.open_invitations._MAX_EXCHANGES", 2):
         oldest, second, _ = (Guest(call, text) for _ in range(3))
     assert (oldest.redeem().json()["code"], second.accept_invitation()["label"]) == (
         "STALE",
