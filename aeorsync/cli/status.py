@@ -68,7 +68,7 @@ def status(*, caller: RequestOptions) -> None:
 def _show_folders_instead(caller: RequestOptions) -> int:
     """Print the status of the synced folders, unless the caller asked about a particular node."""
     from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # loads the registry
-    from aeorsync.config.folder_list import list_folders  # noqa: PLC0415
+    from aeorsync.service.folder_list import list_folders  # noqa: PLC0415
 
     for line in render_expiring(list_expiring(caller.node)):
         print_lines(line, err=caller.as_json)

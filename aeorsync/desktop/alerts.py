@@ -12,13 +12,13 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-from aeorsync.config.folder_list import FolderList, ListedFolder
 from aeorsync.desktop import instance
 from aeorsync.desktop.summary import active_folders, format_count
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import PauseReason
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.redact import redact
+from aeorsync.service.folder_list import FolderList, ListedFolder
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf

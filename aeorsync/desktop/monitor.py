@@ -10,7 +10,6 @@ from enum import Enum, auto
 from queue import Empty, SimpleQueue
 from typing import Final
 
-from aeorsync.config.folder_list import FolderList, list_folders, user_pauses
 from aeorsync.desktop.alerts import AlertHistory, Notification, find_alerts, suspension_alerts
 from aeorsync.desktop.key_expiry import KeyExpiries
 from aeorsync.desktop.node_queries import SUSPENSION_INTERVAL_MS, NodeQueries, fetch_suspensions
@@ -20,6 +19,7 @@ from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import desktop, processes
+from aeorsync.service.folder_list import FolderList, list_folders, user_pauses
 
 _POLL_S: Final = 2
 _HOUR_S: Final = 3600

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cli.run import run
-from aeorsync.config.folder_list import user_pauses
 from aeorsync.config.settings import Exit
 from aeorsync.desktop import entries, instance
 from aeorsync.desktop.alerts import DAY_MS, Notification, suspension_alerts
 from aeorsync.desktop.key_expiry import KeyExpiries
 from aeorsync.desktop.monitor import Command, Monitor
 from aeorsync.desktop.node_queries import NodeQueries, fetch_suspensions
+from aeorsync.service.folder_list import user_pauses
 from tests.support.desktop_alerts import PAUSED, folder
 from tests.support.nodes import NodeProcess, wait_until
 

@@ -14,7 +14,6 @@ from typing import Final
 import msgspec
 
 from aeorsync.cli.sync.messages import describe_pause
-from aeorsync.config.folder_list import ListedFolder, list_folders, list_mount, user_pauses
 from aeorsync.config.folder_status import IGNORES_PAUSE, ClientState
 from aeorsync.config.folders import parse_local
 from aeorsync.config.mounts import mount_states
@@ -25,6 +24,7 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.runtime import clock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
+from aeorsync.service.folder_list import ListedFolder, list_folders, list_mount, user_pauses
 
 CLOSE_TIMEOUT_S: Final = 15.0
 _OLD_CLIENT_TIMEOUT_S: Final = 3.0

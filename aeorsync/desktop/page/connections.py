@@ -5,13 +5,13 @@ from typing import Any, Final
 import msgspec
 
 from aeorsync.client.call import connect
-from aeorsync.config.folder_list import ListedFolder
 from aeorsync.config.roaming import roaming_for
 from aeorsync.config.target import TargetNode, resolve_folder_target
 from aeorsync.errors import DECODE_ERRORS, NotFoundError, UnavailableError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
 from aeorsync.runtime import blocking
+from aeorsync.service.folder_list import ListedFolder
 from aeorsync.wire.limits import MAX_JSON
 
 SESSION_PATH: Final = "/console/session"

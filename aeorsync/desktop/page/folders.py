@@ -5,12 +5,12 @@ from pathlib import Path
 
 from blake3 import blake3
 
-from aeorsync.config.folder_list import ListedFolder, list_folders
 from aeorsync.config.folders import SyncFolder, find_config_file
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.runtime import private_marker
+from aeorsync.service.folder_list import ListedFolder, list_folders
 
 
 def folder_id(folder: ListedFolder) -> str:

@@ -21,7 +21,6 @@ from urllib.parse import quote, urlencode
 import msgspec
 from blake3 import blake3
 
-from aeorsync.config.folder_list import ListedFolder
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.desktop.page import folders
@@ -30,6 +29,7 @@ from aeorsync.folder.ledger.lock import is_locked, try_lock_briefly
 from aeorsync.runtime import durable, randomness
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files, locks
+from aeorsync.service.folder_list import ListedFolder
 
 HOST: Final = "127.0.0.1"
 LIFETIME_MS: Final = 120_000

@@ -4,11 +4,11 @@ from contextlib import suppress
 from typing import Any, Final
 
 from aeorsync.config import folders as settings
-from aeorsync.config.folder_list import ListedFolder, list_folders
 from aeorsync.desktop.page import folders
 from aeorsync.errors import StartupError
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.redact import escape_unprintable, redact
+from aeorsync.service.folder_list import ListedFolder, list_folders
 
 MAX_SHOWN: Final = 20
 

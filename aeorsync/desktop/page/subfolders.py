@@ -15,7 +15,6 @@ import msgspec
 
 from aeorsync.client.asynchronous import AsyncClient
 from aeorsync.client.model import DIRECTORY
-from aeorsync.config.folder_list import ListedFolder
 from aeorsync.config.values import has_forbidden_character
 from aeorsync.core.paths import parse
 from aeorsync.desktop.page import folders, settings_file
@@ -24,6 +23,7 @@ from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.folder.disk.temp_names import PREFIX
 from aeorsync.folder.scan import patterns
 from aeorsync.runtime import blocking
+from aeorsync.service.folder_list import ListedFolder
 
 MAX_LISTED: Final = 2000
 _SERVER_TIMEOUT_S: Final = 10.0

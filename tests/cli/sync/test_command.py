@@ -21,7 +21,6 @@ from aeorsync.cli.sync.known_pair import KnownFolderAndCluster
 from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.cli.sync.runner import SyncOptions
 from aeorsync.client.folder_client import FolderClient
-from aeorsync.config.folder_list import user_pauses
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.errors import (
@@ -44,6 +43,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync, Status
 from aeorsync.folder.watch import retry
+from aeorsync.service.folder_list import user_pauses
 from tests.support.commands.in_process import Call
 from tests.support.messages import assert_mentions
 

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Page, expect
 
-from aeorsync.config.folder_list import user_pauses
 from aeorsync.config.profiles import Profiles
 from aeorsync.desktop.page import commands
 from aeorsync.desktop.page.links import View, create_link
 from aeorsync.runtime import private_marker
+from aeorsync.service.folder_list import user_pauses
 from tests.support import browser as browsers
 from tests.support.browser import (
     PageErrors,

@@ -4,7 +4,7 @@ import shutil
 
 import pytest
 
-from aeorsync.config.folder_list import list_folders
+from aeorsync.service.folder_list import list_folders
 from tests.support.desktop_page import Computer, Folder
 from tests.support.nodes import NodeProcess
 
