@@ -8,7 +8,6 @@ import msgspec
 from starlette.requests import Request
 
 from aeorsync.config import values
-from aeorsync.config.free_space import free_space
 from aeorsync.desktop.page import folders, overview, settings_file, subfolders
 from aeorsync.desktop.page.bodies import read_json
 from aeorsync.desktop.page.commands import CommandFailedError, run_command
@@ -22,6 +21,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable, redact
 from aeorsync.service.folder_list import ListedFolder, user_pauses
+from aeorsync.service.free_space import free_space
 
 FOLDER_HEADER: Final = "x-desktop-folder"
 """The header with the ID of the folder that a request is about."""
