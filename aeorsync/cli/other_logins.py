@@ -3,12 +3,12 @@
 A computer has one key for each folder if it was invited without TLS or by an older version.
 """
 
-from aeorsync.config.mounts import mount_records
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profiles
 from aeorsync.config.target import TargetNode
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath, is_inside, parse
 from aeorsync.folder.ledger.registry import FolderRegistry
+from aeorsync.service.mounts import mount_records
 
 
 def other_login_hint(node: TargetNode, path: TreePath) -> str | None:

@@ -147,8 +147,8 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
 
 def _warn_if_in_synced_folder(data: Path) -> Iterator[str]:
     """Yield a warning if the data folder is inside one of this user's synced folders."""
-    from aeorsync.config.mounts import folders_and_mounts  # noqa: PLC0415
     from aeorsync.config.xdg import app_directory  # noqa: PLC0415
+    from aeorsync.service.mounts import folders_and_mounts  # noqa: PLC0415
 
     with suppress(StartupError, OSError):  # a service has no home
         known = folders_and_mounts(app_directory("XDG_STATE_HOME"), data.absolute())

@@ -7,11 +7,11 @@ from pathlib import Path
 
 from aeorsync.cli.private.local import enclosing_private_folder
 from aeorsync.client.calls.destinations import Destination, other_spelling_at
-from aeorsync.config.mounts import folders_and_mounts
 from aeorsync.config.values import RawValue, parse_path
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.copy_names import looks_like_copy, looks_like_copy_of
 from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.service.mounts import folders_and_mounts
 
 
 @dataclass(frozen=True, slots=True)

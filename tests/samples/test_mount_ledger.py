@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync import Client
-from aeorsync.config.mounts import MountPoint, mount_states
+from aeorsync.service.mounts import MountPoint, mount_states
 from tests.support.mounted import MountProcess
 from tests.support.nodes import NodeProcess
 from tests.support.samples import Sample, of_kind

@@ -14,7 +14,6 @@ from aeorsync.cli.output.confirm import confirm_at_terminal
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.people.requests import fetch_person
 from aeorsync.config.folders import SyncFolder, find_config_file, load_if_exists, set_profile
-from aeorsync.config.mounts import mount_states
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import is_learned_address
@@ -24,6 +23,7 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.address_cache import AddressCache, cluster_fingerprint
 from aeorsync.runtime import clock
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.service.mounts import mount_states
 
 _RELOAD_WAIT_S: Final = 15  # for a running client to apply a changed aeorsync.toml
 

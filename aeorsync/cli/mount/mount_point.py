@@ -8,7 +8,6 @@ from pathlib import Path
 import msgspec
 
 from aeorsync.config.folders import RemoteLocation, parse_local
-from aeorsync.config.mounts import MountPoint, MountState, mount_points, mount_states, remove_tree
 from aeorsync.config.values import Exit, RawValue
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError, StartupError
@@ -18,6 +17,7 @@ from aeorsync.folder.model.options import DeleteLimit
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
+from aeorsync.service.mounts import MountPoint, MountState, mount_points, mount_states, remove_tree
 
 
 class MountRequest(msgspec.Struct, frozen=True, kw_only=True):

@@ -8,7 +8,6 @@ from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.sync.folder_group import run_until_first_done
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
 from aeorsync.client.base import BaseClient
-from aeorsync.config.mounts import MountPoint, remove_tree
 from aeorsync.config.target import resolve_target
 from aeorsync.config.values import Exit
 from aeorsync.errors import StartupError
@@ -16,6 +15,7 @@ from aeorsync.folder.model import events
 from aeorsync.mount.past_mount import serve_past
 from aeorsync.runtime import blocking, durable, private_marker
 from aeorsync.runtime.system.interface.fuse import MountError
+from aeorsync.service.mounts import MountPoint, remove_tree
 
 
 def mount_past(

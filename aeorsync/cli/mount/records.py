@@ -17,7 +17,6 @@ from aeorsync.cli.mount.unsent import (
 from aeorsync.cli.output.text import format_count
 from aeorsync.cli.sync.records import release_in_record
 from aeorsync.cli.sync.release_withheld import release_withheld_in
-from aeorsync.config.mounts import MountPoint, MountState, remove_tree
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, BusyError, CorruptError, StartupError
@@ -33,6 +32,7 @@ from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import fuse
 from aeorsync.service.folder_list import user_pauses
+from aeorsync.service.mounts import MountPoint, MountState, remove_tree
 
 
 def open_ledger(state: MountState) -> Ledger:

@@ -30,7 +30,6 @@ from aeorsync.cli.sync.runner import FolderRunner, SyncOptions, find_node, make_
 from aeorsync.cli.sync.screen import Screen
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.mounts import MountPoint, MountRegistry, MountSettings, MountState
 from aeorsync.config.values import Exit
 from aeorsync.errors import AeorError, CorruptError, StartupError
 from aeorsync.folder.disk import identity
@@ -53,6 +52,7 @@ from aeorsync.runtime.resources import (
     retain_freed_memory,
 )
 from aeorsync.runtime.system import files, processes
+from aeorsync.service.mounts import MountPoint, MountRegistry, MountSettings, MountState
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer

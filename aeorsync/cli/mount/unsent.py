@@ -6,13 +6,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aeorsync.config.mounts import MountState
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk.names import is_utf8
 from aeorsync.folder.disk.temp_names import is_temp
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.on_demand.status import find_unsent
+from aeorsync.service.mounts import MountState
 
 _MAX_PATHS_SHOWN: Final = 10
 

@@ -26,7 +26,6 @@ from aeorsync.cli.sync.private import print_recovery_passphrase, store_key
 from aeorsync.client.base import BaseClient
 from aeorsync.client.private.conversion import STAGING_SUFFIX, Conversion, PurgeRequests
 from aeorsync.client.private.roots import PrivateRootFinder
-from aeorsync.config.mounts import folders_and_mounts
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.private.keys import FolderKey
@@ -38,6 +37,7 @@ from aeorsync.folder.ledger.private_key import PrivateKey, read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime import blocking, command_lines, private_marker, randomness
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.service.mounts import folders_and_mounts
 
 if TYPE_CHECKING:
     from aeorsync.api.files.purge import PurgedReply

@@ -158,9 +158,9 @@ def _synced_private_folders() -> "Iterator[tuple[StatusRecord, PrivateKey]]":
     if not any(any(state.glob(f"{pattern}/private.key")) for pattern in records):
         return
     # Imported here: they take a while to load.
-    from aeorsync.config.mounts import mount_records  # noqa: PLC0415
     from aeorsync.folder.ledger.private_key import read_key  # noqa: PLC0415
     from aeorsync.folder.ledger.registry import FolderRegistry  # noqa: PLC0415
+    from aeorsync.service.mounts import mount_records  # noqa: PLC0415
 
     for record, note in (*FolderRegistry(state).all(), *mount_records(state)):
         with suppress(CorruptError):

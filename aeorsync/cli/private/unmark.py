@@ -9,7 +9,6 @@ from rich.text import Text
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_json, print_lines
-from aeorsync.config.mounts import MountPoint, folders_and_mounts
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
@@ -18,6 +17,7 @@ from aeorsync.folder.local_checks.private_folders import PrivateFolders
 from aeorsync.runtime import private_marker
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.service.mounts import MountPoint, folders_and_mounts
 
 
 def unmark(folder: Path, *, assume_yes: bool, as_json: bool) -> None:

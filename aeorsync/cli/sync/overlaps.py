@@ -24,7 +24,6 @@ from typing import Final
 import msgspec
 
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.mounts import mounts_around
 from aeorsync.config.values import Exit
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, StartupError
@@ -36,6 +35,7 @@ from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import files, user, volumes
+from aeorsync.service.mounts import mounts_around
 
 _XATTR_PREFIX: Final = "user.aeorsync.pair."
 _PATH_HASH_BYTES: Final = 8

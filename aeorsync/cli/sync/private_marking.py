@@ -5,13 +5,13 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
-from aeorsync.config.mounts import mounts_around
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.runtime import command_lines, private_marker
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.service.mounts import mounts_around
 
 
 def mark_private(local: Path, registry: FolderRegistry) -> list[str]:

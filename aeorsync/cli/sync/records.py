@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from aeorsync.cli.sync.moved_paths import remember_origin
 from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import parse_local, parse_remote
-from aeorsync.config.mounts import refuse_mount
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
@@ -29,6 +28,7 @@ from aeorsync.folder.plan import holds
 from aeorsync.runtime import command_lines, private_marker
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_list import user_pauses
+from aeorsync.service.mounts import refuse_mount
 
 
 def forget_folder(text: str | None, *, as_json: bool) -> int:

@@ -24,7 +24,6 @@ from aeorsync.cli.sync.failures import exit_code
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.mounts import mount_records
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, NotFoundError
@@ -37,6 +36,7 @@ from aeorsync.folder.watch.retry import cause_of
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.runtime.system import files, user
+from aeorsync.service.mounts import mount_records
 from aeorsync.wire.device_reports import (
     MAX_KNOWN_FOLDERS,
     MAX_TEXT,

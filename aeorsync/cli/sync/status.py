@@ -16,7 +16,6 @@ from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import describe_pause, prefix_with_path
 from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.folders import parse_local
-from aeorsync.config.mounts import refuse_mount
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
@@ -34,6 +33,7 @@ from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import MountNames
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_list import read_held_deletions
+from aeorsync.service.mounts import refuse_mount
 
 _MAX_SHOWN: Final = 20
 _CLIENT_STATE_LABELS: Final = {
