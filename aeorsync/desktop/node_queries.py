@@ -7,7 +7,6 @@ from concurrent.futures import Future
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Generic, TypeVar, cast
 
-from aeorsync.config.folder_status import ClientState
 from aeorsync.config.roaming import roaming_for
 from aeorsync.config.settings import resolve_target
 from aeorsync.errors import AeorError
@@ -15,6 +14,7 @@ from aeorsync.folder.ledger.registry import StatusRecord
 from aeorsync.remote import admin
 from aeorsync.runtime import blocking, log
 from aeorsync.service.folder_list import ListedFolder
+from aeorsync.service.folder_status import ClientState
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf

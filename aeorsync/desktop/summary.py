@@ -11,11 +11,11 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from aeorsync.config.folder_status import ClientState
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.service.folder_list import FolderList, ListedFolder
+from aeorsync.service.folder_status import ClientState
 
 _DAY_MS: Final = 86_400_000
 _FULLWIDTH_FORMS: Final = {ord(special): ord(special) + 0xFEE0 for special in "&<>_"}

@@ -10,7 +10,6 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.config import folders
-from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, StartupError
@@ -19,6 +18,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.folder.model.events import ProblemReason, Side
 from aeorsync.folder.plan import holds
+from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.service.mounts import MountState, mount_states
 
 

@@ -26,7 +26,6 @@ import msgspec
 from blake3 import blake3
 from msgspec.structs import replace
 
-from aeorsync.config.folder_status import FolderStatus
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError, StartupError
@@ -35,6 +34,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.runtime import command_lines, durable
 from aeorsync.runtime.command_lines import MountNames
 from aeorsync.runtime.system import files, locks
+from aeorsync.service.folder_status import FolderStatus
 
 _MOUNTS: Final = "mounts"
 _SETTINGS_FILE: Final = "mount.json"

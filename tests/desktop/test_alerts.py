@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from aeorsync.config.folder_status import ClientState
 from aeorsync.desktop import instance
 from aeorsync.desktop.alerts import DAY_MS, GRACE_S, AlertHistory, find_alerts
 from aeorsync.desktop.summary import Badge, summarize
@@ -13,6 +12,7 @@ from aeorsync.folder.ledger.registry import FolderState, StoredProblem
 from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
 from aeorsync.folder.model.events import Conflicted, Side
 from aeorsync.service.folder_list import FolderList, HeldDeletions, ListedFolder
+from aeorsync.service.folder_status import ClientState
 from tests.support.desktop_alerts import NOW, PAUSED, folder
 
 METERED = Pause(PauseReason.METERED, NOW, NOW + 90_000)

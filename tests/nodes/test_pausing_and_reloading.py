@@ -13,7 +13,6 @@ import pytest
 
 from aeorsync import Client as Library
 from aeorsync.config import folders
-from aeorsync.config.folder_status import ClientState, FolderStatus
 from aeorsync.config.values import Exit
 from aeorsync.core.private.slots import Kdf
 from aeorsync.errors import ConflictError
@@ -21,6 +20,7 @@ from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.download.free_space import FreedSpace
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.service.folder_list import list_folders, user_pauses
+from aeorsync.service.folder_status import ClientState, FolderStatus
 from aeorsync.service.free_space import free_space
 from tests.support.fast_kdf import derive_keys
 from tests.support.nodes import NodeProcess, wait_until

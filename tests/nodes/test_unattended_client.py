@@ -25,13 +25,13 @@ from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.status import show_status
 from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.cli.sync.watcher import Watcher
-from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
 from aeorsync.folder.model.events import Noted
+from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay

@@ -33,7 +33,6 @@ from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import runner
 from aeorsync.cli.sync.runner import SyncOptions
 from aeorsync.config import folders, service_environment
-from aeorsync.config.folder_status import ClientState, read_status
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE
 from aeorsync.config.settings import Exit, TargetNode
@@ -47,6 +46,7 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.proxies import proxy_for
 from aeorsync.runtime.system import processes
 from aeorsync.runtime.system.interface.services import ServiceManager
+from aeorsync.service.folder_status import ClientState, read_status
 
 WATCH_ALL_COMMAND: Final = "aeorsync sync --all --watch"
 _PASS_COMPLETED_CODES: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}

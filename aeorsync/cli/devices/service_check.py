@@ -1,7 +1,7 @@
 """Waits until the installed service has synced a folder.
 
 The service runs in another environment than the command that installs it, so a pass of that
-command proves nothing about it. The evidence is the folder's status note (`config.folder_status`):
+command proves nothing about it. The evidence is the folder's status note (`service.folder_status`):
 a watching client that started after the installation has completed a pass.
 """
 
@@ -13,7 +13,6 @@ from aeorsync.cli.devices.service import sync_service
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count, make_console
 from aeorsync.config import service_environment
-from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
@@ -23,6 +22,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system.interface.services import ServiceManager
+from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 
 _POLL_S: Final = 0.25
 _STALL_TIMEOUT_S: Final = 120.0

@@ -13,7 +13,6 @@ from aeorsync.cli.mount.status import read_mount_status
 from aeorsync.cli.mount.unsent import list_some
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.synced_paths import find_synced_paths
-from aeorsync.config.folder_status import ClientState
 from aeorsync.config.values import Exit
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger.pause import request_pause
@@ -23,6 +22,7 @@ from aeorsync.folder.on_demand.status import find_unsent
 from aeorsync.runtime import clock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.service.folder_status import ClientState
 from aeorsync.service.mounts import MountState, refuse_mount
 
 _POLL_S: Final = 0.2

@@ -15,7 +15,6 @@ from aeorsync.cli.mount.records import open_ledger
 from aeorsync.cli.mount.status import read_mount_status
 from aeorsync.cli.output.text import format_count
 from aeorsync.cli.sync.messages import prefix_with_path
-from aeorsync.config.folder_status import FolderStatus
 from aeorsync.config.values import Exit
 from aeorsync.errors import StartupError
 from aeorsync.folder.ledger.ledger import Ledger
@@ -26,6 +25,7 @@ from aeorsync.folder.plan import holds
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
+from aeorsync.service.folder_status import FolderStatus
 from aeorsync.service.mounts import MountState
 
 _POLL_S: Final = 0.2

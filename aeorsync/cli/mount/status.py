@@ -17,12 +17,12 @@ from aeorsync.cli.sync.status import (
     status_to_dict,
     worst_exit_code,
 )
-from aeorsync.config.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.runtime.redact import redact
+from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.service.mounts import MountState, mount_states
 
 _MAX_PINS_SHOWN: Final = 20

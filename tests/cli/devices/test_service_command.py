@@ -12,13 +12,13 @@ import pytest
 from aeorsync.cli.devices import service, service_check, service_command
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import folders
-from aeorsync.config.folder_status import ClientState, FolderStatus
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.registry import StatusRecord
 from aeorsync.runtime.system.macos import services as macos_services
 from aeorsync.runtime.system.posix import service_commands
+from aeorsync.service.folder_status import ClientState, FolderStatus
 from tests.support.nodes import wait_until
 
 URL = "https://nas.example"

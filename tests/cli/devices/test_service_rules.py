@@ -11,7 +11,6 @@ from aeorsync.cli.devices import service, service_check
 from aeorsync.cli.devices.service import kind_of, node_service, sync_service
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import service_environment
-from aeorsync.config.folder_status import ClientState, FolderStatus
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.core import internal_files
@@ -23,6 +22,7 @@ from aeorsync.runtime.system.linux.systemd import Systemd
 from aeorsync.runtime.system.macos import services as macos_services
 from aeorsync.runtime.system.posix import service_commands
 from aeorsync.runtime.system.posix.cron import Cron
+from aeorsync.service.folder_status import ClientState, FolderStatus
 
 ROOT = Path(__file__).parents[3]
 URL = "https://nas.example"
