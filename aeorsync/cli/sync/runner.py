@@ -46,7 +46,6 @@ from aeorsync.cli.sync.private_marking import mark_private
 from aeorsync.cli.sync.record_lookup import find_record_and_cluster, find_root
 from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.cli.sync.screen import FILE_EVENTS, JsonScreen, LineScreen, Screen
-from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import BYTES_PER_KB, SyncFolder, SyncSettings, set_remote_path
@@ -83,6 +82,7 @@ from aeorsync.runtime.resources import (
 )
 from aeorsync.runtime.system import files, processes
 from aeorsync.runtime.system.interface.processes import Signal
+from aeorsync.service.status_writer import StatusWriter
 
 if TYPE_CHECKING:
     from aeorsync.cli.sync.watcher import Watcher

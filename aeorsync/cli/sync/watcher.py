@@ -31,7 +31,6 @@ from aeorsync.cli.sync.failures import explain_failure, is_permanent, sync_comma
 from aeorsync.cli.sync.folder_group import run_until_first_done
 from aeorsync.cli.sync.known_pair import KnownFolderAndCluster
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE
-from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.target import TargetNode
@@ -45,6 +44,7 @@ from aeorsync.folder.model.events import Noted, Paused, Report, Resumed
 from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.service.status_writer import StatusWriter
 
 _POLL_S: Final = 0.5
 _MAX_ROAMING_PAUSE_S: Final = 5.0

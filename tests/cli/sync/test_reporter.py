@@ -10,7 +10,6 @@ import pytest
 
 from aeorsync.cli.sync import reporter
 from aeorsync.cli.sync.reporter import Reporter
-from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
@@ -22,6 +21,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderState
 from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Problem, ProblemReason
+from aeorsync.service.status_writer import StatusWriter
 from aeorsync.wire.device_reports import REPORT_INTERVAL_S, ReportRequest
 
 IN_SYNC = ("in-sync", "")

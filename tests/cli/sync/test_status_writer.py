@@ -4,8 +4,6 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.sync import status_writer
-from aeorsync.cli.sync.status_writer import StatusWriter
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState
@@ -18,6 +16,8 @@ from aeorsync.folder.model.events import (
     ProblemReason,
 )
 from aeorsync.folder.session import Status
+from aeorsync.service import status_writer
+from aeorsync.service.status_writer import StatusWriter
 
 PROBLEM = Problem("a", ProblemReason.NAME, "cannot be here")
 
