@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Final, cast
 
 from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.sync.overlaps import remove_sync_marker
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.xdg import app_directory
@@ -20,6 +19,7 @@ from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.service.overlaps import remove_sync_marker
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf

@@ -34,7 +34,6 @@ from aeorsync.api.request import credentials, parameters, positions
 from aeorsync.api.state.device_reports import parse_saved_reports
 from aeorsync.api.sync import diff
 from aeorsync.api.web.json_body import parse_body
-from aeorsync.cli.sync.overlaps import parse_sync_marker
 from aeorsync.client.private import pieces, vault
 from aeorsync.cluster import push
 from aeorsync.cluster.peers import records as terms
@@ -95,6 +94,7 @@ from aeorsync.runtime import redact
 from aeorsync.runtime.compression import apply_delta, compress, decompress, make_delta
 from aeorsync.search import decoding, office
 from aeorsync.search.words import parse_query
+from aeorsync.service.overlaps import parse_sync_marker
 from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.records import dav_reads, node_metadata, purges
 from aeorsync.storage.records import policies as policy_records
