@@ -9,7 +9,6 @@ its record (`disk.identity`).
 
 from pathlib import Path
 
-from aeorsync.cli.sync.moved_paths import read_origin
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.folder.disk import identity
@@ -17,6 +16,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.observe.changes import server_recognizes_ledger
 from aeorsync.runtime import blocking
+from aeorsync.service.moved_paths import read_origin
 
 
 async def find_record_and_cluster(

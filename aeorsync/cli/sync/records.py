@@ -10,7 +10,6 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from aeorsync.cli.sync.moved_paths import remember_origin
 from aeorsync.config.folders import parse_local, parse_remote
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
@@ -28,6 +27,7 @@ from aeorsync.runtime import command_lines, private_marker
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_list import user_pauses
 from aeorsync.service.mounts import refuse_mount
+from aeorsync.service.moved_paths import remember_origin
 from aeorsync.service.overlaps import remove_sync_marker
 
 

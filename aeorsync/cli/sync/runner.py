@@ -36,7 +36,6 @@ from aeorsync.cli.sync.failures import (
 )
 from aeorsync.cli.sync.folder_group import FolderGroup, run_until_first_done
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE, describe_pause
-from aeorsync.cli.sync.moved_paths import inherit_path
 from aeorsync.cli.sync.private_marking import mark_private
 from aeorsync.cli.sync.record_lookup import find_record_and_cluster, find_root
 from aeorsync.cli.sync.reporter import Reporter
@@ -77,6 +76,7 @@ from aeorsync.runtime.resources import (
 )
 from aeorsync.runtime.system import files, processes
 from aeorsync.runtime.system.interface.processes import Signal
+from aeorsync.service.moved_paths import inherit_path
 from aeorsync.service.overlaps import (
     refuse_other_users_overlaps,
     refuse_overlaps,
