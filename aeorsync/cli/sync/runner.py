@@ -36,7 +36,6 @@ from aeorsync.cli.sync.failures import (
 )
 from aeorsync.cli.sync.folder_group import FolderGroup, run_until_first_done
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE, describe_pause
-from aeorsync.cli.sync.record_lookup import find_record_and_cluster, find_root
 from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.cli.sync.screen import FILE_EVENTS, JsonScreen, LineScreen, Screen
 from aeorsync.client.call import RETRY_TIMEOUT_S
@@ -82,6 +81,7 @@ from aeorsync.service.overlaps import (
     write_sync_marker,
 )
 from aeorsync.service.private_marking import mark_private
+from aeorsync.service.record_lookup import find_record_and_cluster, find_root
 from aeorsync.service.status_writer import StatusWriter
 
 if TYPE_CHECKING:
