@@ -11,7 +11,6 @@ The checks take no lock and scan nothing, so they are cheap enough for every ret
 import os
 from contextlib import suppress
 
-from aeorsync.cli.sync.failures import sync_command
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.errors import AeorError
@@ -23,6 +22,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.runtime.command_lines import start_over_command
 from aeorsync.runtime.system import files
+from aeorsync.service.failures import sync_command
 
 
 class KnownFolderAndCluster:

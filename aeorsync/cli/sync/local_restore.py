@@ -19,7 +19,6 @@ from msgspec.structs import replace
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import make_console
-from aeorsync.cli.sync.failures import sync_command
 from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.client.base import BaseClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
@@ -63,6 +62,7 @@ from aeorsync.folder.session import FolderSync
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.system import volumes
+from aeorsync.service.failures import sync_command
 from aeorsync.service.overlaps import refuse_other_users_overlaps, refuse_overlaps
 from aeorsync.service.status_writer import StatusWriter
 

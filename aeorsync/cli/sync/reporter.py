@@ -20,7 +20,6 @@ import msgspec
 from blake3 import blake3
 
 from aeorsync import __version__
-from aeorsync.cli.sync.failures import exit_code
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.values import Exit
@@ -35,6 +34,7 @@ from aeorsync.folder.watch.retry import cause_of
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.runtime.system import files, user
+from aeorsync.service.failures import exit_code
 from aeorsync.service.mounts import mount_records
 from aeorsync.service.status_writer import StatusWriter
 from aeorsync.wire.device_reports import (

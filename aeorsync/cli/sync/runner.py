@@ -26,14 +26,6 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.sync.failures import (
-    NotAFolderError,
-    exit_code,
-    exit_code_for_outcome,
-    explain_failure,
-    is_mistyped_private_path,
-    worst_code,
-)
 from aeorsync.cli.sync.folder_group import FolderGroup, run_until_first_done
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE, describe_pause
 from aeorsync.cli.sync.reporter import Reporter
@@ -74,6 +66,14 @@ from aeorsync.runtime.resources import (
 )
 from aeorsync.runtime.system import files, processes
 from aeorsync.runtime.system.interface.processes import Signal
+from aeorsync.service.failures import (
+    NotAFolderError,
+    exit_code,
+    exit_code_for_outcome,
+    explain_failure,
+    is_mistyped_private_path,
+    worst_code,
+)
 from aeorsync.service.moved_paths import inherit_path
 from aeorsync.service.overlaps import (
     refuse_other_users_overlaps,

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.sync.failures import exit_code, is_permanent
 from aeorsync.errors import AeorError, BusyError
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.model.events import Cause
 from aeorsync.folder.watch.retry import cause_of
+from aeorsync.service.failures import exit_code, is_permanent
 from tests.folder.scenarios import Person
 
 HOLD_LOCK_SCRIPT = """
