@@ -20,7 +20,6 @@ import pytest
 
 from aeorsync import Client as Library
 from aeorsync.cli.sync.command import FolderFlags, folder_from_arguments
-from aeorsync.cli.sync.folder_group import run_until_first_done
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.status import show_status
 from aeorsync.cli.sync.watcher import Watcher
@@ -30,6 +29,7 @@ from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry
 from aeorsync.folder.model.events import Noted
+from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.service.status_writer import StatusWriter
 from tests.support.messages import assert_mentions

@@ -5,7 +5,6 @@ from aeorsync.cli.mount.mount_point import MountRequest
 from aeorsync.cli.mount.signals import StopSignals
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
-from aeorsync.cli.sync.folder_group import run_until_first_done
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
 from aeorsync.client.base import BaseClient
 from aeorsync.config.target import resolve_target
@@ -15,6 +14,7 @@ from aeorsync.folder.model import events
 from aeorsync.mount.past_mount import serve_past
 from aeorsync.runtime import blocking, durable, private_marker
 from aeorsync.runtime.system.interface.fuse import MountError
+from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.mounts import MountPoint, remove_tree
 
 

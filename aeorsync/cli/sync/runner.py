@@ -26,7 +26,6 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.sync.folder_group import FolderGroup, run_until_first_done
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE, describe_pause
 from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.cli.sync.screen import FILE_EVENTS, JsonScreen, LineScreen, Screen
@@ -74,6 +73,7 @@ from aeorsync.service.failures import (
     is_mistyped_private_path,
     worst_code,
 )
+from aeorsync.service.folder_group import FolderGroup, run_until_first_done
 from aeorsync.service.moved_paths import inherit_path
 from aeorsync.service.overlaps import (
     refuse_other_users_overlaps,

@@ -27,7 +27,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from aeorsync.cli.output.hints import is_connection_failure
-from aeorsync.cli.sync.folder_group import run_until_first_done
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
@@ -43,6 +42,7 @@ from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.service.failures import explain_failure, is_permanent, sync_command
+from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.known_pair import KnownFolderAndCluster
 from aeorsync.service.status_writer import StatusWriter
 

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.sync.folder_group import SettingsFile
 from aeorsync.config.folders import SyncSettings
 from aeorsync.errors import AeorError
+from aeorsync.service.folder_group import SettingsFile
 
 TABLE = '[[sync]]\nlocal = "~/docs"\nremote = "http://node/docs"\n'
 
