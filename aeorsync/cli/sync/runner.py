@@ -27,7 +27,6 @@ from msgspec.structs import replace
 
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE, describe_pause
-from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.cli.sync.screen import FILE_EVENTS, JsonScreen, LineScreen, Screen
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
@@ -82,6 +81,7 @@ from aeorsync.service.overlaps import (
 )
 from aeorsync.service.private_marking import mark_private
 from aeorsync.service.record_lookup import find_record_and_cluster, find_root
+from aeorsync.service.reporter import Reporter
 from aeorsync.service.status_writer import StatusWriter
 
 if TYPE_CHECKING:

@@ -16,7 +16,6 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.cli.sync import command, pausing, runner
-from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.cli.sync.runner import SyncOptions
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
@@ -44,6 +43,7 @@ from aeorsync.folder.watch import retry
 from aeorsync.service.failures import sync_command
 from aeorsync.service.folder_list import user_pauses
 from aeorsync.service.known_pair import KnownFolderAndCluster
+from aeorsync.service.reporter import Reporter
 from tests.support.commands.in_process import Call
 from tests.support.messages import assert_mentions
 

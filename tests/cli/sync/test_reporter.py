@@ -8,8 +8,6 @@ from unittest.mock import AsyncMock
 import msgspec
 import pytest
 
-from aeorsync.cli.sync import reporter
-from aeorsync.cli.sync.reporter import Reporter
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.core.paths import parse
@@ -21,6 +19,8 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderState
 from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Problem, ProblemReason
+from aeorsync.service import reporter
+from aeorsync.service.reporter import Reporter
 from aeorsync.service.status_writer import StatusWriter
 from aeorsync.wire.device_reports import REPORT_INTERVAL_S, ReportRequest
 
