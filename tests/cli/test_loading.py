@@ -44,7 +44,7 @@ TRANSFER_MODULES = {
 """Modules that only a pass with changes requires."""
 OCCASIONAL_MODULES = {
     "aeorsync.cli.server_options",
-    "aeorsync.cli.sync.watcher",
+    "aeorsync.service.watcher",
     "aeorsync.client.calls.events",
     "aeorsync.client.model",
     "aeorsync.client.private",

@@ -22,7 +22,6 @@ from aeorsync import Client as Library
 from aeorsync.cli.sync.command import FolderFlags, folder_from_arguments
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.status import show_status
-from aeorsync.cli.sync.watcher import Watcher
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger import heartbeat, pause
@@ -32,6 +31,7 @@ from aeorsync.folder.model.events import Noted
 from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.service.status_writer import StatusWriter
+from aeorsync.service.watcher import Watcher
 from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.relay import Relay

@@ -85,9 +85,9 @@ from aeorsync.service.reporter import Reporter
 from aeorsync.service.status_writer import StatusWriter
 
 if TYPE_CHECKING:
-    from aeorsync.cli.sync.watcher import Watcher
     from aeorsync.client.private.server import PrivateServer
     from aeorsync.folder.model.options import Options
+    from aeorsync.service.watcher import Watcher
 
 
 _PAUSE_POLL_S: Final = 0.5
@@ -244,7 +244,7 @@ class FolderRunner:
         self._node: TargetNode | None = None
         self._watcher: Watcher | None = None
         if sync_options.watch and not sync_options.dry_run:
-            from aeorsync.cli.sync import watcher  # noqa: PLC0415  # slow to load
+            from aeorsync.service import watcher  # noqa: PLC0415  # slow to load
 
             self._watcher = watcher.Watcher(
                 folder, registry, self._status, self._find_node, self._report_event
