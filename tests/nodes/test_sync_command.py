@@ -13,8 +13,8 @@ from urllib.parse import quote
 
 import pytest
 
-from aeorsync.cli.sync import runner
 from aeorsync.config.settings import Exit
+from aeorsync.service import runner
 from tests.support.commands.processes import Run, aeorsync
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until

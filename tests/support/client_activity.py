@@ -19,7 +19,6 @@ from types import CoroutineType
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from aeorsync.cli.sync.runner import FolderRunner
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private.server import bounded_glob
 from aeorsync.errors import AeorError
@@ -32,6 +31,7 @@ from aeorsync.folder.watch.triggers import DISCONNECTED, listen_to_server
 from aeorsync.folder.watch.watch import FolderWatcher
 from aeorsync.mount.eviction import Evictor
 from aeorsync.runtime.system.interface.fuse import CACHE_SECONDS
+from aeorsync.service.runner import FolderRunner
 from aeorsync.service.status_writer import StatusWriter
 from aeorsync.wire.sync import Changes
 from tests.support.idle import Activity

@@ -30,8 +30,6 @@ from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count, print_lines
 from aeorsync.cli.private.local import require_not_private
-from aeorsync.cli.sync import runner
-from aeorsync.cli.sync.runner import SyncOptions
 from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE
@@ -46,7 +44,9 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.proxies import proxy_for
 from aeorsync.runtime.system import processes
 from aeorsync.runtime.system.interface.services import ServiceManager
+from aeorsync.service import runner
 from aeorsync.service.folder_status import ClientState, read_status
+from aeorsync.service.runner import SyncOptions
 
 WATCH_ALL_COMMAND: Final = "aeorsync sync --all --watch"
 _PASS_COMPLETED_CODES: Final = {Exit.OK, Exit.CONFLICTS, Exit.PROBLEMS}

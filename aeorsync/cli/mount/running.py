@@ -25,7 +25,6 @@ from aeorsync.cli.mount.reading import ReadConnection
 from aeorsync.cli.mount.screen import MountScreen
 from aeorsync.cli.mount.signals import StopSignals
 from aeorsync.cli.mount.unsent import describe_unsent, find_unsent_changes
-from aeorsync.cli.sync.runner import FolderRunner, SyncOptions, find_node, make_screen
 from aeorsync.cli.sync.screen import Screen
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
@@ -53,6 +52,7 @@ from aeorsync.runtime.resources import (
 from aeorsync.runtime.system import files, processes
 from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.mounts import MountPoint, MountRegistry, MountSettings, MountState
+from aeorsync.service.runner import FolderRunner, SyncOptions, find_node, make_screen
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer

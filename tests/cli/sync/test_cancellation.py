@@ -6,8 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.sync import runner
-from aeorsync.cli.sync.runner import FolderRunner, SyncOptions
 from aeorsync.cli.sync.screen import Screen
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.values import Exit
@@ -15,6 +13,8 @@ from aeorsync.core.paths import parse
 from aeorsync.folder import session
 from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.bandwidth import BandwidthLimit
+from aeorsync.service import runner
+from aeorsync.service.runner import FolderRunner, SyncOptions
 from tests.support.loops import run, until
 from tests.support.nodes import NodeProcess
 

@@ -15,8 +15,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.cli.sync import command, pausing, runner
-from aeorsync.cli.sync.runner import SyncOptions
+from aeorsync.cli.sync import command, pausing
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
@@ -40,10 +39,12 @@ from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync, Status
 from aeorsync.folder.watch import retry
+from aeorsync.service import runner
 from aeorsync.service.failures import sync_command
 from aeorsync.service.folder_list import user_pauses
 from aeorsync.service.known_pair import KnownFolderAndCluster
 from aeorsync.service.reporter import Reporter
+from aeorsync.service.runner import SyncOptions
 from tests.support.commands.in_process import Call
 from tests.support.messages import assert_mentions
 
