@@ -12,14 +12,14 @@ from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import path_command
-from aeorsync.cli.sync.local_restore import (
+from aeorsync.core.paths import TreePath, is_inside
+from aeorsync.folder.model.events import PlannedAction
+from aeorsync.service.local_restore import (
     DiskComparison,
     FolderUnusableError,
     LocalFolder,
     find_local_folder,
 )
-from aeorsync.core.paths import TreePath, is_inside
-from aeorsync.folder.model.events import PlannedAction
 
 if TYPE_CHECKING:
     from aeorsync.folder.model.events import Outcome

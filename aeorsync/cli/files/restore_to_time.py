@@ -27,13 +27,13 @@ from aeorsync.cli.output.text import format_count, join_printable, print_json, p
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
-from aeorsync.cli.sync.local_restore import LEFT_OUT_REASON
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import PointInTimeChange, RestoreResult, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import format_exact_time
+from aeorsync.service.local_restore import LEFT_OUT_REASON
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _STILL_DIFFERENT_REASON: Final = (
