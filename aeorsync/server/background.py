@@ -362,7 +362,7 @@ async def maintain_chunk_index(node: Node) -> None:
 
 
 def exposed_keys_loop(node: Node) -> Callable[[], Awaitable[None]]:
-    """Return a background loop that keeps `ExposedKeys.found` up to date."""
+    """Return a background loop that keeps `ExposedKeyScanner.found` up to date."""
 
     async def loop() -> None:
         logged: set[TreePath] = set()
