@@ -1,5 +1,6 @@
 """Declares commands as functions, and their shared options as dataclass fields.
 
+    YesOption = Annotated[bool, flag("--yes -y", "Do not ask for confirmation.")]
     commands = Commands()
 
     @commands.group("users", EPILOG)
@@ -30,30 +31,46 @@ _TARGET_OPTIONS: Final = {"--folder", "--held", "--path", "--person", "--pick", 
 """Options that name what a command changes. Dropping a value would leave work undone."""
 
 
+def option(usage: str, help_text: str, **settings: Any) -> object:  # noqa: ANN401  # typer's
+    """Declare an option that takes a value, for use in ``Annotated``.
+
+    ``usage`` lists the option's names and then, optionally, the name of its value, as in
+    ``"--output -o FILE"``. Keyword arguments are passed to typer.
+    """
+    names = usage.split()
+    metavar = None if names[-1].startswith("-") else names.pop()
+    return typer.Option(*names, metavar=metavar, help=help_text, **settings)
+
+
+def flag(names: str, help_text: str, **settings: Any) -> object:  # noqa: ANN401  # typer's
+    """Declare the option of a ``bool`` parameter, with names such as ``"--yes -y"``."""
+    return typer.Option(*names.split(), help=help_text, **settings)
+
+
 class _RepeatCheckingCommand(Command):
     """A command that never drops a value silently. Scripts may override a setting."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401  # typer's
         """Refuse a second target, and warn of an overridden setting."""
         if not ctx.resilient_parsing:
-            for flag in self._overridden_flags(ctx, args):
-                if flag in _TARGET_OPTIONS:
+            for names in self._overridden_flags(ctx, args):
+                if names in _TARGET_OPTIONS:
                     ctx.fail(
-                        f"{flag} takes one value; nothing was changed. Run one command for each"
+                        f"{names} takes one value; nothing was changed. Run one command for each"
                     )
-                typer.echo(f"warning: {flag} was repeated; only the last one applies", err=True)
+                typer.echo(f"warning: {names} was repeated; only the last one applies", err=True)
         return super().parse_args(ctx, args)
 
     def _overridden_flags(self, ctx: Any, args: list[str]) -> list[str]:  # noqa: ANN401
         parser = self.make_parser(ctx)
         flags = {}
-        for option in map(copy.copy, self.params):
-            if option.param_type_name == "option" and not option.multiple:
-                option.multiple = True
-                option.add_to_parser(parser, ctx)
-                flags[option.name or ""] = "/".join(option.opts + option.secondary_opts)
+        for parameter in map(copy.copy, self.params):
+            if parameter.param_type_name == "option" and not parameter.multiple:
+                parameter.multiple = True
+                parameter.add_to_parser(parser, ctx)
+                flags[parameter.name or ""] = "/".join(parameter.opts + parameter.secondary_opts)
         values, _, _ = parser.parse_args(list(args))
-        return [flag for name, flag in flags.items() if len(set(values.get(name, ()))) > 1]
+        return [names for name, names in flags.items() if len(set(values.get(name, ()))) > 1]
 
 
 class Commands(typer.Typer):

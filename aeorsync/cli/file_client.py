@@ -15,9 +15,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
-import typer
-
 from aeorsync.cli.amounts import parse_moment
+from aeorsync.cli.commands import option
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_requests import CommandError, error_text, to_command_error
 from aeorsync.cli.path_syntax import is_local_spelling, is_url
@@ -39,24 +38,20 @@ _INTERRUPT_GRACE_S: Final = 2.0
 """The time allowed for cleanup after Ctrl-C."""
 
 ForkOption = Annotated[
-    str | None,
-    typer.Option("--fork", metavar="NAME", help="Use this fork instead of the main tree."),
+    str | None, option("--fork NAME", "Use this fork instead of the main tree.")
 ]
 SnapshotOption = Annotated[
-    str | None, typer.Option("--snapshot", metavar="NAME", help="Use the state in this snapshot.")
+    str | None, option("--snapshot NAME", "Use the state in this snapshot.")
 ]
 VersionOption = Annotated[
-    str | None,
-    typer.Option("--version", metavar="ID", help="Use this version (see aeorsync history)."),
+    str | None, option("--version ID", "Use this version (see aeorsync history).")
 ]
 
 AtOption = Annotated[
     str | None,
-    typer.Option(
-        "--at",
-        metavar="WHEN",
-        help="Use the state at this time: 15:00, 'yesterday 15:00', 2h, 3d, friday, "
-        "2026-12-20, ...",
+    option(
+        "--at WHEN",
+        "Use the state at this time: 15:00, 'yesterday 15:00', 2h, 3d, friday, 2026-12-20, ...",
     ),
 ]
 

@@ -13,6 +13,7 @@ import typer
 
 from aeorsync import __version__
 from aeorsync.cli import plain_values
+from aeorsync.cli.commands import flag
 from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.output.help_text import Command, Group
 
@@ -216,8 +217,7 @@ def _show_version(is_requested: bool) -> None:  # noqa: FBT001  # typer calls it
 def root(
     *,
     version: Annotated[
-        bool,
-        typer.Option("--version", callback=_show_version, is_eager=True, help="Show the version."),
+        bool, flag("--version", "Show the version.", callback=_show_version, is_eager=True)
     ] = False,
 ) -> None:
     """A content-addressed file sync server: any node accepts writes, nothing is lost."""

@@ -8,8 +8,7 @@ import json
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar, cast
 
-import typer
-
+from aeorsync.cli.commands import flag, option
 from aeorsync.cli.output import hints
 from aeorsync.config.profiles import PROFILE_VARIABLE
 from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, URL_VARIABLE, TargetNode
@@ -43,32 +42,29 @@ _Json = TypeVar("_Json")
 
 UrlOption = Annotated[
     str | None,
-    typer.Option(
-        "--url",
-        metavar="URL",
-        help=f"URL of the node. ({URL_VARIABLE}, default: the stored login, or {DEFAULT_URL})",
+    option(
+        "--url URL",
+        f"URL of the node. ({URL_VARIABLE}, default: the stored login, or {DEFAULT_URL})",
         show_default=False,
     ),
 ]
 KeyOption = Annotated[
     str | None,
-    typer.Option(
-        "--key",
-        metavar="KEY",
-        help=f"API key. Prefer aeorsync login, because flags are visible in ps. ({KEY_VARIABLE})",
+    option(
+        "--key KEY",
+        f"API key. Prefer aeorsync login, because flags are visible in ps. ({KEY_VARIABLE})",
         show_default=False,
     ),
 ]
 ProfileOption = Annotated[
     str | None,
-    typer.Option(
-        "--profile",
-        metavar="NAME",
-        help=f"Stored login to use (see aeorsync login). ({PROFILE_VARIABLE})",
+    option(
+        "--profile NAME",
+        f"Stored login to use (see aeorsync login). ({PROFILE_VARIABLE})",
         show_default=False,
     ),
 ]
-JsonOption = Annotated[bool, typer.Option("--json", help="Print one JSON object.")]
+JsonOption = Annotated[bool, flag("--json", "Print one JSON object.")]
 
 REQUEST_TIMEOUT_S: Final = 30.0
 _CLUSTER_WIDE_ROUTES: Final = (

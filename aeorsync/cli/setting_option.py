@@ -5,11 +5,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from aeorsync.cli.commands import option
 from aeorsync.config.settings import SETTINGS
 
-DataFolderOption = Annotated[
-    Path, typer.Option("-D", "--database", metavar="FOLDER", help="The data folder.")
-]
+DataFolderOption = Annotated[Path, option("-D --database FOLDER", "The data folder.")]
 """A required data folder, for commands that must never fall back to the default."""
 _SETTINGS: Final = {setting.name: setting for setting in SETTINGS}
 

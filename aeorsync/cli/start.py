@@ -12,7 +12,7 @@ from typing import Annotated, Final
 import msgspec
 import typer
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.setting_option import setting_option
 from aeorsync.config.settings import is_service, load, misspelled_variable_warnings
@@ -91,9 +91,9 @@ def start(  # noqa: PLR0913  # one flag per setting; a test compares them with t
     keep_versions: Annotated[str | None, setting_option("keep_versions")] = None,
     merge: Annotated[
         bool,
-        typer.Option(
+        flag(
             "--merge",
-            help="With --join, for this start only: merge this node's cluster with the other one.",
+            "With --join, for this start only: merge this node's cluster with the other one.",
         ),
     ] = False,
     config: Annotated[str | None, setting_option("config")] = None,

@@ -20,7 +20,7 @@ from aeorsync.cli.admin.public_address import (
     render_public_address,
     request_certificate,
 )
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, CommandError, JsonResponse
 from aeorsync.cli.output.text import aligned_lines, print_lines
 from aeorsync.cli.server_options import RequestOptions
@@ -123,18 +123,18 @@ def public(
     *,
     dns: Annotated[
         bool,
-        typer.Option(
+        flag(
             "--dns",
-            help="Prove the name through your DNS provider, whose update URL is read from a "
+            "Prove the name through your DNS provider, whose update URL is read from a "
             "prompt or standard input.",
         ),
     ] = False,
     port: Annotated[
         int | None,
-        typer.Option(min=1, max=65_535, help="With --dns: the outside port. (default: 6843)"),
+        option("--port", "With --dns: the outside port. (default: 6843)", min=1, max=65_535),
     ] = None,
     yes: Annotated[
-        bool, typer.Option("-y", "--yes", help="Agree to the terms of the certificate authority.")
+        bool, flag("-y --yes", "Agree to the terms of the certificate authority.")
     ] = False,
     caller: RequestOptions,
 ) -> None:

@@ -26,7 +26,7 @@ from aeorsync.cli.admin.key_names import (
 from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.admin.suspensions import find_suspension, list_suspensions, render_suspensions
 from aeorsync.cli.admin.users import find_user_id
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.devices.revocation import revoke_device
 from aeorsync.cli.node_requests import CommandError, escape_json
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
@@ -75,9 +75,7 @@ def keys() -> None:
 @keys.command("list")
 def list_keys(
     *,
-    revoked: Annotated[
-        bool, typer.Option("--revoked", help="Include revoked and expired keys.")
-    ] = False,
+    revoked: Annotated[bool, flag("--revoked", "Include revoked and expired keys.")] = False,
     caller: RequestOptions,
 ) -> None:
     """List your keys, oldest first, and their suspensions. A root key lists those of all users."""
@@ -129,17 +127,13 @@ def create(
     ] = None,
     *,
     user: Annotated[
-        str | None,
-        typer.Option(metavar="USER", help="Name or id of the key's owner. (default: you)"),
+        str | None, option("--user USER", "Name or id of the key's owner. (default: you)")
     ] = None,
     days: Annotated[
-        int | None,
-        typer.Option(min=1, max=3650, help="Days until the key expires. (default: 730)"),
+        int | None, option("--days", "Days until the key expires. (default: 730)", min=1, max=3650)
     ] = None,
     rules: AccessOptions,
-    root: Annotated[
-        bool, typer.Option("--root", help="Create a root key, which has full access.")
-    ] = False,
+    root: Annotated[bool, flag("--root", "Create a root key, which has full access.")] = False,
     caller: RequestOptions,
 ) -> None:
     """Create an API key and show it once.
@@ -184,10 +178,7 @@ def revoke(
     name: KeyArgument,
     *,
     with_descendants: Annotated[
-        bool,
-        typer.Option(
-            "--with-descendants", "--with-made", help="Also revoke all keys created with this key."
-        ),
+        bool, flag("--with-descendants --with-made", "Also revoke all keys created with this key.")
     ] = False,
     yes: YesOption = False,
     caller: RequestOptions,

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.node_requests import (
     CommandError,
     JsonOption,
@@ -45,7 +45,7 @@ def console(
     key: KeyOption = None,
     profile: ProfileOption = None,
     no_open: Annotated[
-        bool, typer.Option("--no-open", help="Print the link without opening a browser.")
+        bool, flag("--no-open", "Print the link without opening a browser.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:

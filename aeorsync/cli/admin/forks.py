@@ -6,7 +6,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -61,11 +61,7 @@ def create(
     *,
     base: Annotated[
         str | None,
-        typer.Option(
-            "--from",
-            metavar="SNAPSHOT",
-            help="Start from this snapshot instead of the current state.",
-        ),
+        option("--from SNAPSHOT", "Start from this snapshot instead of the current state."),
     ] = None,
     caller: RequestOptions,
 ) -> None:

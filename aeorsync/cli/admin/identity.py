@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.node_requests import JsonOption, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import format_count
@@ -56,10 +56,7 @@ def export_key(
     *,
     data: DataFolderOption,
     output: Annotated[
-        str,
-        typer.Option(
-            "-o", "--output", metavar="FILE", help="File to create, or - for standard output."
-        ),
+        str, option("-o --output FILE", "File to create, or - for standard output.")
     ],
     as_json: JsonOption = False,
 ) -> None:
@@ -111,10 +108,9 @@ def import_key(  # noqa: PLR0913  # one flag per setting
     data: DataFolderOption,
     auth: Annotated[
         str | None,
-        typer.Option(
-            "--auth",
-            metavar="file://PATH",
-            help="The identity file, if the node stores its keys in one. (AEORSYNC_AUTH)",
+        option(
+            "--auth file://PATH",
+            "The identity file, if the node stores its keys in one. (AEORSYNC_AUTH)",
         ),
     ] = None,
     store: Annotated[str | None, setting_option("store")] = None,
@@ -215,9 +211,7 @@ def leave(
 def emergency_reset(
     *,
     data: DataFolderOption,
-    yes: Annotated[
-        bool, typer.Option("-y", "--yes", "--force", help="Do not ask for confirmation.")
-    ] = False,
+    yes: Annotated[bool, flag("-y --yes --force", "Do not ask for confirmation.")] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Revoke all root keys of a stopped node and create a new one.

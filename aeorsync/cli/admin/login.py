@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_requests import (
@@ -85,36 +85,28 @@ def login(
         ),
     ] = None,
     *,
-    person: Annotated[
-        str | None, typer.Option("--user", metavar="NAME", help="Your name on the server.")
-    ] = None,
+    person: Annotated[str | None, option("--user NAME", "Your name on the server.")] = None,
     key: Annotated[
         str | None,
-        typer.Option(
-            "--key",
-            metavar="KEY",
-            help="API key. Prefer the prompt, because flags are visible in ps.",
-        ),
+        option("--key KEY", "API key. Prefer the prompt, because flags are visible in ps."),
     ] = None,
     profile: ProfileOption = None,
     cluster_ca: Annotated[
         Path | None,
-        typer.Option(
-            "--cluster-ca",
-            metavar="FILE",
-            help=f"PEM file of certificate authorities to trust. ({CA_VARIABLE})",
+        option(
+            "--cluster-ca FILE", f"PEM file of certificate authorities to trust. ({CA_VARIABLE})"
         ),
     ] = None,
     fingerprint: Annotated[
         str | None,
-        typer.Option(
-            metavar="SHA256",
-            help="Fingerprint of the cluster's certificate authority. If omitted, you are "
+        option(
+            "--fingerprint SHA256",
+            "Fingerprint of the cluster's certificate authority. If omitted, you are "
             f"asked to confirm it. ({FINGERPRINT_VARIABLE})",
         ),
     ] = None,
     list_all: Annotated[
-        bool, typer.Option("--list", help="List the stored logins, without their keys.")
+        bool, flag("--list", "List the stored logins, without their keys.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -200,9 +192,9 @@ def _target_from_api_key(
     return TargetNode(address, secret or None, cluster_ca)
 
 
-def _profile_name(flag: str | None) -> str:
+def _profile_name(requested: str | None) -> str:
     """Return the profile that other commands would use."""
-    name = profile_name(shell_server_options.get().profile if flag is None else flag)
+    name = profile_name(shell_server_options.get().profile if requested is None else requested)
     return DEFAULT_PROFILE if name is None else check_name(name)
 
 

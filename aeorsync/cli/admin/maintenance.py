@@ -11,7 +11,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.node_requests import JsonOption
 from aeorsync.config.settings import SETTINGS
 
@@ -68,12 +68,9 @@ commands = Commands()
 def gc(
     *,
     data: DataOption = None,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only report what would be collected.")
-    ] = False,
+    dry_run: Annotated[bool, flag("--dry-run", "Only report what would be collected.")] = False,
     deleted: Annotated[
-        bool,
-        typer.Option("--deleted", help="Also remove the content of deleted files, to free space."),
+        bool, flag("--deleted", "Also remove the content of deleted files, to free space.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -90,7 +87,7 @@ def verify(
     *,
     data: DataOption = None,
     repair: Annotated[
-        bool, typer.Option("--repair", help="Repair what can be repaired. No version is removed.")
+        bool, flag("--repair", "Repair what can be repaired. No version is removed.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -107,16 +104,10 @@ def export(
     *,
     data: DataOption = None,
     snapshot: Annotated[
-        str | None,
-        typer.Option(
-            "--snapshot", metavar="NAME", help="Export this snapshot instead of the current state."
-        ),
+        str | None, option("--snapshot NAME", "Export this snapshot instead of the current state.")
     ] = None,
     base: Annotated[
-        str | None,
-        typer.Option(
-            "--from", metavar="SNAPSHOT", help="Export only the changes since this snapshot."
-        ),
+        str | None, option("--from SNAPSHOT", "Export only the changes since this snapshot.")
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -134,10 +125,7 @@ def import_(
     data: DataOption = None,
     system: Annotated[
         bool,
-        typer.Option(
-            "--system",
-            help="Also import API keys, users and snapshot records, for a full restore.",
-        ),
+        flag("--system", "Also import API keys, users and snapshot records, for a full restore."),
     ] = False,
     as_json: JsonOption = False,
 ) -> None:

@@ -2,9 +2,7 @@
 
 from typing import Annotated, Final
 
-import typer
-
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.setting_option import setting_option
 from aeorsync.config.settings import Exit, load
@@ -29,26 +27,16 @@ commands = Commands()
 @commands.command("move", epilog=EPILOG)
 def move(  # one flag per setting
     *,
-    to: Annotated[
-        str, typer.Option("--to", metavar="shared|folder", help="Destination of the data.")
-    ],
+    to: Annotated[str, option("--to shared|folder", "Destination of the data.")],
     data: Annotated[
-        str,
-        typer.Option(
-            "-D",
-            "--database",
-            metavar="FOLDER",
-            help="The data folder. With --to folder, a new folder.",
-        ),
+        str, option("-D --database FOLDER", "The data folder. With --to folder, a new folder.")
     ],
     postgres: Annotated[str | None, setting_option("postgres")] = None,
     s3: Annotated[str | None, setting_option("s3")] = None,
     auth: Annotated[
         str | None,
-        typer.Option(
-            "--auth",
-            metavar="file://PATH",
-            help="The node's identity file, created if missing. (AEORSYNC_AUTH)",
+        option(
+            "--auth file://PATH", "The node's identity file, created if missing. (AEORSYNC_AUTH)"
         ),
     ] = None,
     config: Annotated[str | None, setting_option("config")] = None,

@@ -14,7 +14,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.node_names import complete_peer, find_node
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.output.text import format_count
@@ -76,37 +76,31 @@ OptionalPeerArgument = Annotated[
 class PeerOptions:
     """The options that configure a peer connection."""
 
-    label: Annotated[str | None, typer.Option(help="Display name for the peer.")] = None
+    label: Annotated[str | None, option("--label", "Display name for the peer.")] = None
     path: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--path", metavar="GLOB", help="Sync only matching paths; '' for everything."
-        ),
+        list[str] | None, option("--path GLOB", "Sync only matching paths; '' for everything.")
     ] = None
     exclude: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--exclude", metavar="GLOB", help="Exclude matching paths; '' for no exclusions."
-        ),
+        list[str] | None, option("--exclude GLOB", "Exclude matching paths; '' for no exclusions.")
     ] = None
     direction: Annotated[
-        str | None, typer.Option(metavar="both|pull|push", help="Direction of the sync.")
+        str | None, option("--direction both|pull|push", "Direction of the sync.")
     ] = None
     enable: Annotated[
-        bool | None, typer.Option("--enable/--disable", help="Resume or pause the connection.")
+        bool | None, flag("--enable/--disable", "Resume or pause the connection.")
     ] = None
     compression: Annotated[
         str | None,
-        typer.Option(
-            metavar="zstd|gzip|none",
-            help="Compression of the peer's responses; 'default' uses the node's setting.",
+        option(
+            "--compression zstd|gzip|none",
+            "Compression of the peer's responses; 'default' uses the node's setting.",
         ),
     ] = None
     bandwidth_limit: Annotated[
         str | None,
-        typer.Option(
-            metavar="KB/S",
-            help="Maximum rate in kB/s; 0 for no limit; 'default' uses the node's setting.",
+        option(
+            "--bandwidth-limit KB/S",
+            "Maximum rate in kB/s; 0 for no limit; 'default' uses the node's setting.",
         ),
     ] = None
 
@@ -169,7 +163,7 @@ def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> "Jso
 def change(
     peer: PeerArgument,
     *,
-    address: Annotated[str | None, typer.Option(help="The peer's new address.")] = None,
+    address: Annotated[str | None, option("--address", "The peer's new address.")] = None,
     terms: PeerOptions,
     caller: RequestOptions,
 ) -> None:
@@ -264,14 +258,14 @@ def _read_bandwidth_limit(text: str | None) -> int | str | None:
         raise CommandError("--bandwidth-limit must be a number, or default", Exit.USAGE) from error
 
 
-def _validate_globs(flag: str, given: list[str] | None) -> list[str] | None:
+def _validate_globs(flag_name: str, given: list[str] | None) -> list[str] | None:
     """Return the given globs after a check; older nodes accept globs that match nothing."""
     try:
         return (
             None if given is None else list(validate_peer_globs([glob for glob in given if glob]))
         )
     except BadRequestError as error:
-        raise CommandError(f"{flag} {error.message}", Exit.USAGE) from error
+        raise CommandError(f"{flag_name} {error.message}", Exit.USAGE) from error
 
 
 def _render_removed_peer(
@@ -289,11 +283,11 @@ def _render_removed_peer(
 def _readd_command(node: TargetNode, peer: "JsonOf[PeerState]") -> str:
     """Return the command that recreates a removed peer connection with the same options."""
     words = [str(peer["address"])]
-    for flag, field in _FIELD_BY_FLAG.items():
+    for flag_name, field in _FIELD_BY_FLAG.items():
         value = peer.get(field)
         if value is None or field in peer.get("inherited", ()):
             continue
         for one in value if isinstance(value, list) else [value]:
-            words += [flag, str(one)]
+            words += [flag_name, str(one)]
     words += [] if peer.get("enabled", True) else ["--disable"]
     return node_command(node, "peers", "add", *words)

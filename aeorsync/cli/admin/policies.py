@@ -10,7 +10,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_requests import CommandError, escape_json
 from aeorsync.cli.output.text import format_count, format_time, make_table
@@ -76,41 +76,39 @@ def change(
     *,
     writers: Annotated[
         str | None,
-        typer.Option(
-            metavar="NODE,...",
-            help="Nodes that may change files in the folder; 'all' for every node.",
+        option(
+            "--writers NODE,...",
+            "Nodes that may change files in the folder; 'all' for every node.",
         ),
     ] = None,
     conflicts: Annotated[
         str | None,
-        typer.Option(
-            metavar="keep|merge|newest",
-            help="Keep conflicts for someone to resolve, merge edits to different lines of text "
+        option(
+            "--conflicts keep|merge|newest",
+            "Keep conflicts for someone to resolve, merge edits to different lines of text "
             "files, or let the newest version win.",
         ),
     ] = None,
     consistency: Annotated[
         str | None,
-        typer.Option(
-            metavar="LEVEL",
-            help="Nodes that must store a write before it succeeds: eventual, quorum, strong "
+        option(
+            "--consistency LEVEL",
+            "Nodes that must store a write before it succeeds: eventual, quorum, strong "
             "or a number.",
         ),
     ] = None,
     copies: Annotated[
-        str | None,
-        typer.Option(metavar="N|all", help="Number of nodes that store the files' content."),
+        str | None, option("--copies N|all", "Number of nodes that store the files' content.")
     ] = None,
     zones: Annotated[
         str | None,
-        typer.Option(
-            metavar="ZONE,...",
-            help="Store content only on nodes in these zones; 'all' for any zone.",
+        option(
+            "--zones ZONE,...", "Store content only on nodes in these zones; 'all' for any zone."
         ),
     ] = None,
     keep_versions: Annotated[
         str | None,
-        typer.Option(metavar="TIME", help="How long to keep replaced versions, such as 90d."),
+        option("--keep-versions TIME", "How long to keep replaced versions, such as 90d."),
     ] = None,
     caller: RequestOptions,
 ) -> None:

@@ -16,7 +16,7 @@ from rich.text import Text
 
 from aeorsync.cli.admin.key_names import list_visible_keys
 from aeorsync.cli.amounts import parse_size
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
@@ -70,41 +70,29 @@ class LinkOptions:
     """The options that configure a public link."""
 
     upload: Annotated[
-        bool,
-        typer.Option(
-            "--upload", "--hand-in", help="Create an upload link. Visitors cannot see any files."
-        ),
+        bool, flag("--upload --hand-in", "Create an upload link. Visitors cannot see any files.")
     ] = False
     title: Annotated[
         str | None,
-        typer.Option(
-            metavar="TEXT", help="Title of the link's page. (default: the file or folder name)"
-        ),
+        option("--title TEXT", "Title of the link's page. (default: the file or folder name)"),
     ] = None
     days: Annotated[
         int | None,
-        typer.Option(min=1, max=3650, help="Days until it ends. (default: 30 for a link)"),
+        option("--days", "Days until it ends. (default: 30 for a link)", min=1, max=3650),
     ] = None
     minutes: Annotated[
-        int | None, typer.Option(min=1, help="Minutes until the link expires, instead of --days.")
+        int | None,
+        option("--minutes", "Minutes until the link expires, instead of --days.", min=1),
     ] = None
     password: Annotated[
-        bool,
-        typer.Option(
-            "--password", help="Require a password, read from a prompt or standard input."
-        ),
+        bool, flag("--password", "Require a password, read from a prompt or standard input.")
     ] = False
-    downloads: Annotated[int | None, typer.Option(min=1, help="Maximum number of downloads.")] = (
-        None
-    )
+    downloads: Annotated[
+        int | None, option("--downloads", "Maximum number of downloads.", min=1)
+    ] = None
     quota: Annotated[
         str | None,
-        typer.Option(
-            "--quota",
-            "--space",
-            metavar="SIZE",
-            help="With --upload: maximum total size. (default: 10GB)",
-        ),
+        option("--quota --space SIZE", "With --upload: maximum total size. (default: 10GB)"),
     ] = None
 
     def request_body(self, path: str) -> dict[str, object]:
@@ -137,9 +125,7 @@ def share(
     *,
     person: PersonOptions,
     wish: LinkOptions,
-    is_list: Annotated[
-        bool, typer.Option("--list", help="List shares, links and other access.")
-    ] = False,
+    is_list: Annotated[bool, flag("--list", "List shares, links and other access.")] = False,
     caller: RequestOptions,
 ) -> None:
     """Share with a person, or by link.

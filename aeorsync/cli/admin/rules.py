@@ -12,10 +12,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
-import typer
 from rich.text import Text
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
+from aeorsync.cli.commands import option
 from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_requests import CommandError, send_request
 from aeorsync.cli.output.text import join_printable, print_lines
@@ -41,27 +41,22 @@ class AccessOptions:
     """The options that set the permissions of a key or user."""
 
     rule: Annotated[
-        list[str] | None,
-        typer.Option("--rule", metavar="GLOB=FLAGS", help="A raw rule, such as '/a/**=-r--l---'."),
+        list[str] | None, option("--rule GLOB=FLAGS", "A raw rule, such as '/a/**=-r--l---'.")
     ] = None
     read: Annotated[
-        list[str] | None,
-        typer.Option("--read", metavar="PATH", help="Allow reading and listing this path."),
+        list[str] | None, option("--read PATH", "Allow reading and listing this path.")
     ] = None
     write: Annotated[
         list[str] | None,
-        typer.Option(
-            "--write",
-            metavar="PATH",
-            help="Allow reading, listing, creating, changing and deleting in this path.",
+        option(
+            "--write PATH", "Allow reading, listing, creating, changing and deleting in this path."
         ),
     ] = None
     deny: Annotated[
         list[str] | None,
-        typer.Option(
-            "--deny",
-            metavar="PATH",
-            help="Deny access to this path, overriding its parent folders. Follows renames.",
+        option(
+            "--deny PATH",
+            "Deny access to this path, overriding its parent folders. Follows renames.",
         ),
     ] = None
 

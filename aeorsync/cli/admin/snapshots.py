@@ -8,7 +8,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -46,10 +46,7 @@ PRE_RESTORE_PREFIX: Final = "auto-pre-restore"
 """The name prefix of the snapshots taken before a restore. A timestamp follows it."""
 
 SnapshotArgument = Annotated[str, typer.Argument(metavar="SNAPSHOT", help="Name or id.")]
-PathOption = Annotated[
-    str | None,
-    typer.Option("--path", metavar="PATH", help="Restore only this file or folder."),
-]
+PathOption = Annotated[str | None, option("--path PATH", "Restore only this file or folder.")]
 
 
 commands = Commands()

@@ -20,7 +20,7 @@ from aeorsync.cli.admin.rules import (
     warn_of_unmatched_denials,
 )
 from aeorsync.cli.admin.sso import warn_of_lost_sso
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.devices.revocation import describe_ending
 from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -59,11 +59,10 @@ class UserDetails:
     """The options that set a user's descriptive fields."""
 
     email: Annotated[
-        str | None, typer.Option(help="Email address, for reference; '' to clear.")
+        str | None, option("--email", "Email address, for reference; '' to clear.")
     ] = None
     tag: Annotated[
-        list[str] | None,
-        typer.Option("--tag", help="A tag (repeatable); '' to clear all tags."),
+        list[str] | None, option("--tag", "A tag (repeatable); '' to clear all tags.")
     ] = None
 
 
@@ -96,10 +95,7 @@ def add(
     notes: UserDetails,
     rules: AccessOptions,
     with_key: Annotated[
-        str | None,
-        typer.Option(
-            "--with-key", metavar="LABEL", help="Also create a key for the user and show it."
-        ),
+        str | None, option("--with-key LABEL", "Also create a key for the user and show it.")
     ] = None,
     caller: RequestOptions,
 ) -> None:
@@ -128,27 +124,23 @@ def add(
 def change(  # noqa: PLR0913  # its options
     user: UserArgument,
     *,
-    name: Annotated[str | None, typer.Option(help="The new user name.")] = None,
+    name: Annotated[str | None, option("--name", "The new user name.")] = None,
     notes: UserDetails,
     enable: Annotated[
-        bool | None, typer.Option("--enable/--disable", help="Enable or disable the user's keys.")
+        bool | None, flag("--enable/--disable", "Enable or disable the user's keys.")
     ] = None,
     admin: Annotated[
-        bool | None,
-        typer.Option("--admin/--no-admin", help="Make the person an administrator, or stop that."),
+        bool | None, flag("--admin/--no-admin", "Make the person an administrator, or stop that.")
     ] = None,
     sso_subject: Annotated[
         str | None,
-        typer.Option(
-            metavar="SUBJECT", help="Link this single sign-on account to the user; '' to unlink."
+        option(
+            "--sso-subject SUBJECT", "Link this single sign-on account to the user; '' to unlink."
         ),
     ] = None,
     rules: AccessOptions,
     no_rules: Annotated[
-        bool,
-        typer.Option(
-            "--no-rules", help="Remove the user's rules, so only each key's own rules apply."
-        ),
+        bool, flag("--no-rules", "Remove the user's rules, so only each key's own rules apply.")
     ] = False,
     caller: RequestOptions,
 ) -> None:

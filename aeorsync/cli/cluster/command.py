@@ -17,7 +17,7 @@ from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_requests import CommandError, escape_json, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
@@ -55,10 +55,9 @@ _REPLICA_ONLY_BY_ROLE: Final = {"full": False, "readonly": True}
 commands = Commands()
 JoinTokenOption = Annotated[
     str | None,
-    typer.Option(
-        "--join-token",
-        metavar="KEY",
-        help="Root key of the other node. Prefer aeorsync login, because flags are visible in "
+    option(
+        "--join-token KEY",
+        "Root key of the other node. Prefer aeorsync login, because flags are visible in "
         "ps. (AEORSYNC_JOIN_TOKEN)",
     ),
 ]
@@ -110,15 +109,15 @@ def join(
     join_token: JoinTokenOption = None,
     fingerprint: Annotated[
         str | None,
-        typer.Option(
-            metavar="SHA256",
-            help="Fingerprint of that cluster's certificate authority. If omitted, it is "
+        option(
+            "--fingerprint SHA256",
+            "Fingerprint of that cluster's certificate authority. If omitted, it is "
             "taken from your login there, or you are asked to confirm it. "
             f"({FINGERPRINT_VARIABLE})",
         ),
     ] = None,
     merge: Annotated[
-        bool, typer.Option("--merge", help="Merge this node's cluster with the other one.")
+        bool, flag("--merge", "Merge this node's cluster with the other one.")
     ] = False,
     caller: RequestOptions,
 ) -> None:
@@ -185,12 +184,8 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
 @cluster.command("leave")
 def leave(
     *,
-    stay: Annotated[
-        bool, typer.Option("--stay", help="Cancel leaving and stay in the cluster.")
-    ] = False,
-    remove: Annotated[
-        bool, typer.Option("--remove", help="Remove the node permanently when done.")
-    ] = False,
+    stay: Annotated[bool, flag("--stay", "Cancel leaving and stay in the cluster.")] = False,
+    remove: Annotated[bool, flag("--remove", "Remove the node permanently when done.")] = False,
     yes: YesOption = False,
     caller: RequestOptions,
 ) -> None:
@@ -473,10 +468,10 @@ def _render_leave_result(node: TargetNode, state: "JsonOf[LeavingState]") -> lis
     if state["removed"]:
         lines.append(Text("it is removed from the cluster and can only rejoin as a new node"))
     else:
-        for text, option in (
+        for text, flag_name in (
             ("To come back later, start it and run:", "--stay"),
             ("If it will not come back, run this before you shut it down:", "--remove"),
         ):
-            command = node_command(node, "cluster", "leave", option)
+            command = node_command(node, "cluster", "leave", flag_name)
             lines += [Text(text, "dim"), Text(f"  {command}", "cyan")]
     return lines

@@ -9,7 +9,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import FolderArgument, PathArgument
@@ -43,9 +43,7 @@ PathsArgument = Annotated[
         metavar="PATH...", help="Paths, or globs with --all.", autocompletion=complete_path
     ),
 ]
-AllOption = Annotated[
-    bool, typer.Option("--all", help="Apply to all conflicts that match a path or glob.")
-]
+AllOption = Annotated[bool, flag("--all", "Apply to all conflicts that match a path or glob.")]
 
 commands = Commands()
 
@@ -75,12 +73,9 @@ def show(path: PathArgument, *, caller: RequestOptions) -> None:
 def diff(
     path: PathArgument,
     *,
-    old: Annotated[
-        str, typer.Option("--from", metavar="VERSION", help="Number, id, base, winner or loser.")
-    ] = "winner",
+    old: Annotated[str, option("--from VERSION", "Number, id, base, winner or loser.")] = "winner",
     new: Annotated[
-        str | None,
-        typer.Option("--to", metavar="VERSION", help="Number, id, base, winner or loser."),
+        str | None, option("--to VERSION", "Number, id, base, winner or loser.")
     ] = None,
     server: ServerOptions,
 ) -> None:
@@ -99,17 +94,14 @@ def resolve(
     *,
     pick: Annotated[
         str | None,
-        typer.Option(
-            "--pick",
-            metavar="VERSION",
-            help="Version to keep: newest, winner, loser, a number or id from conflicts show, "
+        option(
+            "--pick VERSION",
+            "Version to keep: newest, winner, loser, a number or id from conflicts show, "
             "or this (the version in the named local file). (default: this)",
         ),
     ] = None,
     all_: AllOption = False,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only show what would be resolved.")
-    ] = False,
+    dry_run: Annotated[bool, flag("--dry-run", "Only show what would be resolved.")] = False,
     caller: RequestOptions,
 ) -> None:
     """Resolve conflicts for everyone. aeorsync restore recovers discarded versions."""
@@ -135,18 +127,16 @@ def keep_both(
     *,
     name: Annotated[
         str | None,
-        typer.Option(
+        option(
             "--name",
-            help="Name of the copy, in the same folder; further copies get a number."
+            "Name of the copy, in the same folder; further copies get a number."
             " (default: the name of a conflict copy, with the device and the time)",
         ),
     ] = None,
     pick: Annotated[
         str | None,
-        typer.Option(
-            "--pick",
-            metavar="VERSION",
-            help="Version to keep at the path, as for resolve. (default: the winner)",
+        option(
+            "--pick VERSION", "Version to keep at the path, as for resolve. (default: the winner)"
         ),
     ] = None,
     all_: AllOption = False,
@@ -169,10 +159,9 @@ def undo(
     *,
     version: Annotated[
         str | None,
-        typer.Option(
-            "--version",
-            metavar="ID",
-            help="The version that resolved the conflict. (default: the current version)",
+        option(
+            "--version ID",
+            "The version that resolved the conflict. (default: the current version)",
         ),
     ] = None,
     caller: RequestOptions,

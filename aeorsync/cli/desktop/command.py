@@ -9,7 +9,7 @@ from typing import Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.node_requests import CommandError, JsonOption, error_text
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.settings import Exit, has_display
@@ -51,10 +51,9 @@ def desktop(
     *,
     autostart: Annotated[
         Switch | None,
-        typer.Option(
-            "--autostart",
-            metavar="on|off",
-            help="on: run in the background, now and at every login, and add Share and History "
+        option(
+            "--autostart on|off",
+            "on: run in the background, now and at every login, and add Share and History "
             "to the file manager. off: quit, and remove all of that.",
         ),
     ] = None,
@@ -121,8 +120,8 @@ def open_page(
         typer.Argument(metavar="PATH", help="A file or directory in a synced folder."),
     ] = None,
     *,
-    share: Annotated[bool, typer.Option("--share", help="Share PATH.")] = False,
-    history: Annotated[bool, typer.Option("--history", help="Show the versions of PATH.")] = False,
+    share: Annotated[bool, flag("--share", "Share PATH.")] = False,
+    history: Annotated[bool, flag("--history", "Show the versions of PATH.")] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Open the page with your folders in a browser, or show PATH there.

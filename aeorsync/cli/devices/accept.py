@@ -8,7 +8,7 @@ from typing import Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.node_requests import CommandError, JsonOption, error_text
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
@@ -35,10 +35,7 @@ Windows in %LOCALAPPDATA%\\aeorsync.
 """
 _MAX_CODE_BYTES: Final = 200
 
-NoServiceOption = Annotated[
-    bool,
-    typer.Option("--no-service", help="Do not install a background service."),
-]
+NoServiceOption = Annotated[bool, flag("--no-service", "Do not install a background service.")]
 
 commands = Commands()
 
@@ -66,7 +63,7 @@ def accept(
     *,
     no_service: NoServiceOption = False,
     yes: Annotated[
-        bool, typer.Option("-y", "--yes", help="Share FOLDER even if it already contains files.")
+        bool, flag("-y --yes", "Share FOLDER even if it already contains files.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:

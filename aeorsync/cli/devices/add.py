@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.devices.accept import NoServiceOption, enable_desktop, has_user_files
 from aeorsync.cli.file_client import ServerPath, is_folder, parse_server_path, run_with_client
 from aeorsync.cli.node_requests import CommandError
@@ -56,7 +56,7 @@ def add(
     *,
     no_service: NoServiceOption = False,
     yes: Annotated[
-        bool, typer.Option("-y", "--yes", help="Merge the folders even if both contain files.")
+        bool, flag("-y --yes", "Merge the folders even if both contain files.")
     ] = False,
     caller: RequestOptions,
 ) -> None:

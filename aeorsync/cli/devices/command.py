@@ -9,7 +9,7 @@ from rich.padding import Padding
 from rich.text import Text
 
 from aeorsync.cli.admin.key_names import ambiguous_name_error, is_id_prefix, list_visible_keys
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.devices.revocation import format_access, has_left_access, revoke_device
 from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.node_requests import CommandError, send_request
@@ -68,11 +68,10 @@ def revoke(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Device name, id or id prefix.")],
     *,
     folder: Annotated[
-        str | None, typer.Option(metavar="PATH", help="Revoke only this folder of the device.")
+        str | None, option("--folder PATH", "Revoke only this folder of the device.")
     ] = None,
     keep_made: Annotated[
-        bool,
-        typer.Option("--keep-made", help="Keep the links, keys and devices that it made."),
+        bool, flag("--keep-made", "Keep the links, keys and devices that it made.")
     ] = False,
     yes: YesOption = False,
     caller: RequestOptions,

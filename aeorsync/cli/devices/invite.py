@@ -13,7 +13,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.admin.rules import follows_items
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.devices.accept import NoServiceOption
 from aeorsync.cli.devices.add import (
     add_folder,
@@ -81,23 +81,21 @@ class PersonOptions:
 
     person: Annotated[
         str | None,
-        typer.Option(
-            metavar="NAME",
-            help="Sign this person in, with all of their folders. A new name adds a person.",
+        option(
+            "--person NAME",
+            "Sign this person in, with all of their folders. A new name adds a person.",
         ),
     ] = None
     new: Annotated[
         bool | None,
-        typer.Option(
+        flag(
             "--new/--existing",
-            help="Only add a person, or only sign in an existing one. (default: ask)",
+            "Only add a person, or only sign in an existing one. (default: ask)",
         ),
     ] = None
-    admin: Annotated[bool, typer.Option("--admin", help="Make the person an administrator.")] = (
-        False
-    )
+    admin: Annotated[bool, flag("--admin", "Make the person an administrator.")] = False
     no_folder: Annotated[
-        bool, typer.Option("--no-folder", help="Give a new person no folder of their own.")
+        bool, flag("--no-folder", "Give a new person no folder of their own.")
     ] = False
 
 
@@ -109,36 +107,33 @@ def invite(  # noqa: PLR0913  # its options
     ] = None,
     *,
     who: PersonOptions,
-    read: Annotated[bool, typer.Option("--read", help="Grant read-only access.")] = False,
+    read: Annotated[bool, flag("--read", "Grant read-only access.")] = False,
     with_history: Annotated[
-        bool,
-        typer.Option("--with-history", help="Also share earlier versions and deleted files."),
+        bool, flag("--with-history", "Also share earlier versions and deleted files.")
     ] = False,
     user: Annotated[
         str | None,
-        typer.Option(
-            metavar="USER",
-            help="Name or id of the user to invite. A new name adds a user. (default: you)",
+        option(
+            "--user USER",
+            "Name or id of the user to invite. A new name adds a user. (default: you)",
         ),
     ] = None,
     node: Annotated[
-        bool, typer.Option("--node", help="Invite a node instead. It receives all files and keys.")
+        bool, flag("--node", "Invite a node instead. It receives all files and keys.")
     ] = False,
     address: Annotated[
         str | None,
-        typer.Option(
-            metavar="ADDRESS",
-            help="The address at which the other machine reaches the node, if different from "
-            "yours.",
+        option(
+            "--address ADDRESS",
+            "The address at which the other machine reaches the node, if different from yours.",
         ),
     ] = None,
     no_service: NoServiceOption = False,
     yes: Annotated[
         bool,
-        typer.Option(
-            "-y",
-            "--yes",
-            help="Do not ask who is meant, and merge the local folder into an existing folder "
+        flag(
+            "-y --yes",
+            "Do not ask who is meant, and merge the local folder into an existing folder "
             "of the same name on the node.",
         ),
     ] = False,

@@ -2,10 +2,9 @@
 
 from typing import TYPE_CHECKING, Annotated, Final
 
-import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_requests import CommandError
@@ -44,18 +43,15 @@ def diff(
     *,
     at: Annotated[
         list[str] | None,
-        typer.Option(
-            "--at",
-            metavar="WHEN",
-            help="Compare with the version at this time: 'yesterday 15:00', 2h, friday, "
+        option(
+            "--at WHEN",
+            "Compare with the version at this time: 'yesterday 15:00', 2h, friday, "
             "2026-12-20, ...",
         ),
     ] = None,
     version: Annotated[
         list[str] | None,
-        typer.Option(
-            "--version", metavar="ID", help="Compare with this version (see aeorsync history)."
-        ),
+        option("--version ID", "Compare with this version (see aeorsync history)."),
     ] = None,
     server: ServerOptions,
 ) -> None:

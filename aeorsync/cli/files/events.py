@@ -3,10 +3,9 @@
 import sys
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
-import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
@@ -55,20 +54,14 @@ commands = Commands()
 @commands.command("events", epilog=EVENTS_EPILOG)
 def events(
     *,
-    prefix: Annotated[
-        str | None, typer.Option("--prefix", metavar="PATH", help="Only events in this folder.")
-    ] = None,
+    prefix: Annotated[str | None, option("--prefix PATH", "Only events in this folder.")] = None,
     kind: Annotated[
         list[str] | None,
-        typer.Option(
-            "--kind", metavar="EVENT", help="Only events of this kind, such as entries_created."
-        ),
+        option("--kind EVENT", "Only events of this kind, such as entries_created."),
     ] = None,
-    since: Annotated[
-        str | None, typer.Option("--since", metavar="ID", help="Resume after this event.")
-    ] = None,
+    since: Annotated[str | None, option("--since ID", "Resume after this event.")] = None,
     count: Annotated[
-        int | None, typer.Option("--count", "-n", min=1, help="Exit after this many events.")
+        int | None, option("--count -n", "Exit after this many events.", min=1)
     ] = None,
     caller: RequestOptions,
 ) -> None:
@@ -104,12 +97,8 @@ def events(
 @commands.command("trigger", epilog=TRIGGER_EPILOG)
 def trigger(
     *,
-    direction: Annotated[
-        str, typer.Option("--direction", metavar="pull|push", help="Direction of the sync.")
-    ] = "pull",
-    force: Annotated[
-        bool, typer.Option("--force", help="Sync even if the nodes' clocks disagree.")
-    ] = False,
+    direction: Annotated[str, option("--direction pull|push", "Direction of the sync.")] = "pull",
+    force: Annotated[bool, flag("--force", "Sync even if the nodes' clocks disagree.")] = False,
     caller: RequestOptions,
 ) -> None:
     """Make a server sync with its peers now, and wait until done."""

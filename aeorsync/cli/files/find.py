@@ -3,11 +3,10 @@
 import sys
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
-import typer
 from rich.text import Text
 
 from aeorsync.cli.amounts import parse_moment, parse_size
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption
 from aeorsync.cli.files.listing import (
     FolderArgument,
@@ -58,43 +57,27 @@ def find(  # noqa: PLR0913  # one parameter per flag
     *,
     glob: Annotated[
         str | None,
-        typer.Option(
-            metavar="GLOB",
-            help="Match names against a glob, or full paths if it contains a slash.",
-        ),
+        option("--glob GLOB", "Match names against a glob, or full paths if it contains a slash."),
     ] = None,
     kind: Annotated[
-        str | None,
-        typer.Option(
-            "--type", metavar="TYPE", help="file, folder, symlink, or a media type like text/*."
-        ),
+        str | None, option("--type TYPE", "file, folder, symlink, or a media type like text/*.")
     ] = None,
     larger: Annotated[
-        str | None, typer.Option(metavar="SIZE", help="Minimum file size: 10M, 1.5GiB, ...")
+        str | None, option("--larger SIZE", "Minimum file size: 10M, 1.5GiB, ...")
     ] = None,
-    smaller: Annotated[str | None, typer.Option(metavar="SIZE", help="Maximum file size.")] = None,
+    smaller: Annotated[str | None, option("--smaller SIZE", "Maximum file size.")] = None,
     newer: Annotated[
         str | None,
-        typer.Option(
-            metavar="WHEN", help="Modified since this time: 2h, 3d, yesterday, 2026-12-01, ..."
-        ),
+        option("--newer WHEN", "Modified since this time: 2h, 3d, yesterday, 2026-12-01, ..."),
     ] = None,
-    older: Annotated[
-        str | None, typer.Option(metavar="WHEN", help="Modified before this time.")
-    ] = None,
+    older: Annotated[str | None, option("--older WHEN", "Modified before this time.")] = None,
     sort: Annotated[
-        str, typer.Option(metavar="name|size|mtime|created_at|updated_at", help="Sort order.")
+        str, option("--sort name|size|mtime|created_at|updated_at", "Sort order.")
     ] = "name",
-    reverse: Annotated[
-        bool, typer.Option("--reverse", "-r", help="Reverse the sort order.")
-    ] = False,
-    limit: Annotated[
-        int | None, typer.Option(min=1, metavar="N", help="Show at most N results.")
-    ] = None,
-    long: Annotated[bool, typer.Option("--long", "-l", help="Show sizes and times.")] = False,
-    watch: Annotated[
-        bool, typer.Option("--watch", help="Keep running and show changes until Ctrl-C.")
-    ] = False,
+    reverse: Annotated[bool, flag("--reverse -r", "Reverse the sort order.")] = False,
+    limit: Annotated[int | None, option("--limit N", "Show at most N results.", min=1)] = None,
+    long: Annotated[bool, flag("--long -l", "Show sizes and times.")] = False,
+    watch: Annotated[bool, flag("--watch", "Keep running and show changes until Ctrl-C.")] = False,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
     caller: RequestOptions,

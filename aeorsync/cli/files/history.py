@@ -6,12 +6,11 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
 from urllib.parse import quote
 
-import typer
 from msgspec.structs import astuple
 from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment, parse_moment
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
@@ -67,25 +66,22 @@ def history(
     *,
     limit: Annotated[
         int | None,
-        typer.Option(
+        option(
+            "--limit",
+            f"Versions to show ({_DEFAULT_VERSION_LIMIT}), or lines of a "
+            f"timeline ({_DEFAULT_TIMELINE_LIMIT}).",
             min=1,
             max=100_000,
-            help=(
-                f"Versions to show ({_DEFAULT_VERSION_LIMIT}), or lines of a "
-                f"timeline ({_DEFAULT_TIMELINE_LIMIT})."
-            ),
         ),
     ] = None,
     before: Annotated[
-        str | None,
-        typer.Option(metavar="WHEN", help="For a directory: only changes before this time."),
+        str | None, option("--before WHEN", "For a directory: only changes before this time.")
     ] = None,
     all_commands: Annotated[
-        bool,
-        typer.Option("--commands", help="For a directory: print a restore command for each line."),
+        bool, flag("--commands", "For a directory: print a restore command for each line.")
     ] = False,
     details: Annotated[
-        bool, typer.Option("--details", help="For a directory: list who did what to which files.")
+        bool, flag("--details", "For a directory: list who did what to which files.")
     ] = False,
     caller: RequestOptions,
 ) -> None:

@@ -10,7 +10,7 @@ from rich.console import RenderableType
 from rich.text import Text
 from rich.tree import Tree
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,
@@ -91,34 +91,26 @@ commands = Commands()
 def ls(  # noqa: PLR0913  # one parameter per flag
     path: FolderArgument = "/",
     *,
-    long: Annotated[bool, typer.Option("--long", "-l", help="Show sizes and times.")] = False,
+    long: Annotated[bool, flag("--long -l", "Show sizes and times.")] = False,
     recursive: Annotated[
-        bool,
-        typer.Option("--recursive", "-R", help="List all files recursively, with full paths."),
+        bool, flag("--recursive -R", "List all files recursively, with full paths.")
     ] = False,
     glob: Annotated[
         str | None,
-        typer.Option(
-            metavar="GLOB",
-            help="Match names against a glob, or full paths if it contains a slash.",
-        ),
+        option("--glob GLOB", "Match names against a glob, or full paths if it contains a slash."),
     ] = None,
     sort: Annotated[
-        str, typer.Option(metavar="name|size|mtime|created_at|updated_at", help="Sort order.")
+        str, option("--sort name|size|mtime|created_at|updated_at", "Sort order.")
     ] = "name",
-    reverse: Annotated[
-        bool, typer.Option("--reverse", "-r", help="Reverse the sort order.")
-    ] = False,
+    reverse: Annotated[bool, flag("--reverse -r", "Reverse the sort order.")] = False,
     after: Annotated[
-        str | None,
-        typer.Option(metavar="NAME", help="List only names after this one, in byte order."),
+        str | None, option("--after NAME", "List only names after this one, in byte order.")
     ] = None,
     limit: Annotated[
-        int | None,
-        typer.Option(min=1, metavar="N", help="List the first N names. Continue with --after."),
+        int | None, option("--limit N", "List the first N names. Continue with --after.", min=1)
     ] = None,
     deleted: Annotated[
-        bool, typer.Option("--deleted", help="List deleted files that can be restored.")
+        bool, flag("--deleted", "List deleted files that can be restored.")
     ] = False,
     at: AtOption = None,
     snapshot: SnapshotOption = None,
@@ -239,7 +231,7 @@ def print_entries(entries: "Sequence[Entry]", *, full_path: bool, long: bool) ->
 def tree(
     path: FolderArgument = "/",
     *,
-    depth: Annotated[int, typer.Option(min=1, metavar="N", help="Maximum depth to show.")] = 100,
+    depth: Annotated[int, option("--depth N", "Maximum depth to show.", min=1)] = 100,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
     caller: RequestOptions,
@@ -263,7 +255,7 @@ def tree(
 def stat(
     path: PathArgument,
     *,
-    follow: Annotated[bool, typer.Option("--follow", "-L", help="Follow symbolic links.")] = False,
+    follow: Annotated[bool, flag("--follow -L", "Follow symbolic links.")] = False,
     version: VersionOption = None,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.file_client import ForkOption, ServerPath, explain_refusal, is_folder
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
@@ -64,7 +64,7 @@ aeorsync rm -r /photos/2019
 aeorsync restore /photos/2019
 """
 
-ReplaceOption = Annotated[bool, typer.Option("--replace", help="Overwrite an existing file.")]
+ReplaceOption = Annotated[bool, flag("--replace", "Overwrite an existing file.")]
 PathsArgument = Annotated[
     list[str],
     typer.Argument(metavar="PATH...", help=PATH_HELP, autocompletion=complete_path),
@@ -246,7 +246,7 @@ def rm(
     paths: PathsArgument,
     *,
     recursive: Annotated[
-        bool, typer.Option("--recursive", "-r", help="Also delete folders and their contents.")
+        bool, flag("--recursive -r", "Also delete folders and their contents.")
     ] = False,
     yes: YesOption = False,
     fork: ForkOption = None,

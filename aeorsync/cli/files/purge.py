@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import CommandError, escape_json, print_response, send_request
@@ -94,12 +94,10 @@ def purge(
     *,
     old_versions: Annotated[
         bool,
-        typer.Option(
-            "--old-versions", help="Keep the current files; remove old versions and deleted files."
-        ),
+        flag("--old-versions", "Keep the current files; remove old versions and deleted files."),
     ] = False,
     status: Annotated[
-        bool, typer.Option("--status", help="Only show which nodes have not finished purging.")
+        bool, flag("--status", "Only show which nodes have not finished purging.")
     ] = False,
     yes: YesOption = False,
     caller: RequestOptions,

@@ -8,9 +8,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from typing import Annotated, Final, Literal
 
-import typer
-
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, parse_at_option
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.node_requests import CommandError
@@ -45,15 +43,12 @@ def restore(
     snapshot: SnapshotOption = None,
     held: Annotated[
         Literal["local", "remote"] | None,
-        typer.Option(
-            "--held",
-            metavar="local|remote",
-            help="Restore only the files of a held mass deletion that are kept on this side.",
+        option(
+            "--held local|remote",
+            "Restore only the files of a held mass deletion that are kept on this side.",
         ),
     ] = None,
-    dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Only show what would change.")
-    ] = False,
+    dry_run: Annotated[bool, flag("--dry-run", "Only show what would change.")] = False,
     yes: YesOption = False,
     caller: RequestOptions,
 ) -> None:

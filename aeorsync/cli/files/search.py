@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Literal, cast
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.output.text import print_json, print_lines, styled_name
 from aeorsync.cli.path_arguments import resolve_path
@@ -40,26 +40,17 @@ def search(
     ],
     *,
     folder: Annotated[
-        str,
-        typer.Option(
-            "--in",
-            metavar="FOLDER",
-            help="Search only this folder.",
-            autocompletion=complete_path,
-        ),
+        str, option("--in FOLDER", "Search only this folder.", autocompletion=complete_path)
     ] = "/",
     kind: Annotated[
-        str, typer.Option(metavar="both|name|content", help="Search file names, contents or both.")
+        str, option("--kind both|name|content", "Search file names, contents or both.")
     ] = "both",
-    limit: Annotated[
-        int, typer.Option(min=1, max=100, metavar="N", help="Maximum number of results.")
-    ] = 20,
+    limit: Annotated[int, option("--limit N", "Maximum number of results.", min=1, max=100)] = 20,
     after: Annotated[
-        str | None,
-        typer.Option(metavar="NEXT", help="Continue from this cursor, shown as next by --json."),
+        str | None, option("--after NEXT", "Continue from this cursor, shown as next by --json.")
     ] = None,
     all_nodes: Annotated[
-        bool, typer.Option("--all-nodes", help="Also search the other nodes of the cluster.")
+        bool, flag("--all-nodes", "Also search the other nodes of the cluster.")
     ] = False,
     caller: RequestOptions,
 ) -> None:

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,
@@ -64,7 +64,7 @@ own names.
 
 To resume an interrupted upload, run the same command again. Only missing data is sent.
 """
-QuietOption = Annotated[bool, typer.Option("--quiet", "-q", help="Do not show progress.")]
+QuietOption = Annotated[bool, flag("--quiet -q", "Do not show progress.")]
 
 commands = Commands()
 
@@ -75,11 +75,7 @@ def cat(
     *,
     part: Annotated[
         str | None,
-        typer.Option(
-            "--range",
-            metavar="A-B",
-            help="Bytes A to B inclusive, A- to the end, or -N for the last N.",
-        ),
+        option("--range A-B", "Bytes A to B inclusive, A- to the end, or -N for the last N."),
     ] = None,
     at: AtOption = None,
     version: VersionOption = None,
@@ -105,17 +101,9 @@ def get(  # noqa: PLR0913  # one parameter per flag
     ],
     *,
     output: Annotated[
-        str | None,
-        typer.Option(
-            "--output",
-            "-o",
-            metavar="WHERE",
-            help="Output name, a folder, or - for standard output.",
-        ),
+        str | None, option("--output -o WHERE", "Output name, a folder, or - for standard output.")
     ] = None,
-    force: Annotated[
-        bool, typer.Option("--force", "-f", help="Overwrite existing files.")
-    ] = False,
+    force: Annotated[bool, flag("--force -f", "Overwrite existing files.")] = False,
     at: AtOption = None,
     version: VersionOption = None,
     snapshot: SnapshotOption = None,
@@ -154,18 +142,15 @@ def put(
         ),
     ],
     *,
-    keep: Annotated[
-        bool, typer.Option("--no-clobber", "-n", help="Do not overwrite existing files.")
-    ] = False,
+    keep: Annotated[bool, flag("--no-clobber -n", "Do not overwrite existing files.")] = False,
     content_type: Annotated[
-        str | None,
-        typer.Option("--type", metavar="TYPE", help="Media type. (default: detected)"),
+        str | None, option("--type TYPE", "Media type. (default: detected)")
     ] = None,
     consistency: Annotated[
         str | None,
-        typer.Option(
-            metavar="LEVEL",
-            help="Wait for replication to other nodes: quorum, strong or a number.",
+        option(
+            "--consistency LEVEL",
+            "Wait for replication to other nodes: quorum, strong or a number.",
         ),
     ] = None,
     fork: ForkOption = None,

@@ -7,10 +7,11 @@ from typing import Annotated
 
 import typer
 
+from aeorsync.cli.commands import flag
 from aeorsync.config.values import Exit
 from aeorsync.errors import StartupError
 
-YesOption = Annotated[bool, typer.Option("-y", "--yes", help="Do not ask for confirmation.")]
+YesOption = Annotated[bool, flag("-y --yes", "Do not ask for confirmation.")]
 
 
 def ask_yes_no(question: str) -> bool:

@@ -6,10 +6,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import urlsplit
 
-import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.devices.revocation import describe_ending
 from aeorsync.cli.node_requests import CommandError, error_text
 from aeorsync.cli.output.confirm import ask_yes_no
@@ -49,9 +48,9 @@ def password(
     *,
     sign_out_others: Annotated[
         bool,
-        typer.Option(
+        flag(
             "--sign-out-others",
-            help="Sign out your other devices and apps, and end the links that they made.",
+            "Sign out your other devices and apps, and end the links that they made.",
         ),
     ] = False,
     caller: RequestOptions,

@@ -7,11 +7,11 @@ from itertools import chain
 from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 from urllib.parse import urlencode
 
-import typer
 from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
+from aeorsync.cli.commands import flag, option
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
 from aeorsync.cli.node_requests import CommandError, JsonResponse
 from aeorsync.cli.output.text import (
@@ -43,14 +43,12 @@ class PersonOptions:
     """The options that share with a person."""
 
     names: Annotated[
-        list[str] | None,
-        typer.Option("--with", metavar="NAME", help="Share with this person (repeatable)."),
+        list[str] | None, option("--with NAME", "Share with this person (repeatable).")
     ] = None
-    edit: Annotated[bool, typer.Option("--edit", help="Let the person change files too.")] = False
-    stop: Annotated[bool, typer.Option("--stop", help="Stop sharing with the person.")] = False
+    edit: Annotated[bool, flag("--edit", "Let the person change files too.")] = False
+    stop: Annotated[bool, flag("--stop", "Stop sharing with the person.")] = False
     with_history: Annotated[
-        bool,
-        typer.Option("--with-history", help="Also show earlier versions and deleted files."),
+        bool, flag("--with-history", "Also show earlier versions and deleted files.")
     ] = False
 
 

@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 import typer
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import parse_server_path
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PathArgument
@@ -65,10 +65,9 @@ def passphrase(
     *,
     name: Annotated[
         str | None,
-        typer.Option(
-            "--name",
-            metavar="NAME",
-            help="Name of the passphrase to change. (default: the one you enter, or first if "
+        option(
+            "--name NAME",
+            "Name of the passphrase to change. (default: the one you enter, or first if "
             "you enter the recovery passphrase)",
         ),
     ] = None,
@@ -89,9 +88,7 @@ def passphrase(
 def invite(
     root: RootArgument,
     *,
-    name: Annotated[
-        str, typer.Option("--name", metavar="NAME", help="Name of the person to invite.")
-    ],
+    name: Annotated[str, option("--name NAME", "Name of the person to invite.")],
     caller: RequestOptions,
 ) -> None:
     """Generate a passphrase for another person.
@@ -201,12 +198,7 @@ def decrypt(
         ),
     ],
     *,
-    output: Annotated[
-        Path,
-        typer.Option(
-            "--output", "-o", metavar="WHERE", help="The folder for the decrypted files."
-        ),
-    ],
+    output: Annotated[Path, option("--output -o WHERE", "The folder for the decrypted files.")],
     as_json: JsonOption = False,
 ) -> None:
     """Decrypt a local copy of a private folder, without a node.
