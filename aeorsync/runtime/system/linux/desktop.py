@@ -13,18 +13,6 @@ from typing import Final
 from aeorsync.runtime.system.interface.desktop import FILE_ACTIONS, EntrySettings, FileAction
 from aeorsync.runtime.system.posix.desktop import entry_command, program_command, write_entry
 
-__all__ = [
-    "escape_notification",
-    "has_login_entry",
-    "install_entries",
-    "is_own_connection",
-    "notification_command",
-    "program_command",
-    "qt_advice",
-    "remove_entries",
-    "run_without_windows",
-]
-
 _ENTRY_NAME: Final = "aeorsync.desktop"
 _SOCKET_TABLES: Final = (Path("/proc/net/tcp"), Path("/proc/net/tcp6"))
 _LOOPBACK: Final = bytes((127, 0, 0, 1))

@@ -16,16 +16,6 @@ from aeorsync.runtime.system.linux import fusermount, mounts
 from aeorsync.runtime.system.linux.fuse_session import Session
 from aeorsync.runtime.system.linux.fusermount import require_support
 
-__all__ = [
-    "clear_stale_mount",
-    "has_job_ended",
-    "job_of",
-    "mount",
-    "program_age_s",
-    "program_name",
-    "require_support",
-]
-
 _START_TIME_FIELD: Final = 19  # in /proc/PID/stat, after the name
 _PROBE_TIMEOUT_S: Final = 5
 _PROBE: Final = """

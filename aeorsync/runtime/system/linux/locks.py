@@ -27,17 +27,6 @@ from aeorsync.runtime.system.posix.locks import (
     unlock,
 )
 
-__all__ = [
-    "byte_locks",
-    "claim_directory",
-    "is_byte_locked",
-    "lock",
-    "open_lock_file",
-    "try_lock",
-    "try_lock_directory",
-    "unlock",
-]
-
 _FLOCK: Final = struct.Struct("hhqqi4x")
 """``struct flock``: type, whence, start, length, process."""
 _RANGE_SIZE: Final = 1 << 33

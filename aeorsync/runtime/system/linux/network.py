@@ -26,24 +26,6 @@ from aeorsync.runtime.system.posix.network import (
     set_reset_on_close,
 )
 
-__all__ = [
-    "accept_connections",
-    "can_monitor_sockets",
-    "connect",
-    "delivery_status",
-    "duplicate_for_thread",
-    "find_default_gateway",
-    "find_routed_addresses",
-    "ignore_closed_ports",
-    "interface_status",
-    "listening_opens_prompt",
-    "prepare_listener",
-    "send_file",
-    "serve",
-    "set_reset_on_close",
-    "wait_until_sent",
-]
-
 _IS_LINUX: Final[bool] = sys.platform == "linux"
 _STALLED_RETRANSMITS: Final = 3
 # struct tcp_info: icsk_retransmits, tcpi_unacked, tcpi_last_ack_recv, tcpi_bytes_acked,

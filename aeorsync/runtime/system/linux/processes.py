@@ -28,35 +28,6 @@ from aeorsync.runtime.system.posix.processes import (
     stop_child,
 )
 
-__all__ = [
-    "add_signal_handler",
-    "boot_id",
-    "call_after_fork",
-    "format_kill_command",
-    "handle_signal",
-    "has_fixed_features",
-    "ignore_signal",
-    "is_alive",
-    "is_signal_ignored",
-    "limit_malloc_arenas",
-    "limit_worker",
-    "open_file_limit",
-    "preserve_signal_handlers",
-    "raise_open_file_limit",
-    "read_from_worker",
-    "replace_process",
-    "reset_signal_handler",
-    "run",
-    "send_signal",
-    "set_cpu_time_limit",
-    "set_malloc_thresholds",
-    "start_detached",
-    "start_worker",
-    "stop_child",
-    "trim_heaps",
-    "uptime_s",
-]
-
 _BOOT_ID: Final = "/proc/sys/kernel/random/boot_id"
 _MAX_OPEN_FILES: Final = 1 << 20
 """Child processes inherit the limit, and some close every possible descriptor one by one."""

@@ -5,8 +5,6 @@ from aeorsync.runtime.system.linux.systemd import Systemd
 from aeorsync.runtime.system.posix.cron import Cron
 from aeorsync.runtime.system.posix.service_commands import program_command, supervise
 
-__all__ = ["managers", "program_command", "supervise"]
-
 
 def managers() -> tuple[ServiceManager, ...]:
     return Systemd(), Cron()

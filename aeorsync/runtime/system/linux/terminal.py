@@ -9,13 +9,3 @@ from aeorsync.runtime.system.posix.terminal import (
     prepare_process,
     wait_for_input,
 )
-
-__all__ = [
-    "can_prompt",
-    "discard_stdout",
-    "is_all_output_discarded",
-    "is_stdout_discarded",
-    "may_block",
-    "prepare_process",
-    "wait_for_input",
-]

@@ -12,17 +12,6 @@ from aeorsync.runtime.system.linux.mounts import physical_location
 from aeorsync.runtime.system.linux.syncing import sync
 from aeorsync.runtime.system.posix.volumes import name_error, space, volume_id
 
-__all__ = [
-    "capabilities",
-    "mount_id",
-    "mount_points",
-    "name_error",
-    "physical_location",
-    "space",
-    "sync",
-    "volume_id",
-]
-
 _FAT: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
 _LOCATE: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_CLOEXEC

@@ -13,18 +13,6 @@ from aeorsync.runtime.system.interface.desktop import FILE_ACTIONS, EntrySetting
 from aeorsync.runtime.system.macos.native.feature import NativeFeature, bind, require
 from aeorsync.runtime.system.posix.desktop import entry_command, program_command, write_entry
 
-__all__ = [
-    "escape_notification",
-    "has_login_entry",
-    "install_entries",
-    "is_own_connection",
-    "notification_command",
-    "program_command",
-    "qt_advice",
-    "remove_entries",
-    "run_without_windows",
-]
-
 _LABEL: Final = "aeorsync-desktop"
 _APPLICATION_SERVICES: Final = (
     "/System/Library/Frameworks/ApplicationServices.framework/ApplicationServices"

@@ -19,17 +19,6 @@ from aeorsync.runtime.system.posix.locks import (
     unlock,
 )
 
-__all__ = [
-    "byte_locks",
-    "claim_directory",
-    "is_byte_locked",
-    "lock",
-    "open_lock_file",
-    "try_lock",
-    "try_lock_directory",
-    "unlock",
-]
-
 
 def claim_directory(path: Path, key: bytes) -> OpenDirectory:  # noqa: ARG001
     raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))

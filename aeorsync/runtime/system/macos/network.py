@@ -25,24 +25,6 @@ from aeorsync.runtime.system.posix.network import (
     wait_until_sent,
 )
 
-__all__ = [
-    "accept_connections",
-    "can_monitor_sockets",
-    "connect",
-    "delivery_status",
-    "duplicate_for_thread",
-    "find_default_gateway",
-    "find_routed_addresses",
-    "ignore_closed_ports",
-    "interface_status",
-    "listening_opens_prompt",
-    "prepare_listener",
-    "send_file",
-    "serve",
-    "set_reset_on_close",
-    "wait_until_sent",
-]
-
 _TCP_CONNECTION_INFO: Final = 0x106
 _INFO: Final = struct.Struct("=32xI28xQQ")
 """Of ``struct tcp_connection_info``: tcpi_snd_sbbytes, tcpi_txbytes, tcpi_txretransmitbytes."""

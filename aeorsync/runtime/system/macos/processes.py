@@ -28,35 +28,6 @@ from aeorsync.runtime.system.posix.processes import (
     stop_child,
 )
 
-__all__ = [
-    "add_signal_handler",
-    "boot_id",
-    "call_after_fork",
-    "format_kill_command",
-    "handle_signal",
-    "has_fixed_features",
-    "ignore_signal",
-    "is_alive",
-    "is_signal_ignored",
-    "limit_malloc_arenas",
-    "limit_worker",
-    "open_file_limit",
-    "preserve_signal_handlers",
-    "raise_open_file_limit",
-    "read_from_worker",
-    "replace_process",
-    "reset_signal_handler",
-    "run",
-    "send_signal",
-    "set_cpu_time_limit",
-    "set_malloc_thresholds",
-    "start_detached",
-    "start_worker",
-    "stop_child",
-    "trim_heaps",
-    "uptime_s",
-]
-
 _OPEN_FILE_LIMITS: Final = (65_536, 24_576, 10_240, 4096, 1024)
 """The hard limit is usually infinite, but the kernel may refuse a soft limit above
 ``kern.maxfilesperproc`` or ``OPEN_MAX`` (10,240). Processes start with 256."""

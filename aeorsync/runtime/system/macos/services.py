@@ -23,8 +23,6 @@ from aeorsync.runtime.system.posix import service_commands
 from aeorsync.runtime.system.posix.cron import Cron
 from aeorsync.runtime.system.posix.service_commands import program_command, supervise
 
-__all__ = ["managers", "program_command", "supervise"]
-
 _UNLOAD_PAUSES_S: Final = (0.25, 0.5, 1, 2, 4, 8, 16)
 """Together longer than the 20 s after which launchd kills a process that it was to stop."""
 _PRIVACY_SETTINGS: Final = "System Settings > Privacy & Security"

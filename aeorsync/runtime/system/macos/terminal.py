@@ -11,16 +11,6 @@ from aeorsync.runtime.system.posix.terminal import (
     prepare_process,
 )
 
-__all__ = [
-    "can_prompt",
-    "discard_stdout",
-    "is_all_output_discarded",
-    "is_stdout_discarded",
-    "may_block",
-    "prepare_process",
-    "wait_for_input",
-]
-
 
 def wait_for_input(descriptor: int, timeout_s: float) -> bool:
     # `poll` does not support terminals on macOS.

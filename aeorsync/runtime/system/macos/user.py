@@ -22,29 +22,6 @@ from aeorsync.runtime.system.posix.user import (
     with_input,
 )
 
-__all__ = [
-    "chain",
-    "current_id",
-    "default_directory",
-    "expand_local_argument",
-    "has_display",
-    "has_posix_shell",
-    "host_name",
-    "installation_warning",
-    "is_superuser",
-    "join",
-    "line_continuation",
-    "machine_id",
-    "name_of",
-    "quote",
-    "seal",
-    "seals_secrets",
-    "split_words",
-    "system_name",
-    "unseal",
-    "with_input",
-]
-
 
 def machine_id() -> bytes:
     from aeorsync.runtime.system.macos.native import identifiers  # noqa: PLC0415 - loads ctypes

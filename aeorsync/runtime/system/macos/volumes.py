@@ -14,17 +14,6 @@ from aeorsync.runtime.system.posix import volumes as posix
 from aeorsync.runtime.system.posix.files import open_directory
 from aeorsync.runtime.system.posix.volumes import name_error, volume_id
 
-__all__ = [
-    "capabilities",
-    "mount_id",
-    "mount_points",
-    "name_error",
-    "physical_location",
-    "space",
-    "sync",
-    "volume_id",
-]
-
 _FAT: Final = frozenset(("msdos", "exfat"))
 _WITHOUT_MODES: Final = _FAT | {"ntfs", "smbfs", "webdav", "cd9660", "udf"}
 

@@ -31,23 +31,6 @@ from aeorsync.runtime.system.windows.adapters import find_default_gateway, inter
 
 assert sys.platform == "win32"  # noqa: S101 - for the type checker
 
-__all__ = [
-    "accept_connections",
-    "can_monitor_sockets",
-    "connect",
-    "delivery_status",
-    "duplicate_for_thread",
-    "find_default_gateway",
-    "find_routed_addresses",
-    "ignore_closed_ports",
-    "interface_status",
-    "listening_opens_prompt",
-    "prepare_listener",
-    "send_file",
-    "serve",
-    "set_reset_on_close",
-    "wait_until_sent",
-]
 
 _LINGER: Final = struct.Struct("HH")
 _SIO_TCP_INFO: Final = 0xD8000027

@@ -36,34 +36,6 @@ from aeorsync.runtime.system.windows.signals import (
 
 assert sys.platform == "win32"  # noqa: S101 - for the type checker
 
-__all__ = [
-    "add_signal_handler",
-    "boot_id",
-    "call_after_fork",
-    "format_kill_command",
-    "handle_signal",
-    "has_fixed_features",
-    "ignore_signal",
-    "is_alive",
-    "is_signal_ignored",
-    "limit_malloc_arenas",
-    "limit_worker",
-    "open_file_limit",
-    "preserve_signal_handlers",
-    "raise_open_file_limit",
-    "read_from_worker",
-    "replace_process",
-    "reset_signal_handler",
-    "run",
-    "send_signal",
-    "set_cpu_time_limit",
-    "set_malloc_thresholds",
-    "start_detached",
-    "start_worker",
-    "stop_child",
-    "trim_heaps",
-    "uptime_s",
-]
 
 T = TypeVar("T")
 

@@ -24,7 +24,6 @@ from aeorsync.runtime.system.windows.supervisor import StoredDefinition, program
 
 assert sys.platform == "win32"  # noqa: S101 - for the type checker
 
-__all__ = ["managers", "program_command", "supervise"]
 
 _RUN_KEY: Final = r"Software\Microsoft\Windows\CurrentVersion\Run"
 _APPROVED_KEY: Final = r"Software\Microsoft\Windows\CurrentVersion\Explorer\StartupApproved\Run"

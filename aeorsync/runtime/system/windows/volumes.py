@@ -13,16 +13,6 @@ from aeorsync.runtime.system.windows.names import name_error
 
 assert sys.platform == "win32"  # noqa: S101 - for the type checker
 
-__all__ = [
-    "capabilities",
-    "mount_id",
-    "mount_points",
-    "name_error",
-    "physical_location",
-    "space",
-    "sync",
-    "volume_id",
-]
 
 _NATIVE_TYPES: Final = frozenset({"NTFS", "ReFS"})
 _FAT_TYPES: Final = frozenset({"FAT", "FAT32", "exFAT"})
