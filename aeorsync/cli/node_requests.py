@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar, cast
 
 from aeorsync.cli.commands import flag, option
-from aeorsync.cli.output import hints
+from aeorsync.config import hints
 from aeorsync.config.profiles import PROFILE_VARIABLE
 from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, URL_VARIABLE, TargetNode
 from aeorsync.config.values import Exit
@@ -35,7 +35,12 @@ if TYPE_CHECKING:
     from rich.console import RenderableType
 
 JsonResponse = Mapping[str, object]
-"""A node's JSON response. To read its fields, cast it to `remote.admin.JsonOf` its struct."""
+"""A node's JSON response whose fields are not declared."""
+Reply = TypeVar("Reply", bound=JsonResponse)
+"""The result of a request, whose type the caller declares: ``reply: JsonOf[StatusReply] = ...``.
+
+mypy requires the annotation, and then checks the field names (see `remote.admin.JsonOf`).
+"""
 Shown = TypeVar("Shown", bound=JsonResponse)
 """The type of the JSON object that a command prints."""
 _Json = TypeVar("_Json")
@@ -143,7 +148,7 @@ def send_request(
     body: object = None,
     *,
     deadline_s: float = REQUEST_TIMEOUT_S,
-) -> JsonResponse:
+) -> Reply:  # type: ignore[type-var]  # the caller declares it
     """Send one request to a node.
 
     Raises:

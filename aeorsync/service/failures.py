@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from typing import Final
 from urllib.parse import quote
 
-from aeorsync.cli.output import hints
+from aeorsync.config import hints
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.target import TargetNode, uses_stored_key
 from aeorsync.config.values import Exit

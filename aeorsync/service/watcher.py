@@ -26,10 +26,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.cli.output.hints import is_connection_failure
 from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
+from aeorsync.config.hints import is_connection_failure
 from aeorsync.config.target import TargetNode
 from aeorsync.errors import AeorError, BusyError, DeniedError, NodeChangedError
 from aeorsync.folder.ledger import heartbeat, pause

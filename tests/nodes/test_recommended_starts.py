@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client
-from aeorsync.cli.output import hints
+from aeorsync.config import hints
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError
 from aeorsync.storage.transfer.moving import StoreMove

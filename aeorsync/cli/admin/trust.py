@@ -17,8 +17,8 @@ import msgspec
 
 from aeorsync.cli.node_requests import CommandError, to_command_error
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.hints import is_connection_failure
 from aeorsync.config import values
+from aeorsync.config.hints import is_connection_failure
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import expected_fingerprint

@@ -6,9 +6,8 @@ from unittest.mock import AsyncMock
 import pytest
 
 from aeorsync.cli.admin import login, trust
-from aeorsync.cli.output import hints
 from aeorsync.cli.server_options import ServerOptions
-from aeorsync.config import folders
+from aeorsync.config import folders, hints
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, resolve_target

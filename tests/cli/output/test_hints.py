@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.output import hints
+from aeorsync.config import hints
 from aeorsync.config.settings import DEFAULT_URL, Profile, Profiles, TargetNode
 from aeorsync.errors import DeniedError, ReadOnlyError, UnauthorizedError
 from tests.support.messages import assert_mentions
