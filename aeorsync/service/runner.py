@@ -494,7 +494,7 @@ class FolderRunner:
             or await find_root(client, folder.remote.path) is None
         ):
             return None
-        from aeorsync.cli.sync.private import open_private  # noqa: PLC0415  # loads the ciphers
+        from aeorsync.service.private import open_private  # noqa: PLC0415  # loads the ciphers
 
         private = await open_private(
             folder,
