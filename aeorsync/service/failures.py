@@ -35,6 +35,7 @@ from aeorsync.folder.watch.retry import describe_error
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import start_over_command
 
+NODE_CHANGED_MESSAGE: Final = "the node is not available; continuing with another node"
 # The first match counts, because some of these classes are subclasses of others.
 _EXIT_CODES_BY_ERROR: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (MassDeletionError, Exit.MASS_DELETION),

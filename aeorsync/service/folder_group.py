@@ -17,7 +17,6 @@ from typing import Any, Final, Protocol
 
 import msgspec
 
-from aeorsync.cli.sync.screen import Screen
 from aeorsync.config import folders, toml
 from aeorsync.config.folders import BYTES_PER_KB, SyncFolder, SyncSettings
 from aeorsync.errors import AeorError
@@ -26,6 +25,7 @@ from aeorsync.remote.bandwidth import BandwidthLimit
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 from aeorsync.runtime.system import files
+from aeorsync.service.screen import Screen
 
 POLL_S: Final = 1.0
 

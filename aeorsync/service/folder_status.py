@@ -5,6 +5,7 @@ show whether that client is still running, and the status is corrected according
 """
 
 import os
+from datetime import UTC, datetime
 from enum import Enum
 from pathlib import Path
 from typing import Final
@@ -16,8 +17,8 @@ from aeorsync.config.values import Exit
 from aeorsync.folder.ledger import heartbeat, pause
 from aeorsync.folder.ledger.heartbeat import Liveness
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
-from aeorsync.folder.ledger.user_pauses import Pause, Pauses
-from aeorsync.folder.model.events import Cause
+from aeorsync.folder.ledger.user_pauses import Pause, PauseReason, Pauses
+from aeorsync.folder.model.events import Cause, Paused
 from aeorsync.runtime.command_lines import find_mount, forget_command
 from aeorsync.runtime.system import processes, volumes
 
@@ -183,3 +184,13 @@ def _is_writable(record: FolderRecord) -> bool:
     except OSError:
         return False
     return os.access(record.folder, os.W_OK) and bool(space.usable or not space.total)
+
+
+def describe_pause(pause: Pause | Paused) -> str:
+    """Return a phrase such as "paused until 2026-05-04 16:30", in local time."""
+    if pause.reason == PauseReason.METERED:
+        return "paused on a metered network"
+    if not pause.until:
+        return "paused"
+    until = datetime.fromtimestamp(pause.until / 1000, UTC).astimezone()
+    return f"paused until {until:%Y-%m-%d %H:%M}"

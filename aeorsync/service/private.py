@@ -14,13 +14,8 @@ with the private marker on disk (`runtime.private_marker`) is never plain either
 it in that case.
 """
 
-import sys
-import textwrap
-import threading
-from typing import Final
+from functools import partial
 
-from aeorsync.cli.passphrases import ask_passphrase
-from aeorsync.cli.sync.screen import Screen
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private import vault
 from aeorsync.client.private.roots import find_root
@@ -32,16 +27,7 @@ from aeorsync.errors import ConflictError, FolderMismatchError, StartupError
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key, write_key
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.runtime import blocking, randomness
-from aeorsync.runtime.redact import escape_unprintable
-
-_PROMPT_LOCK: Final = threading.Lock()
-"""Serializes the passphrase prompts of several folders."""
-_RECOVERY_MESSAGE: Final = (
-    "{root} {state}. Nodes cannot read its names and contents; they still see sizes, "
-    "modification times and the shape of the tree. The format has not been independently "
-    "reviewed.\nIf the passphrase is lost, the folder is lost, unless you have this recovery "
-    "passphrase. Write it down; it is shown only once:"
-)
+from aeorsync.service.screen import Screen
 
 
 async def open_private(
@@ -83,11 +69,7 @@ async def _unlock_or_create_key(
     client: FolderClient, screen: Screen, root: str | None, path: str, *, dry_run: bool
 ) -> FolderKey:
     """Unlock the private folder at ``root``, or create one at ``path`` if there is none."""
-
-    def ask(name: str) -> str:
-        with _PROMPT_LOCK, screen.paused():
-            return ask_passphrase(name, is_new=root is None)
-
+    ask = partial(screen.ask_passphrase, is_new=root is None)
     if root is not None:
         return (await vault.unlock(client, root, await blocking.run(ask, root)))[0]
     try:
@@ -101,16 +83,8 @@ async def _unlock_or_create_key(
         key, recovery = await vault.create_folder(client, path, await blocking.run(ask, path))
     except ConflictError as error:
         raise StartupError(error.message, Exit.USAGE) from error
-    with screen.paused():
-        print_recovery_passphrase(path, recovery, state="is a private folder now")
+    screen.show_recovery_passphrase(path, recovery)
     return key
-
-
-def print_recovery_passphrase(root: str, recovery: str, *, state: str) -> None:
-    """Print the recovery passphrase of a new private folder; ``state`` follows its name."""
-    texts = _RECOVERY_MESSAGE.format(root=escape_unprintable(root), state=state).split("\n")
-    paragraphs = (textwrap.fill(text, 79) for text in texts)
-    print(*paragraphs, f"    {recovery}\n", sep="\n\n", file=sys.stderr, flush=True)  # noqa: T201
 
 
 def store_key(record: FolderRecord, key: PrivateKey) -> None:

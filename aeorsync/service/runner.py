@@ -1,4 +1,4 @@
-"""Implements ``aeorsync sync``.
+"""Syncs one folder, once or continuously.
 
 Each folder has a `FolderRunner`. The runners share one event loop (`folder_group`), and a failure
 in one folder does not stop the others.
@@ -7,32 +7,23 @@ A runner opens the server connection, the folder and the ledger, runs
 sync passes, and reports them to the screen and the status file. In a terminal it asks before a
 mass deletion. A single run ends at the first error, with an exit code from `failures`. With
 ``--watch``, a `watcher.Watcher` retries.
-
-*Ctrl-C*, *SIGTERM* and a closed terminal cancel the runners. They finish their current writes, and
-the next run does the rest. A second Ctrl-C ends the process immediately.
 """
 
 import asyncio
 import dataclasses
 import re
-import sys
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, nullcontext, suppress
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE, describe_pause
-from aeorsync.cli.sync.screen import FILE_EVENTS, JsonScreen, LineScreen, Screen
 from aeorsync.client.call import RETRY_TIMEOUT_S
 from aeorsync.client.folder_client import FolderClient
-from aeorsync.config.folders import BYTES_PER_KB, SyncFolder, SyncSettings, set_remote_path
+from aeorsync.config.folders import SyncFolder, set_remote_path
 from aeorsync.config.roaming import roaming_for
-from aeorsync.config.switches import may_force_color
 from aeorsync.config.target import TargetNode, resolve_target
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
@@ -42,7 +33,6 @@ from aeorsync.errors import (
     StartupError,
 )
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.ledger import heartbeat
 from aeorsync.folder.ledger.database import LedgerLostError
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
@@ -57,22 +47,17 @@ from aeorsync.remote.bandwidth import BandwidthLimit
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.concurrency.task_group import task_group
-from aeorsync.runtime.resources import (
-    limit_malloc_arenas,
-    reduce_gc_frequency,
-    retain_freed_memory,
-)
-from aeorsync.runtime.system import files, processes
-from aeorsync.runtime.system.interface.processes import Signal
+from aeorsync.runtime.system import files
 from aeorsync.service.failures import (
+    NODE_CHANGED_MESSAGE,
     NotAFolderError,
     exit_code,
     exit_code_for_outcome,
     explain_failure,
     is_mistyped_private_path,
-    worst_code,
 )
-from aeorsync.service.folder_group import FolderGroup, run_until_first_done
+from aeorsync.service.folder_group import run_until_first_done
+from aeorsync.service.folder_status import describe_pause
 from aeorsync.service.moved_paths import inherit_path
 from aeorsync.service.overlaps import (
     refuse_other_users_overlaps,
@@ -82,6 +67,7 @@ from aeorsync.service.overlaps import (
 from aeorsync.service.private_marking import mark_private
 from aeorsync.service.record_lookup import find_record_and_cluster, find_root
 from aeorsync.service.reporter import Reporter
+from aeorsync.service.screen import FILE_EVENTS, Screen
 from aeorsync.service.status_writer import StatusWriter
 
 if TYPE_CHECKING:
@@ -120,98 +106,11 @@ class SyncOptions(msgspec.Struct, frozen=True, kw_only=True):
     bandwidth_limit: int | None = None
 
 
-def run(folders: Sequence[SyncFolder], sync_options: SyncOptions, file_limit: int = 0) -> int:
-    """Sync folders until that is done or the process is stopped.
-
-    ``file_limit`` is the bandwidth limit of ``aeorsync.toml``. Returns the exit code of the folder
-    with the worst status.
-    """
-    screen = make_screen(
-        as_json=sync_options.as_json, quiet=sync_options.quiet, folder_count=len(folders)
-    )
-    registry = FolderRegistry(app_directory("XDG_STATE_HOME"))
-    if (
-        sync_options.watch
-        and not sync_options.dry_run
-        and all(_is_watched(registry, one) for one in folders)
-    ):
-        # So a line in a crontab that keeps a client running does not pile up processes.
-        text = "another aeorsync process is already watching this folder; see aeorsync sync status"
-        with screen:
-            for folder in folders:
-                screen.show_ended(str(folder.local), "stopped", Exit.DATA_LOCKED, text)
-        return Exit.DATA_LOCKED
-    limit = BandwidthLimit((sync_options.bandwidth_limit or 0) * BYTES_PER_KB)
-    group = FolderGroup(
-        lambda folder, inner: FolderRunner(folder, sync_options, registry, screen, inner, limit),
-        screen,
-        limit if sync_options.bandwidth_limit is None else None,
-    )
-    settings = SyncSettings(tuple(folders), file_limit)
-    if not sync_options.dry_run:
-        PrivateFolders(app_directory("XDG_STATE_HOME")).write_missing_markers()
-    with screen:
-        limit_malloc_arenas()
-        retain_freed_memory()
-        reduce_gc_frequency()
-        return processes.run(_run_folders(group, settings, sync_options))
-
-
-def make_screen(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
-    """Return the screen for this process.
-
-    With a single folder (``folder_count``), lines do not repeat its name.
-    """
-    is_named = folder_count > 1
-    if as_json:
-        return JsonScreen()
-    if not sys.stdout.isatty() and not may_force_color():
-        return LineScreen(is_named=is_named, quiet=quiet)
-    # Imported here: loading it takes longer than a pass with nothing to do.
-    from aeorsync.cli.sync.live import terminal_screen  # noqa: PLC0415
-
-    return terminal_screen(is_named=is_named, quiet=quiet)
-
-
 def find_node(folder: SyncFolder, key: str | None) -> TargetNode:
     """Return a folder's server and key from the current login, unless a ``key`` is given."""
     node = resolve_target(folder.remote.url, key, profile=folder.profile)
     # A folder's URL is only one of its cluster's addresses.
     return dataclasses.replace(node, is_explicit=False)
-
-
-def _is_watched(registry: FolderRegistry, folder: SyncFolder) -> bool:
-    record = registry.find_or_new(folder.local, folder.remote.url, folder.remote.path)
-    return heartbeat.read_liveness(record.folder) is not heartbeat.Liveness.ABSENT
-
-
-async def _run_folders(
-    group: FolderGroup, settings: SyncSettings, sync_options: SyncOptions
-) -> int:
-    stopped: list[Signal] = []
-    file = sync_options.config if sync_options.watch and not sync_options.dry_run else None
-    task = asyncio.create_task(group.run(settings, file))
-
-    def stop(signal: Signal) -> None:
-        # A second signal ends the process at once; the next run recovers.
-        processes.reset_signal_handler(signal)
-        if not stopped:
-            if signal is Signal.INTERRUPT:
-                group.retire()
-            task.cancel()
-        stopped.append(signal)
-
-    for signal in Signal:
-        is_under_nohup = signal is Signal.RELOAD and processes.is_signal_ignored(signal)
-        if not is_under_nohup:
-            processes.add_signal_handler(signal, partial(stop, signal))
-    await asyncio.wait([task])
-    codes = [] if task.cancelled() else task.result()
-    if stopped:
-        # For a service manager, stopping a watching process is a success.
-        is_service = sync_options.watch and stopped[0] is Signal.TERMINATE
-        return Exit.OK if is_service else Exit.INTERRUPTED
-    return worst_code(codes)
 
 
 class FolderRunner:
@@ -618,12 +517,10 @@ class FolderRunner:
                 pass
 
     async def _confirm_mass_deletion(self, error: MassDeletionError) -> bool:
-        """Ask at the terminal whether a mass deletion may happen; False without a terminal."""
-        if self._sync_options.as_json or not is_interactive():
+        """Ask whether a mass deletion may happen; False if there is nobody to ask."""
+        if self._sync_options.as_json:
             return False
-        question = f"{self._name}: {error.question}"
-        with self._screen.paused():
-            return await blocking.run(ask_yes_no, question)
+        return await self._screen.confirm(f"{self._name}: {error.question}")
 
     async def _record_stopped(self, reason: str, code: int) -> None:
         self._status.record_stop(reason, code, is_offline=code == Exit.NODE_UNREACHABLE)
@@ -646,8 +543,3 @@ def _own_output_patterns(root: Path) -> list[str]:
     return [
         "/" + re.sub(r"[][*?\\ ]", r"\\\g<0>", one) for one in sorted(found) if one.isprintable()
     ]
-
-
-def is_interactive() -> bool:
-    """Whether a terminal is available for prompts."""
-    return sys.stdin.isatty() and sys.stderr.isatty()

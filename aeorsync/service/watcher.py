@@ -26,7 +26,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.cli.sync.messages import NODE_CHANGED_MESSAGE
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.hints import is_connection_failure
@@ -41,7 +40,12 @@ from aeorsync.folder.model.events import Noted, Paused, Report, Resumed
 from aeorsync.folder.watch.retry import FIRST_PAUSE_S, Retry
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.service.failures import explain_failure, is_permanent, sync_command
+from aeorsync.service.failures import (
+    NODE_CHANGED_MESSAGE,
+    explain_failure,
+    is_permanent,
+    sync_command,
+)
 from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.known_pair import KnownFolderAndCluster
 from aeorsync.service.status_writer import StatusWriter

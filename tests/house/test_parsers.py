@@ -43,7 +43,7 @@ OWN = {
     "desktop.alerts:AlertHistory.__init__": "a file that we wrote in a private directory",
     "folder.ledger.user_pauses:Pauses._read": "a file beside our own ledger",
     "config.mounts:MountPoint.states": "a file that we wrote in a private directory",
-    "cli.sync.moved_paths:_load_origin": "a file that we wrote in a private directory",
+    "service.moved_paths:_load_origin": "a file that we wrote in a private directory",
     "config.folders:parse_limit": "a command-line argument or a setting of this user",
     "remote.proxies:_parse": "an environment variable",
     "api.cluster.diff:_parse_position": "checked by `_check_hex` first; calls fuzzed parsers",

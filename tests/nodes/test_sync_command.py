@@ -13,8 +13,8 @@ from urllib.parse import quote
 
 import pytest
 
+from aeorsync.cli.sync import screen
 from aeorsync.config.settings import Exit
-from aeorsync.service import runner
 from tests.support.commands.processes import Run, aeorsync
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
@@ -171,8 +171,8 @@ def test_confirmation_covers_only_the_deletions_that_were_listed(
         shutil.rmtree("d3", ignore_errors=True)  # while the user reads the prompt
         return len(asked) != 2
 
-    monkeypatch.setattr(runner, "is_interactive", lambda: True)
-    monkeypatch.setattr(runner, "ask_yes_no", answer)
+    monkeypatch.setattr(screen, "is_interactive", lambda: True)
+    monkeypatch.setattr(screen, "ask_yes_no", answer)
     for name in ("d0", "d1", "d2"):
         shutil.rmtree(name)
     output = run(*words, code=Exit.MASS_DELETION).stdout

@@ -30,6 +30,7 @@ from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
 from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count, print_lines
 from aeorsync.cli.private.local import require_not_private
+from aeorsync.cli.sync import running
 from aeorsync.config import folders, service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE
@@ -44,7 +45,6 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.proxies import proxy_for
 from aeorsync.runtime.system import processes
 from aeorsync.runtime.system.interface.services import ServiceManager
-from aeorsync.service import runner
 from aeorsync.service.folder_status import ClientState, read_status
 from aeorsync.service.runner import SyncOptions
 
@@ -179,7 +179,7 @@ def _run_first_pass(folder: SyncFolder, *, quiet: bool) -> int:
         processes.preserve_signal_handlers(),
         redirect_stdout(sys.stderr if quiet else sys.stdout),
     ):
-        return runner.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
+        return running.run((folder,), SyncOptions(quiet=quiet or not sys.stdout.isatty()))
 
 
 def print_setup(setup: SetupResult, local: Path) -> None:

@@ -25,7 +25,7 @@ from aeorsync.cli.mount.reading import ReadConnection
 from aeorsync.cli.mount.screen import MountScreen
 from aeorsync.cli.mount.signals import StopSignals
 from aeorsync.cli.mount.unsent import describe_unsent, find_unsent_changes
-from aeorsync.cli.sync.screen import Screen
+from aeorsync.cli.sync.running import make_screen
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.values import Exit
@@ -52,7 +52,8 @@ from aeorsync.runtime.resources import (
 from aeorsync.runtime.system import files, processes
 from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.mounts import MountPoint, MountRegistry, MountSettings, MountState
-from aeorsync.service.runner import FolderRunner, SyncOptions, find_node, make_screen
+from aeorsync.service.runner import FolderRunner, SyncOptions, find_node
+from aeorsync.service.screen import Screen
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer

@@ -1,14 +1,11 @@
 """Shows the events of a backing folder as those of its mount."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 from msgspec.structs import replace
 
-from aeorsync.cli.sync.screen import Screen
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome
 from aeorsync.runtime.command_lines import MountNames
+from aeorsync.service.screen import Screen
 
 
 class MountScreen(Screen):
@@ -50,8 +47,10 @@ class MountScreen(Screen):
         """Record why a sync has ended."""
         self.failure = self._names.hide_backing(reason)
 
-    @contextmanager
-    def paused(self) -> Iterator[None]:
-        """Release the terminal for a prompt."""
-        with self._screen.paused():
-            yield
+    def ask_passphrase(self, root: str, *, is_new: bool) -> str:
+        """Return the passphrase of a private folder. Blocking."""
+        return self._screen.ask_passphrase(root, is_new=is_new)
+
+    def show_recovery_passphrase(self, root: str, recovery: str) -> None:
+        """Show the recovery passphrase of a new private folder."""
+        self._screen.show_recovery_passphrase(root, recovery)

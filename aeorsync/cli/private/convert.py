@@ -22,6 +22,7 @@ from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.operations import print_wrapped
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.cli.sync.screen import print_recovery_passphrase
 from aeorsync.client.base import BaseClient
 from aeorsync.client.private.conversion import STAGING_SUFFIX, Conversion, PurgeRequests
 from aeorsync.client.private.roots import PrivateRootFinder
@@ -37,7 +38,7 @@ from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, Status
 from aeorsync.runtime import blocking, command_lines, private_marker, randomness
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.service.mounts import folders_and_mounts
-from aeorsync.service.private import print_recovery_passphrase, store_key
+from aeorsync.service.private import store_key
 
 if TYPE_CHECKING:
     from aeorsync.api.files.purge import PurgedReply

@@ -10,7 +10,7 @@
     aeorsync sync release LOCAL --keep-path|--follow-path   chooses a path after a move
     aeorsync sync forget LOCAL                              ends the sync of a folder
 
-This module defines the arguments and the help. `service.runner` implements the command.
+This module defines the arguments and the help. `cli.sync.running` implements the command.
 """
 
 import os
@@ -256,7 +256,8 @@ def sync(  # noqa: PLR0913  # one parameter a flag
     if is_subcommand:
         raise typer.Exit(_release(remote, flags, as_json=as_json))
     with loading_modules():
-        from aeorsync.service.runner import SyncOptions, run  # noqa: PLC0415  # loads HTTP
+        from aeorsync.cli.sync.running import run  # noqa: PLC0415  # loads HTTP
+        from aeorsync.service.runner import SyncOptions  # noqa: PLC0415  # loads HTTP
 
     settings = _select_folders(local, remote, flags, config=config, is_all=all_)
     limit = None if bandwidth_limit is None else RawValue(bandwidth_limit, "--bandwidth-limit")

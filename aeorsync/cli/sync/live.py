@@ -25,11 +25,12 @@ from rich.text import Text
 
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.messages import StyledLine
-from aeorsync.cli.sync.screen import REDRAWS_PER_S, LineScreen, Screen
+from aeorsync.cli.sync.screen import REDRAWS_PER_S, LineScreen
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Phase
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import terminal
+from aeorsync.service.screen import Screen
 
 MAX_LINES: Final = 40
 _RATE_WINDOW_S: Final = 3.0

@@ -5,21 +5,19 @@ interpreted.
 """
 
 import re
-from datetime import UTC, datetime
 from functools import cache
 from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome, Side
 from aeorsync.runtime.redact import redact
+from aeorsync.service.folder_status import describe_pause
 
 StyledLine: TypeAlias = list[tuple[str, str]]
 """A line in pieces, each with its style; an empty style means none."""
 
-NODE_CHANGED_MESSAGE: Final = "the node is not available; continuing with another node"
 _PLANNED_ACTION_LABELS: Final = {
     events.PlannedAction.UPLOAD: "would upload",
     events.PlannedAction.DOWNLOAD: "would download",
@@ -75,16 +73,6 @@ def format_important_event(event: Event) -> StyledLine | None:
             return [(word, "yellow"), (f", will keep trying: {redact(reason)}", "")]
         case _:
             return None
-
-
-def describe_pause(pause: Pause | events.Paused) -> str:
-    """Return a phrase such as "paused until 2026-05-04 16:30", in local time."""
-    if pause.reason == PauseReason.METERED:
-        return "paused on a metered network"
-    if not pause.until:
-        return "paused"
-    until = datetime.fromtimestamp(pause.until / 1000, UTC).astimezone()
-    return f"paused until {until:%Y-%m-%d %H:%M}"
 
 
 def prefix_with_path(path: str, message: str) -> str:

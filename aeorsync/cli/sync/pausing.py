@@ -13,7 +13,6 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.cli.sync.messages import describe_pause
 from aeorsync.config.folders import parse_local
 from aeorsync.config.values import Exit, RawValue, parse_duration
 from aeorsync.config.xdg import app_directory
@@ -23,7 +22,7 @@ from aeorsync.runtime import clock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_list import ListedFolder, list_folders, list_mount, user_pauses
-from aeorsync.service.folder_status import IGNORES_PAUSE, ClientState
+from aeorsync.service.folder_status import IGNORES_PAUSE, ClientState, describe_pause
 from aeorsync.service.mounts import mount_states
 
 CLOSE_TIMEOUT_S: Final = 15.0

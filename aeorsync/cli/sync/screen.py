@@ -3,23 +3,27 @@
 import errno
 import json
 import sys
+import textwrap
 import threading
 from collections import Counter
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from types import TracebackType
-from typing import Final, Self
+from typing import Final
 
 import msgspec
 
+from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.sync import messages
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import StyledLine
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Outcome
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.redact import redact
+from aeorsync.runtime.redact import escape_unprintable, redact
 from aeorsync.runtime.system import terminal
+from aeorsync.service.screen import FILE_EVENTS, Screen
 
 REDRAWS_PER_S: Final = 5
 """Updates of the progress per second."""
@@ -27,50 +31,54 @@ MAX_PROBLEMS: Final = 20
 """Problems of one pass that get a line each; further ones are only counted."""
 _DISK_FULL_ERRNOS: Final = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO}
 """Error numbers that mean the disk cannot accept more output."""
+_PROMPT_LOCK: Final = threading.Lock()
+"""Serializes the passphrase prompts of several folders."""
+_RECOVERY_MESSAGE: Final = (
+    "{root} {state}. Nodes cannot read its names and contents; they still see sizes, "
+    "modification times and the shape of the tree. The format has not been independently "
+    "reviewed.\nIf the passphrase is lost, the folder is lost, unless you have this recovery "
+    "passphrase. Write it down; it is shown only once:"
+)
 
 
-FILE_EVENTS: Final = (events.Uploaded, events.Downloaded, events.Deleted, events.Moved)
-"""Events that occur in large numbers. They are flushed with the next event of another kind, at the
-latest with the next progress."""
+def is_interactive() -> bool:
+    """Whether a terminal is available for prompts."""
+    return sys.stdin.isatty() and sys.stderr.isatty()
 
 
-class Screen:
-    """The base class for displays of sync events. It shows nothing."""
+def print_recovery_passphrase(root: str, recovery: str, *, state: str) -> None:
+    """Print the recovery passphrase of a new private folder; ``state`` follows its name."""
+    texts = _RECOVERY_MESSAGE.format(root=escape_unprintable(root), state=state).split("\n")
+    paragraphs = (textwrap.fill(text, 79) for text in texts)
+    print(*paragraphs, f"    {recovery}\n", sep="\n\n", file=sys.stderr, flush=True)  # noqa: T201
 
-    def show_event(self, folder: str, event: Event) -> None:
-        """Handle a sync event."""
 
-    def show_summary(self, folder: str, outcome: Outcome, conflicts: int) -> None:
-        """Show the summary of a pass."""
-
-    def show_ended(self, folder: str, state: str, exit_code: int, reason: str) -> None:
-        """Show why a folder is no longer being synced."""
-
-    def show_settings_problem(self, text: str) -> None:
-        """Show why ``aeorsync.toml`` cannot be applied."""
-
-    def show_mounted(self, folder: str, remote: str) -> None:
-        """Show that a path on a server has been mounted."""
-
-    def set_folders(self, folders: Collection[str]) -> None:
-        """Note which folders are synced from now on."""
+class PromptingScreen(Screen):
+    """The base class for screens that prompt at the terminal."""
 
     @contextmanager
     def paused(self) -> Iterator[None]:
         """Release the terminal for a prompt."""
         yield
 
-    def __enter__(self) -> Self:
-        """Start showing output."""
-        return self
+    async def confirm(self, question: str, /) -> bool:
+        """Ask a yes-or-no question; False without a terminal."""
+        if not is_interactive():
+            return False
+        with self.paused():
+            return await blocking.run(ask_yes_no, question)
 
-    def __exit__(
-        self,
-        _kind: type[BaseException] | None,
-        _error: BaseException | None,
-        _trace: TracebackType | None,
-    ) -> None:
-        """Restore the terminal."""
+    def ask_passphrase(self, root: str, *, is_new: bool) -> str:
+        """Return the passphrase of a private folder. Blocking."""
+        from aeorsync.cli.passphrases import ask_passphrase  # noqa: PLC0415  # rarely needed
+
+        with _PROMPT_LOCK, self.paused():
+            return ask_passphrase(root, is_new=is_new)
+
+    def show_recovery_passphrase(self, root: str, recovery: str) -> None:
+        """Print the recovery passphrase of a new private folder."""
+        with self.paused():
+            print_recovery_passphrase(root, recovery, state="is a private folder now")
 
 
 class _OutputGuard:
@@ -107,7 +115,7 @@ def _flush() -> None:
         sys.stdout.flush()
 
 
-class JsonScreen(Screen):
+class JsonScreen(PromptingScreen):
     """Prints each event as one line of JSON."""
 
     def __init__(self) -> None:
@@ -152,7 +160,7 @@ class JsonScreen(Screen):
                 sys.stdout.flush()
 
 
-class LineScreen(Screen):
+class LineScreen(PromptingScreen):
     """Prints each event as one line of text, for another program or a log."""
 
     def __init__(self, *, is_named: bool, quiet: bool = False) -> None:

@@ -13,7 +13,7 @@ from rich.text import Text
 
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
-from aeorsync.cli.sync.messages import describe_pause, prefix_with_path
+from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
@@ -32,7 +32,7 @@ from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import MountNames
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_list import read_held_deletions
-from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
+from aeorsync.service.folder_status import ClientState, FolderStatus, describe_pause, read_status
 from aeorsync.service.mounts import refuse_mount
 
 _MAX_SHOWN: Final = 20

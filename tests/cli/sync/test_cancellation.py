@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.sync.screen import Screen
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.values import Exit
 from aeorsync.core.paths import parse
@@ -15,6 +14,7 @@ from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.remote.bandwidth import BandwidthLimit
 from aeorsync.service import runner
 from aeorsync.service.runner import FolderRunner, SyncOptions
+from aeorsync.service.screen import Screen
 from tests.support.loops import run, until
 from tests.support.nodes import NodeProcess
 

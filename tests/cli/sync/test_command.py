@@ -15,7 +15,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from aeorsync.cli.sync import command, pausing
+from aeorsync.cli.sync import command, pausing, running
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
@@ -280,7 +280,7 @@ def test_a_missing_synced_folder_is_not_recreated(sync: Call, home: Path) -> Non
     FakeFolderSync.instances[0].ledger.touch()
     (home / "docs").rmdir()
     with pytest.raises(AssertionError):
-        runner.run(
+        running.run(
             [command.folder_from_arguments(str(home / "docs"), URL, command.FolderFlags())],
             SyncOptions(),
         )

@@ -1717,7 +1717,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "what another user tells of his folder",
         parse_sync_marker,
         lines('{"user":1000,"inode":7,"places":["00"],"direction":"both"}'),
-        ("cli.sync.overlaps:parse_sync_marker",),
+        ("service.overlaps:parse_sync_marker",),
     ),
     Parser(
         "git index",

@@ -17,7 +17,7 @@ def run() -> int:
     with ExitStack() as stack:
         # In another locale the command begins this process anew before it looks at any disk.
         if sys.getfilesystemencoding() == "utf-8":
-            import aeorsync.service.runner  # noqa: F401, PLC0415 - disks change loaded modules
+            import aeorsync.cli.sync.running  # noqa: F401, PLC0415 - disks change loaded modules
 
             for disk in pickle.loads(bytes.fromhex(sys.argv.pop(1))):  # noqa: S301 - ours
                 stack.enter_context(disk())
