@@ -49,7 +49,7 @@ class SocketWriter:
         self._socket.close()
 
     def write(self, data: Buffer) -> bool:
-        """See `ByteSink`."""
+        """Send what fits, leaving the rest in `unsent`. Return whether more may be written."""
         left = memoryview(data)
         while left:
             try:

@@ -1,7 +1,7 @@
-"""Opens the search index, ``service.sqlite3`` in the data folder.
+"""Opens the search index, ``search.sqlite3`` in the data folder.
 
 The index can be rebuilt from the tree, so a damaged file or a file of another version is deleted
-and recreated. One process writes (`service.process`), and the node reads.
+and recreated. One process writes (`search.process`), and the node reads.
 """
 
 import sqlite3

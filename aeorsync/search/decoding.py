@@ -181,7 +181,6 @@ class _ShortHeaders(Compat32):
     """An email policy that truncates long headers."""
 
     def header_source_parse(self, sourcelines: list[str]) -> tuple[str, str]:
-        """See `Compat32`."""
         name, value = super().header_source_parse(sourcelines)
         return name, value[:_MAX_HEADER_CHARS]
 

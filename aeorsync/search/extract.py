@@ -1,4 +1,4 @@
-"""Extracts a file's text according to its type. Runs in the indexer (`service.process`)."""
+"""Extracts a file's text according to its type. Runs in the indexer (`search.process`)."""
 
 import re
 from collections.abc import Callable, Iterable, Iterator

@@ -10,7 +10,7 @@
 | sheet | xlsx, xls, ods | python-calamine |
 | pdf | PDF | pypdfium2 |
 
-The node uses this module. Only the indexer process loads the extractors (`service.extract`).
+The node uses this module. Only the indexer process loads the extractors (`search.extract`).
 """
 
 import re

@@ -1,4 +1,4 @@
-"""Writes the search index. Runs in a separate process (`service.process`).
+"""Writes the search index. Runs in a separate process (`search.process`).
 
 Each call is one small transaction. The updater's position is committed together with the data, so
 a lost call is repeated.

@@ -227,7 +227,7 @@ def _is_searchable(key: bytes) -> bool:
 
 
 def _index_row(key: bytes, data: bytes) -> tuple[bytes, bytes]:
-    """Return the row of a path for `service.index.SearchIndex.put`."""
+    """Return the row of a path for `search.index.SearchIndex.put`."""
     version = visible_versions(decode_entry(data)).winner
     kind = _kind_of(key, version)
     return key, b"" if kind is None else _text_hash(version, kind)

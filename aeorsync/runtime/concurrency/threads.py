@@ -217,13 +217,13 @@ class ThreadWorkerPool:
         return ElasticThreadPool("aeorsync")
 
     def submit(self, call: Callable[[], T]) -> Future[T]:
-        """See `WorkerPool`."""
+        """Run the call in a thread of the shared pool."""
         return self._pool.submit(call)
 
     def serve_queue(
         self, name: str, serve: Callable[[], bool], is_waited_for: Callable[[], bool]
     ) -> QueueWorker:
-        """See `WorkerPool`."""
+        """Serve the queue in a dedicated thread."""
         return _QueueThread(name, serve, is_waited_for)
 
 

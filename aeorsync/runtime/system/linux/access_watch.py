@@ -26,7 +26,7 @@ def _queue() -> int:
 
 
 class InotifyAccessWatch:
-    """See `AccessWatch`."""
+    """An `AccessWatch` that uses inotify."""
 
     def __init__(self, descriptor: int) -> None:
         self._descriptor = os.open(f"/proc/self/fd/{descriptor}", os.O_PATH | os.O_CLOEXEC)
