@@ -2,7 +2,6 @@
 
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.mount.mount_point import MountRequest
-from aeorsync.cli.mount.signals import StopSignals
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
@@ -16,6 +15,7 @@ from aeorsync.runtime import blocking, durable, private_marker
 from aeorsync.runtime.system.interface.fuse import MountError
 from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.mounts import MountPoint, remove_tree
+from aeorsync.service.signals import StopSignals
 
 
 def mount_past(
