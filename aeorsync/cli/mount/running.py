@@ -21,7 +21,6 @@ from msgspec.structs import replace
 
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.mount.mount_point import MountRequest, require_outside_private_folders
-from aeorsync.cli.mount.unsent import describe_unsent, find_unsent_changes
 from aeorsync.cli.sync.running import make_screen
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
@@ -54,6 +53,7 @@ from aeorsync.service.mounts import MountPoint, MountRegistry, MountSettings, Mo
 from aeorsync.service.runner import FolderRunner, SyncOptions, find_node
 from aeorsync.service.screen import Screen
 from aeorsync.service.signals import StopSignals
+from aeorsync.service.unsent import describe_unsent, find_unsent_changes
 
 if TYPE_CHECKING:
     from aeorsync.client.private.server import PrivateServer

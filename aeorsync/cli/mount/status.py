@@ -9,7 +9,6 @@ from rich.filesize import decimal
 from rich.text import Text
 
 from aeorsync.cli.mount.mount_point import mounts_containing, parse_real_path
-from aeorsync.cli.mount.unsent import describe_unsent, find_unsent_changes
 from aeorsync.cli.sync.status import (
     held_to_dicts,
     print_status,
@@ -24,6 +23,7 @@ from aeorsync.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.service.mounts import MountState, mount_states
+from aeorsync.service.unsent import describe_unsent, find_unsent_changes
 
 _MAX_PINS_SHOWN: Final = 20
 
