@@ -168,8 +168,8 @@ def mount(  # noqa: PLR0913  # one parameter a flag
         reject_incompatible_flags("a read-only mount", {"--max-delete": max_delete})
     moment = parse_at_option(at, snapshot=snapshot)
     with loading_modules():
-        from aeorsync.cli.mount import mount_point  # noqa: PLC0415  # loads the registry
         from aeorsync.config import folders  # noqa: PLC0415
+        from aeorsync.service import mount_point  # noqa: PLC0415  # loads the registry
 
     options = ["--private"] * private
     for flag in ("--cache-size", "--max-delete"):

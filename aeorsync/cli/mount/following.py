@@ -8,7 +8,6 @@ from typing import Final
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.mount.mount_point import find_mount
 from aeorsync.cli.mount.status import read_mount_status
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.synced_paths import find_synced_paths
@@ -22,6 +21,7 @@ from aeorsync.runtime import clock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.service.folder_status import ClientState
+from aeorsync.service.mount_point import find_mount
 from aeorsync.service.mounts import MountState, refuse_mount
 from aeorsync.service.unsent import list_some
 

@@ -1,7 +1,6 @@
 """``aeorsync mount --at`` and ``--snapshot``: mounts an earlier state, read-only."""
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.mount.mount_point import MountRequest
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
@@ -14,6 +13,7 @@ from aeorsync.mount.past_mount import serve_past
 from aeorsync.runtime import blocking, durable, private_marker
 from aeorsync.runtime.system.interface.fuse import MountError
 from aeorsync.service.folder_group import run_until_first_done
+from aeorsync.service.mount_point import MountRequest
 from aeorsync.service.mounts import MountPoint, remove_tree
 from aeorsync.service.signals import StopSignals
 

@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 from rich.console import Console
 from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn
 
-from aeorsync.cli.mount.mount_point import find_mount
 from aeorsync.cli.mount.records import open_ledger
 from aeorsync.cli.mount.status import read_mount_status
 from aeorsync.cli.output.text import format_count
@@ -26,6 +25,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_status import FolderStatus
+from aeorsync.service.mount_point import find_mount
 from aeorsync.service.mounts import MountState
 
 _POLL_S: Final = 0.2

@@ -7,7 +7,6 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from aeorsync.cli.mount.mount_point import find_mount, mounts_containing, parse_real_path
 from aeorsync.cli.output.text import format_count
 from aeorsync.cli.sync.records import release_in_record
 from aeorsync.cli.sync.release_withheld import release_withheld_in
@@ -26,6 +25,7 @@ from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import fuse
 from aeorsync.service.folder_list import user_pauses
+from aeorsync.service.mount_point import find_mount, mounts_containing, parse_real_path
 from aeorsync.service.mounts import MountPoint, MountState, remove_tree
 from aeorsync.service.unsent import (
     describe_unsent,

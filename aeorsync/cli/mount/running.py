@@ -20,7 +20,6 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.mount.mount_point import MountRequest, require_outside_private_folders
 from aeorsync.cli.sync.running import make_screen
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
@@ -47,6 +46,7 @@ from aeorsync.runtime.resources import (
 )
 from aeorsync.runtime.system import files, processes
 from aeorsync.service.folder_group import run_until_first_done
+from aeorsync.service.mount_point import MountRequest, require_outside_private_folders
 from aeorsync.service.mount_reads import ReadConnection
 from aeorsync.service.mount_screen import MountScreen
 from aeorsync.service.mounts import MountPoint, MountRegistry, MountSettings, MountState

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from rich.filesize import decimal
 from rich.text import Text
 
-from aeorsync.cli.mount.mount_point import mounts_containing, parse_real_path
 from aeorsync.cli.sync.status import (
     held_to_dicts,
     print_status,
@@ -22,6 +21,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
+from aeorsync.service.mount_point import mounts_containing, parse_real_path
 from aeorsync.service.mounts import MountState, mount_states
 from aeorsync.service.unsent import describe_unsent, find_unsent_changes
 
