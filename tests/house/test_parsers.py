@@ -42,7 +42,7 @@ OWN = {
     "desktop.page.settings_file:_edit_text": "a file that was just loaded, and what we made of it",
     "desktop.alerts:AlertHistory.__init__": "a file that we wrote in a private directory",
     "folder.ledger.user_pauses:Pauses._read": "a file beside our own ledger",
-    "config.mounts:MountPoint.states": "a file that we wrote in a private directory",
+    "service.mounts:MountPoint.states": "a file that we wrote in a private directory",
     "service.moved_paths:_load_origin": "a file that we wrote in a private directory",
     "config.folders:parse_limit": "a command-line argument or a setting of this user",
     "remote.proxies:_parse": "an environment variable",

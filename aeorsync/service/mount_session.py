@@ -1,0 +1,212 @@
+"""Runs a writable mount, from its first listing to the last upload.
+
+    phase                    file system   backing folder
+    -----                    -----------   --------------
+    first listing, if any    not mounted   synced once; an error ends the command
+    serving                  mounted       watched, retrying as ``sync --watch`` does
+    after a signal or        unmounted     synced once if changes are unsent, for a limited time
+    an unmount
+
+Once the tree has been listed, no request is sent before the mount is ready, so it starts offline.
+While it is mounted, only other processes may access the mount point: this one serves it.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, Protocol
+
+from msgspec.structs import replace
+
+from aeorsync.client.folder_client import FolderClient
+from aeorsync.config.folders import SyncFolder
+from aeorsync.config.values import Exit
+from aeorsync.folder.ledger.database import LedgerLostError
+from aeorsync.folder.ledger.private_key import read_key
+from aeorsync.folder.model.options import Options
+from aeorsync.folder.on_demand.state import MountBridge
+from aeorsync.folder.on_demand.status import is_listed
+from aeorsync.folder.plan.holds import MassDeletionError
+from aeorsync.folder.session import FolderSync
+from aeorsync.remote.bandwidth import BandwidthLimit
+from aeorsync.runtime import blocking, private_marker
+from aeorsync.service.folder_group import run_until_first_done
+from aeorsync.service.mount_point import MountRequest, require_outside_private_folders
+from aeorsync.service.mount_reads import ReadConnection
+from aeorsync.service.mount_screen import MountScreen
+from aeorsync.service.mounts import MountRegistry, MountState
+from aeorsync.service.runner import FolderRunner, SyncOptions, find_node
+from aeorsync.service.screen import Screen
+from aeorsync.service.signals import StopSignals
+from aeorsync.service.unsent import describe_unsent, find_unsent_changes
+
+if TYPE_CHECKING:
+    from aeorsync.client.private.server import PrivateServer
+
+_FINAL_UPLOAD_S: Final = 10.0
+_CACHE_REPORT_INTERVAL_S: Final = 1.0
+
+
+class FileSystem(Protocol):
+    """The file system over a backing folder. See `mount.mount.Mount`."""
+
+    on_demand: MountBridge
+
+    @property
+    def cache_bytes(self) -> int:
+        """The current size of the cache."""
+
+    async def serve(self, directory: Path, on_mounted: Callable[[], None], /) -> None:
+        """Serve a mount point until it is unmounted."""
+
+
+class _BackingRunner(FolderRunner):
+    """Syncs a backing folder. No other sync can overlap with it, and it never asks to delete."""
+
+    def __init__(
+        self,
+        folder: SyncFolder,
+        options: SyncOptions,
+        state: MountState,
+        screen: Screen,
+        mount: FileSystem,
+    ) -> None:
+        super().__init__(folder, options, MountRegistry(state), screen, (), BandwidthLimit(0))
+        self._mount = mount
+
+    def _create_sync(
+        self,
+        root: Path,
+        ledger: Path,
+        client: FolderClient,
+        private: "PrivateServer | None",
+        options: Options,
+    ) -> FolderSync:
+        path, on_demand = self._folder.remote.path, self._mount.on_demand
+        return FolderSync(
+            root, client, path, options, ledger, private=private, on_demand=on_demand
+        )
+
+    async def _raise_if_paused(self) -> None:
+        # Without its first listing, there is no mount that the user could resume.
+        if await blocking.run(is_listed, self._record.ledger):
+            await super()._raise_if_paused()
+
+    def _claim_folder(self) -> None:
+        pass
+
+    def _refuse_other_users_overlaps(self) -> None:
+        pass
+
+    async def _confirm_mass_deletion(self, error: MassDeletionError) -> bool:  # noqa: ARG002  # an override
+        return False
+
+
+class MountSession:
+    """One run of ``aeorsync mount``. Belongs to one event loop."""
+
+    def __init__(
+        self,
+        request: MountRequest,
+        state: MountState,
+        screen: Screen,
+        create_file_system: Callable[[ReadConnection], FileSystem],
+    ) -> None:
+        self._request = request
+        self._state = state
+        self._screen = screen
+        self._sync_screen = MountScreen(screen, state.names)
+        self._folder = SyncFolder(
+            state.backing,
+            request.remote,
+            request.profile,
+            max_delete=request.max_delete,
+            private=request.private,
+        )
+        self._reads = ReadConnection(partial(find_node, self._folder, request.key), state.record)
+        self._mount = create_file_system(self._reads)
+        self._is_mounted = asyncio.Event()
+        self._sync_code: int | None = None  # of the last sync, if it ended by itself
+
+    async def run(self) -> int:
+        """List, serve and upload what is left; return the exit code."""
+        signals = StopSignals()
+        if not await blocking.run(self._is_ready):
+            await run_until_first_done(self._sync(watch=False), signals.wait())
+            if signals.is_received:
+                return self._end(Exit.INTERRUPTED, "nothing was mounted yet")
+            if not await blocking.run(self._is_ready):
+                reason = self._sync_screen.failure or "the server's files could not be listed"
+                return self._end(self._sync_code or Exit.PROBLEMS, reason)
+        if await blocking.run(read_key, self._state.record.folder) is None:
+            await blocking.run(require_outside_private_folders, self._state.directory)
+        else:  # the cache and the ledger hold plaintext too
+            await blocking.run(private_marker.mark, self._state.folder)
+        try:
+            await run_until_first_done(
+                self._mount.serve(self._state.directory, self._on_mounted),
+                self._watch_once_mounted(),
+                self._report_cache_size(),
+                signals.wait(),
+            )
+        except LedgerLostError:
+            return self._end(
+                Exit.DATA_UNUSABLE,
+                "the mount's records were deleted while it was running. The files on the server"
+                f" are unchanged. To mount it again, run `{self._state.names.command}`",
+            )
+        finally:
+            await self._reads.close()
+        if self._sync_code is not None:
+            return self._end(self._sync_code, self._sync_screen.failure)
+        return await self._upload_remaining_changes()
+
+    def _is_ready(self) -> bool:
+        """Whether the tree can be shown without the server. Blocking."""
+        record = self._state.record
+        lacks_key = self._request.private and read_key(record.folder) is None
+        return not lacks_key and record.ledger.exists() and is_listed(record.ledger)
+
+    def _on_mounted(self) -> None:
+        self._sync_code = None
+        self._is_mounted.set()
+        self._screen.show_mounted(str(self._state.directory), str(self._request.remote))
+
+    async def _watch_once_mounted(self) -> None:
+        await self._is_mounted.wait()
+        await self._sync(watch=True)
+
+    async def _sync(self, *, watch: bool) -> None:
+        request = self._request
+        options = SyncOptions(key=request.key, watch=watch, as_json=request.as_json)
+        runner = _BackingRunner(self._folder, options, self._state, self._sync_screen, self._mount)
+        runner.retire()  # only a killed process counts as a crash
+        self._sync_code = await runner.run()
+
+    async def _report_cache_size(self) -> None:
+        await self._is_mounted.wait()
+        while True:
+            settings = replace(self._state.settings, cache_bytes=self._mount.cache_bytes)
+            if settings != self._state.settings:
+                with suppress(OSError):  # it is only a report
+                    await blocking.run(self._state.save, settings)
+            await asyncio.sleep(_CACHE_REPORT_INTERVAL_S)
+
+    async def _upload_remaining_changes(self) -> int:
+        unsent = await blocking.run(find_unsent_changes, self._state)
+        if unsent:
+            await run_until_first_done(self._sync(watch=False), asyncio.sleep(_FINAL_UPLOAD_S))
+            unsent = await blocking.run(find_unsent_changes, self._state)
+        if unsent:
+            advice, failure = describe_unsent(self._state, unsent), self._sync_screen.failure
+            has_failed = failure and self._sync_code is not None
+            reason = f"{failure.rstrip('.')}. {advice}" if has_failed else advice
+            return self._end(Exit.PROBLEMS, reason)
+        return self._end(Exit.OK, "")
+
+    def _end(self, code: int, reason: str) -> int:
+        state = "unmounted" if self._is_mounted.is_set() else "stopped"
+        self._screen.show_ended(str(self._state.directory), state, code, reason)
+        return code
