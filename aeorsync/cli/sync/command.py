@@ -213,48 +213,28 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         private=private,
         keep_path=keep_path,
     )
-    is_subcommand = not all_ and _names_subcommand(local, remote)
-    is_release = local == _RELEASE and not withheld
-    if is_subcommand and flags != FolderFlags() and not (is_release and _is_decision(flags)):
-        if not Path(str(local)).is_dir():
-            text = f"aeorsync sync {local} takes no folder options; nothing was done"
-            raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
-        is_subcommand = False
-    if not (is_subcommand or all_):
-        _reject_misspelt_subcommand(local, remote)
-    if is_subcommand:
+    subcommand = None
+    if not all_:
+        subcommand = _find_subcommand(local, remote, flags, withheld=withheld)
+    if subcommand is not None:
         others = {"--watch": watch, "--dry-run": dry_run, "--quiet": quiet}
         reject_incompatible_flags(
-            f"aeorsync sync {local}",
+            f"aeorsync sync {subcommand}",
             {**others, "--config": config, "--key": key, "--bandwidth-limit": bandwidth_limit},
         )
-    if duration is not None and not (is_subcommand and local == _PAUSE):
+    if duration is not None and subcommand != _PAUSE:
         raise StartupError("--for is only for aeorsync sync pause; nothing was done", Exit.USAGE)
     if withheld:
-        if not (is_subcommand and local == _RELEASE):
+        if subcommand != _RELEASE:
             text = "--withheld is only for aeorsync sync release; nothing was done"
             raise StartupError(text, Exit.USAGE)
         from aeorsync.cli.sync.release_withheld import release_withheld  # noqa: PLC0415  # ledger
 
         raise typer.Exit(release_withheld(remote, as_json=as_json))
-    if is_subcommand and local in {_PAUSE, _RESUME}:
-        from aeorsync.cli.sync import pausing  # noqa: PLC0415  # loads the registry
-
-        raise typer.Exit(
-            pausing.pause_folders(remote, duration, as_json=as_json)
-            if local == _PAUSE
-            else pausing.resume_folders(remote, as_json=as_json)
-        )
-    if is_subcommand and local == _STATUS:
-        from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # draws tables
-
-        raise typer.Exit(show_status(remote, as_json=as_json))
-    if is_subcommand and local == _FORGET:
-        from aeorsync.cli.sync.records import forget_folder  # noqa: PLC0415  # loads the registry
-
-        raise typer.Exit(forget_folder(remote, as_json=as_json))
-    if is_subcommand:
+    if subcommand == _RELEASE:
         raise typer.Exit(_release(remote, flags, as_json=as_json))
+    if subcommand is not None:
+        raise typer.Exit(_run_subcommand(subcommand, remote, duration, as_json=as_json))
     with loading_modules():
         from aeorsync.cli.sync.running import run  # noqa: PLC0415  # loads HTTP
         from aeorsync.service.runner import SyncOptions  # noqa: PLC0415  # loads HTTP
@@ -271,6 +251,38 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         bandwidth_limit=None if limit is None else table.parse_limit(limit),
     )
     raise typer.Exit(run(settings.folders, sync_options, settings.bandwidth_limit))
+
+
+def _find_subcommand(
+    local: str | None, remote: str | None, flags: "FolderFlags", *, withheld: bool
+) -> str | None:
+    """Return the subcommand that LOCAL names; None if it names a folder."""
+    if _names_subcommand(local, remote):
+        takes_decision = local == _RELEASE and not withheld
+        if flags == FolderFlags() or (takes_decision and _is_decision(flags)):
+            return local
+        if not Path(str(local)).is_dir():
+            text = f"aeorsync sync {local} takes no folder options; nothing was done"
+            raise StartupError(f"{text}. To sync a folder of that name: ./{local}", Exit.USAGE)
+    _reject_misspelt_subcommand(local, remote)
+    return None
+
+
+def _run_subcommand(name: str, folder: str | None, duration: str | None, *, as_json: bool) -> int:
+    """Run a subcommand other than ``release``, and return its exit code."""
+    if name == _STATUS:
+        from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # draws tables
+
+        return show_status(folder, as_json=as_json)
+    if name == _FORGET:
+        from aeorsync.cli.sync.records import forget_folder  # noqa: PLC0415  # loads the registry
+
+        return forget_folder(folder, as_json=as_json)
+    from aeorsync.cli.sync import pausing  # noqa: PLC0415  # loads the registry
+
+    if name == _PAUSE:
+        return pausing.pause_folders(folder, duration, as_json=as_json)
+    return pausing.resume_folders(folder, as_json=as_json)
 
 
 def _is_decision(flags: "FolderFlags") -> bool:
