@@ -15,7 +15,7 @@ from typing import Annotated, Final
 import typer
 
 from aeorsync.cli.amounts import parse_size
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import AtOption, SnapshotOption, parse_at_option
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.loading import loading_modules
@@ -71,52 +71,39 @@ def mount(  # noqa: PLR0913  # one parameter a flag
     *,
     cache_size: Annotated[
         str | None,
-        typer.Option(
-            metavar="SIZE",
-            help="Disk space for files that are not pinned. (default 10G)",
-        ),
+        option("--cache-size SIZE", "Disk space for files that are not pinned. (default 10G)"),
     ] = None,
     private: Annotated[
-        bool,
-        typer.Option("--private", help="Encrypt locally, so that nodes cannot read the folder."),
+        bool, flag("--private", "Encrypt locally, so that nodes cannot read the folder.")
     ] = False,
     max_delete: Annotated[
         str | None,
-        typer.Option(
-            metavar="N|P%",
-            help="Require confirmation to delete more files than this. (default 50%)",
+        option(
+            "--max-delete N|P%",
+            "Require confirmation to delete more files than this. (default 50%)",
         ),
     ] = None,
     at: AtOption = None,
     snapshot: SnapshotOption = None,
     delete_local: Annotated[
-        bool,
-        typer.Option("--delete-local", help="With release: apply the server's deletions."),
+        bool, flag("--delete-local", "With release: apply the server's deletions.")
     ] = False,
     delete_remote: Annotated[
-        bool,
-        typer.Option("--delete-remote", help="With release: apply the mount's deletions."),
+        bool, flag("--delete-remote", "With release: apply the mount's deletions.")
     ] = False,
     withheld: Annotated[
-        bool,
-        typer.Option("--withheld", help="With release: upload files that used to be ignored."),
+        bool, flag("--withheld", "With release: upload files that used to be ignored.")
     ] = False,
     discard_unsent: Annotated[
-        bool,
-        typer.Option("--discard-unsent", help="With forget: delete changes not yet uploaded."),
+        bool, flag("--discard-unsent", "With forget: delete changes not yet uploaded.")
     ] = False,
     keep_files: Annotated[
-        bool,
-        typer.Option("--keep-files", help="With forget: keep local files for the next mount."),
+        bool, flag("--keep-files", "With forget: keep local files for the next mount.")
     ] = False,
     profile: ProfileOption = None,
     key: KeyOption = None,
-    as_json: Annotated[
-        bool, typer.Option("--json", help="Print every event as one line of JSON.")
-    ] = False,
-    quiet: Annotated[
-        bool, typer.Option("--quiet", "-q", help="Print only conflicts and problems.")
-    ] = False,
+    as_json: Annotated[bool, flag("--json", "Print every event as one line of JSON.")] = False,
+    quiet: Annotated[bool, flag("--quiet -q", "Print only conflicts and problems.")] = False,
 ) -> None:
     """Show a path on a server as a folder, and download files on demand (Linux).
 
@@ -172,8 +159,9 @@ def mount(  # noqa: PLR0913  # one parameter a flag
         from aeorsync.service import mount_point  # noqa: PLC0415  # loads the registry
 
     options = ["--private"] * private
-    for flag in ("--cache-size", "--max-delete"):
-        options += [] if flags[flag] is None else [flag, str(flags[flag])]
+    for name in ("--cache-size", "--max-delete"):
+        if flags[name] is not None:
+            options += [name, str(flags[name])]
     request = mount_point.MountRequest(
         remote=folders.parse_remote(RawValue(source, "REMOTE_URL")),
         directory=mount_point.parse_real_path(paths[0], "DIR"),
@@ -209,7 +197,7 @@ def _run_subcommand(
         else ["--delete-local", "--delete-remote"],
         "forget": ["--keep-files" if flags["--keep-files"] else "--discard-unsent"],
     }.get(name, [])
-    others = {flag: value for flag, value in flags.items() if flag not in allowed}
+    others = {given: value for given, value in flags.items() if given not in allowed}
     reject_incompatible_flags(f"aeorsync mount {name}", others)
     takes_several = name in {"pin", "unpin"}
     if (not paths and name != "status") or (len(paths) > 1 and not takes_several):

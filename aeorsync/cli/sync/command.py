@@ -21,7 +21,7 @@ from typing import Annotated, Final
 import msgspec
 import typer
 
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.node_requests import KeyOption, ProfileOption
@@ -85,98 +85,76 @@ def sync(  # noqa: PLR0913  # one parameter a flag
         ),
     ] = None,
     *,
-    all_: Annotated[
-        bool, typer.Option("--all", help="Sync all folders listed in aeorsync.toml.")
-    ] = False,
+    all_: Annotated[bool, flag("--all", "Sync all folders listed in aeorsync.toml.")] = False,
     watch: Annotated[
-        bool, typer.Option("--watch", "-w", help="Keep running and sync changes as they happen.")
+        bool, flag("--watch -w", "Keep running and sync changes as they happen.")
     ] = False,
     private: Annotated[
-        bool,
-        typer.Option("--private", help="Encrypt locally, so that nodes cannot read the folder."),
+        bool, flag("--private", "Encrypt locally, so that nodes cannot read the folder.")
     ] = False,
     direction: Annotated[
-        str | None,
-        typer.Option(metavar="both|pull|push", help="Direction of the sync. (default both)"),
+        str | None, option("--direction both|pull|push", "Direction of the sync. (default both)")
     ] = None,
     include: Annotated[
-        list[str] | None,
-        typer.Option(metavar="GLOB", help="Sync only matching paths; may be repeated."),
+        list[str] | None, option("--include GLOB", "Sync only matching paths; may be repeated.")
     ] = None,
     exclude: Annotated[
-        list[str] | None,
-        typer.Option(metavar="GLOB", help="Do not sync matching paths; may be repeated."),
+        list[str] | None, option("--exclude GLOB", "Do not sync matching paths; may be repeated.")
     ] = None,
     dry_run: Annotated[
-        bool,
-        typer.Option(
-            "--dry-run", "-n", help="Show what would be done, without changing anything."
-        ),
+        bool, flag("--dry-run -n", "Show what would be done, without changing anything.")
     ] = False,
     max_delete: Annotated[
         str | None,
-        typer.Option(
-            metavar="N|P%",
-            help="Require confirmation to delete more files than this. (default 50%)",
+        option(
+            "--max-delete N|P%",
+            "Require confirmation to delete more files than this. (default 50%)",
         ),
     ] = None,
     delete_local: Annotated[
         bool | None,
-        typer.Option(
+        flag(
             "--delete-local/--no-delete-local",
-            help="Delete local files that were deleted on the server.",
+            "Delete local files that were deleted on the server.",
         ),
     ] = None,
     delete_remote: Annotated[
         bool | None,
-        typer.Option(
-            "--delete-remote/--no-delete-remote",
-            help="Delete remote files that were deleted locally.",
+        flag(
+            "--delete-remote/--no-delete-remote", "Delete remote files that were deleted locally."
         ),
     ] = None,
     keep_path: Annotated[
         bool | None,
-        typer.Option(
-            "--keep-path/--follow-path",
-            help="Stay on the remote path if its folder is moved away.",
-        ),
+        flag("--keep-path/--follow-path", "Stay on the remote path if its folder is moved away."),
     ] = None,
     consistency: Annotated[
         str | None,
-        typer.Option(
-            metavar="LEVEL", help="Nodes that must store each upload: quorum, strong or a number."
+        option(
+            "--consistency LEVEL", "Nodes that must store each upload: quorum, strong or a number."
         ),
     ] = None,
     bandwidth_limit: Annotated[
         str | None,
-        typer.Option(
-            metavar="KBPS",
-            help="Limit uploads and downloads together to this many kilobytes (1000 bytes) per "
+        option(
+            "--bandwidth-limit KBPS",
+            "Limit uploads and downloads together to this many kilobytes (1000 bytes) per "
             "second. 0 means no limit.",
         ),
     ] = None,
     duration: Annotated[
-        str | None,
-        typer.Option("--for", metavar="TIME", help="With pause: resume after 30m, 2h, 1d, ..."),
+        str | None, option("--for TIME", "With pause: resume after 30m, 2h, 1d, ...")
     ] = None,
     withheld: Annotated[
-        bool,
-        typer.Option("--withheld", help="With release: upload files that are withheld."),
+        bool, flag("--withheld", "With release: upload files that are withheld.")
     ] = False,
     config: Annotated[
-        str | None,
-        typer.Option(
-            "-c", "--config", metavar="FILE", help="With --all: the file that lists the folders."
-        ),
+        str | None, option("-c --config FILE", "With --all: the file that lists the folders.")
     ] = None,
     profile: ProfileOption = None,
     key: KeyOption = None,
-    as_json: Annotated[
-        bool, typer.Option("--json", help="Print every event as one line of JSON.")
-    ] = False,
-    quiet: Annotated[
-        bool, typer.Option("--quiet", "-q", help="Print only conflicts and problems.")
-    ] = False,
+    as_json: Annotated[bool, flag("--json", "Print every event as one line of JSON.")] = False,
+    quiet: Annotated[bool, flag("--quiet -q", "Print only conflicts and problems.")] = False,
 ) -> None:
     """Sync a local folder with a path on a server, in both directions.
 
