@@ -8,9 +8,8 @@ import re
 from datetime import date, datetime, time, timedelta
 from typing import Final
 
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import in_local_zone, local_datetime
-from aeorsync.config.values import Exit
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.runtime.clock import SystemClock
 
 _SIZE_PATTERN: Final = re.compile(

@@ -12,9 +12,9 @@ import typer
 
 from aeorsync import __version__
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import CommandError, JsonOption
+from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.text import print_json
-from aeorsync.config.values import Exit
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.folder.disk.temp_names import PREFIX
 from aeorsync.runtime import randomness
 from aeorsync.runtime.system import checking, fallbacks, files

@@ -2,14 +2,15 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypedDict, cast
+from typing import TYPE_CHECKING, Final, TypedDict
 
 from rich.text import Text
 
 from aeorsync.cli.admin.key_names import list_visible_keys
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import format_time
 from aeorsync.config.settings import TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -47,11 +48,12 @@ def _fetch_expiries(node: TargetNode) -> Iterator[tuple[int, str]]:
             is_guest = key.get("is_device") and not key.get("login")  # its folders follow
             if not (key["is_revoked"] or "public_link" in key or is_daily or is_guest):
                 yield key["expires_at"], f"the key {key['label'] or key['key_id']}"
-        for device in cast("JsonOf[DevicesReply]", send_request(node, "GET", "/devices"))["items"]:
+        reply: JsonOf[DevicesReply] = send_request(node, "GET", "/devices")
+        for device in reply["items"]:
             for folder in device["folders"]:
                 if folder.get("is_granted", True):
                     yield folder["expires_at"], f"{folder['path']} on {device['name']}"
-        shares = cast("JsonOf[SharesReply]", send_request(node, "GET", "/auth/shares"))
+        shares: JsonOf[SharesReply] = send_request(node, "GET", "/auth/shares")
         for share in shares["items"]:
             yield share["expires_at"], f"{share['path']}, shared with {share['person']}"
 

@@ -23,13 +23,13 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.path_syntax import ends_with_separator, is_local_spelling
 from aeorsync.cli.server_options import ServerOptions, shell_server_options
 from aeorsync.cli.synced_paths import SyncedPath, find_synced_paths
 from aeorsync.config import target
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core import paths
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 from aeorsync.folder.ledger.registry import StatusRecord

@@ -12,7 +12,7 @@ from aeorsync.cli.commands import flag, option
 from aeorsync.config import hints
 from aeorsync.config.profiles import PROFILE_VARIABLE
 from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, URL_VARIABLE, TargetNode
-from aeorsync.config.values import Exit
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.errors import (
     AeorError,
     DeniedError,
@@ -90,22 +90,6 @@ _EXIT_CODES: Final = {
     FolderMismatchError: Exit.FOLDER_GONE,
     PassphraseError: Exit.LOCKED,
 }
-
-
-class CommandError(AeorError):
-    """A command could not be carried out.
-
-    Attributes:
-        exit_code: Process exit code, listed in ``docs/reference/exit-codes.md``.
-        is_reported: Whether the command has already reported it on standard output.
-    """
-
-    def __init__(
-        self, message: str, exit_code: int = Exit.FAILED, *, is_reported: bool = False
-    ) -> None:
-        super().__init__(message)
-        self.exit_code = exit_code
-        self.is_reported = is_reported
 
 
 def to_command_error(node: TargetNode, error: AeorError) -> CommandError:

@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import join_printable
+from aeorsync.config.values import CommandError
 
 
 @contextmanager

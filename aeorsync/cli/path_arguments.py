@@ -7,11 +7,11 @@ import os
 from collections.abc import Sequence
 
 from aeorsync.cli.file_client import ServerPath, parse_server_path
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.path_syntax import is_local_spelling, is_server_spelling
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config import values
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
 

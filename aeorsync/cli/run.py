@@ -7,9 +7,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from aeorsync.cli.main import app
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.switches import DEBUG_VARIABLE, is_debug_enabled
-from aeorsync.config.values import Exit
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import terminal

@@ -5,7 +5,7 @@ from typing import Final
 
 import typer
 
-from aeorsync.cli.node_requests import CommandError
+from aeorsync.config.values import CommandError
 from aeorsync.core.text import decode_text
 
 _MAX_BYTES: Final = 2048

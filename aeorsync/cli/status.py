@@ -1,7 +1,7 @@
 """``aeorsync status``: shows the peers, conflicts and problems of a running node."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 import typer
 from rich.console import RenderableType
@@ -10,12 +10,13 @@ from rich.text import Text
 from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
-from aeorsync.cli.node_requests import CommandError, escape_json, send_request
+from aeorsync.cli.node_requests import escape_json, send_request
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time, print_lines
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -39,14 +40,13 @@ def status(*, caller: RequestOptions) -> None:
     This requires a root key. On a computer that was invited, it shows the synced folders instead.
     """
     try:
-        reply = cast("JsonOf[StatusReply]", caller.request("GET", "/sync/status"))
+        reply: JsonOf[StatusReply] = caller.request("GET", "/sync/status")
     except CommandError as error:
         if not isinstance(error.__cause__, DeniedError):
             raise
         raise typer.Exit(_show_folders_instead(caller)) from None
-    conflicts = cast(
-        "JsonOf[ConflictsReply]",
-        send_request(caller.node.at_named_node(), "GET", "/sync/conflicts"),
+    conflicts: JsonOf[ConflictsReply] = send_request(
+        caller.node.at_named_node(), "GET", "/sync/conflicts"
     )
     suspensions = list_suspensions(caller.node.at_named_node())
     expiring = list_expiring(caller.node)

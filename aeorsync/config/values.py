@@ -29,7 +29,7 @@ from aeorsync.core.replication.failure_detector import DetectorSettings
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.core.text import decode_text
-from aeorsync.errors import BadRequestError, StartupError
+from aeorsync.errors import AeorError, BadRequestError, StartupError
 from aeorsync.wire.compression import Encoding
 
 _DETECTOR_RANGES = {
@@ -82,6 +82,22 @@ class Exit(IntEnum):
     LOCKED = 34
     PAUSED = 35
     INTERRUPTED = 130
+
+
+class CommandError(AeorError):
+    """A command could not be carried out.
+
+    Attributes:
+        exit_code: Process exit code, listed in ``docs/reference/exit-codes.md``.
+        is_reported: Whether the command has already reported it on standard output.
+    """
+
+    def __init__(
+        self, message: str, exit_code: int = Exit.FAILED, *, is_reported: bool = False
+    ) -> None:
+        super().__init__(message)
+        self.exit_code = exit_code
+        self.is_reported = is_reported
 
 
 class AuthMode(StrEnum):

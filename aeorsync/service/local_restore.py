@@ -17,12 +17,12 @@ from urllib.parse import quote
 from msgspec.structs import replace
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import make_console
 from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.client.base import BaseClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import parse
 from aeorsync.core.reconcile import Direction

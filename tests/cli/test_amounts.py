@@ -6,8 +6,8 @@ import pytest
 
 from aeorsync.cli import amounts
 from aeorsync.cli.amounts import format_moment, parse_moment, parse_size
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from tests.support.clock import FakeClock
 
 

@@ -21,10 +21,11 @@ from aeorsync.cli.admin.public_address import (
     request_certificate,
 )
 from aeorsync.cli.commands import Commands, flag, option
-from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, CommandError, JsonResponse
+from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, JsonResponse, Reply
 from aeorsync.cli.output.text import aligned_lines, print_lines
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import parse_added_address
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.redact import escape_unprintable
@@ -80,7 +81,7 @@ def add(address: AddressArgument, *, caller: RequestOptions) -> None:
     routers do not let a node reach its own outside address.
     """
     url = _parse_address_argument(address)
-    reply = cast("JsonOf[AddedAddress]", _request(caller, "POST", "/addresses", {"url": url}))
+    reply: JsonOf[AddedAddress] = _request(caller, "POST", "/addresses", {"url": url})
     text = f"Added {reply['url']} for {reply['node']}. Devices learn it when they next connect."
     caller.show(reply, lambda _: [Text(escape_unprintable(text))])
     if reply["warning"]:
@@ -91,7 +92,7 @@ def add(address: AddressArgument, *, caller: RequestOptions) -> None:
 def remove(address: AddressArgument, *, caller: RequestOptions) -> None:
     """Stop publishing an address that was added. This needs a root key."""
     query = urlencode({"url": address}, errors="replace")
-    reply = cast("JsonOf[ClusterAddress]", _request(caller, "DELETE", f"/addresses?{query}"))
+    reply: JsonOf[ClusterAddress] = _request(caller, "DELETE", f"/addresses?{query}")
     caller.show(reply, lambda _: [Text(escape_unprintable(f"Removed {reply['url']}."))])
 
 
@@ -102,12 +103,12 @@ def map_port(switch: SwitchArgument = None, *, caller: RequestOptions) -> None:
     This needs a root key, and a node that runs with --tls auto. The node uses PCP, NAT-PMP or
     UPnP. If it gets no port, the exit code is 1 and the node keeps trying.
     """
+    status: JsonOf[PortMappingStatus]
     if switch is None:
-        response = _request(caller, "GET", MAPPING_ROUTE)
+        status = _request(caller, "GET", MAPPING_ROUTE)
     else:
         body = {"enabled": switch is Switch.ON}
-        response = _request(caller, "PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)
-    status = cast("JsonOf[PortMappingStatus]", response)
+        status = _request(caller, "PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)
     caller.show(status, render_mapping)
     if status["reason"]:
         text = "the port is not mapped" if status["enabled"] else "the port may still be open"
@@ -147,7 +148,7 @@ def public(
         raise CommandError("--dns and --port need a NAME", Exit.USAGE)
     send = partial(_request, caller, "PUT", PUBLIC_ROUTE, deadline_s=CERTIFICATE_DEADLINE_S)
     if name is None:
-        response = _request(caller, "GET", PUBLIC_ROUTE)
+        response: JsonResponse = _request(caller, "GET", PUBLIC_ROUTE)
     elif name == "off":
         response = send({"name": None})
     else:
@@ -180,7 +181,7 @@ def _parse_address_argument(text: str) -> str:
 def _fetch_addresses(caller: RequestOptions) -> "JsonOf[AddressList]":
     """Return the cluster's list, or this device's cached copy if no node responds."""
     try:
-        return cast("JsonOf[AddressList]", _request(caller, "GET", "/addresses"))
+        return _request(caller, "GET", "/addresses")
     except CommandError as error:
         cached = cached_address_list(caller.node)
         if cached is None or error.exit_code != Exit.NODE_UNREACHABLE:
@@ -198,7 +199,7 @@ def _request(
     body: object = None,
     *,
     deadline_s: float = REQUEST_TIMEOUT_S,
-) -> JsonResponse:
+) -> Reply:  # type: ignore[type-var]  # the caller declares it
     """Send a request, and explain the refusal of a node that has no ``/addresses``."""
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
 

@@ -6,7 +6,7 @@ apply to all keys, otherwise to the user's own.
 """
 
 import sys
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final
 from urllib.parse import urlencode
 from uuid import UUID
 
@@ -28,13 +28,14 @@ from aeorsync.cli.admin.suspensions import find_suspension, list_suspensions, re
 from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.devices.revocation import revoke_device
-from aeorsync.cli.node_requests import CommandError, escape_json
+from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
 from aeorsync.cli.output.text import make_table, print_lines
 from aeorsync.cli.people.requests import is_signed_in
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.auth.expiry import NEVER_MS
 from aeorsync.core.times import utc_datetime
 from aeorsync.runtime.clock import SystemClock
@@ -112,9 +113,7 @@ def resume(
     """
     item = find_suspension(caller.node, name, path)
     body = {"id": item["id"], "path": item["path"]}
-    reply = cast(
-        "JsonOf[SuspensionItem]", caller.request("POST", "/auth/suspensions/resume", body)
-    )
+    reply: JsonOf[SuspensionItem] = caller.request("POST", "/auth/suspensions/resume", body)
     caller.show(
         reply, lambda it: [Text(f"the {it['holder']} {it['label']} is resumed for {it['path']}")]
     )
@@ -162,7 +161,7 @@ def create(
         body["expires_in_days"] = days
     if user is not None:
         body["user_id"] = find_user_id(node, user)
-    created = cast("JsonOf[KeyMade]", caller.request("POST", "/auth/keys", body))
+    created: JsonOf[KeyMade] = caller.request("POST", "/auth/keys", body)
     caller.show(created, _render_created_key)
     for text in created.get("warnings", ()):
         print_lines(Text(escape_unprintable(f"warning: {text}")), err=True)
@@ -204,9 +203,7 @@ def revoke(
         return
     ask(f"Revoke the key {escape_unprintable(name)} permanently?")
     query = urlencode({"with_made": str(with_descendants).lower()})
-    reply = cast(
-        "JsonOf[KeyRevoked]", caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
-    )
+    reply: JsonOf[KeyRevoked] = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
     caller.show(reply, _render_revoked_key)
     if "public_link" not in found:
         warn_of_numbered_keys(caller.node, found["key_id"], found["label"])
@@ -222,7 +219,7 @@ def rename(
 ) -> None:
     """Change the label of a key."""
     url_path = f"/auth/keys/{find_key(caller.node, name)['key_id']}"
-    reply = cast("JsonOf[KeyUpdated]", caller.request("PATCH", url_path, {"label": label}))
+    reply: JsonOf[KeyUpdated] = caller.request("PATCH", url_path, {"label": label})
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
 

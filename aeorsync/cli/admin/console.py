@@ -1,21 +1,16 @@
 """``aeorsync console``: opens the web console of a node, signed in with the stored key."""
 
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, flag
-from aeorsync.cli.node_requests import (
-    CommandError,
-    JsonOption,
-    KeyOption,
-    ProfileOption,
-    send_request,
-)
+from aeorsync.cli.node_requests import JsonOption, KeyOption, ProfileOption, send_request
 from aeorsync.cli.output.text import format_time, print_json, print_lines
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -57,7 +52,7 @@ def console(
     # The link names this URL. If only another address responds, a stranger may have this one.
     node = ServerOptions(url, key, profile).node.at_exact_url()
     try:
-        created = cast("JsonOf[SignInLink]", send_request(node, "POST", "/console/links"))
+        created: JsonOf[SignInLink] = send_request(node, "POST", "/console/links")
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise

@@ -1,14 +1,15 @@
 """Warns when access was withdrawn on one node, and some of its peers cannot learn of it yet."""
 
 from contextlib import suppress
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.tables import peer_name
 from aeorsync.cli.output.text import join_printable, print_lines
 from aeorsync.config.settings import TargetNode
+from aeorsync.config.values import CommandError
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.peers import PeersReply
@@ -22,7 +23,8 @@ def warn_of_disconnected_peers(node: TargetNode, *, besides: int | None = None) 
     """
     # The change itself has succeeded, so a failed check must not fail the command.
     with suppress(CommandError):
-        connections = cast("JsonOf[PeersReply]", send_request(node, "GET", "/sync/peers"))["items"]
+        reply: JsonOf[PeersReply] = send_request(node, "GET", "/sync/peers")
+        connections = reply["items"]
         peers = (one for one in connections if one["node_id"] != besides)
         disconnected = [
             one for one in peers if one["state"] != "active" or not one.get("enabled", True)

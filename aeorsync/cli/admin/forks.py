@@ -8,7 +8,6 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
     format_count,
@@ -19,6 +18,7 @@ from aeorsync.cli.output.text import (
 )
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:

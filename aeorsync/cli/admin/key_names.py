@@ -2,14 +2,15 @@
 
 import re
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 from rich.text import Text
 
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -24,7 +25,7 @@ _NUMBER_SUFFIX: Final = re.compile(r" [0-9]+\Z")
 def list_all_users_keys(node: TargetNode) -> "JsonOf[KeysReply] | None":
     """Return the keys of all users; None unless the caller is root without rules."""
     try:
-        return cast("JsonOf[KeysReply]", send_request(node, "GET", "/auth/keys/admin"))
+        return send_request(node, "GET", "/auth/keys/admin")
     except CommandError as error:
         if error.exit_code != Exit.NODE_REFUSED:
             raise
@@ -33,9 +34,7 @@ def list_all_users_keys(node: TargetNode) -> "JsonOf[KeysReply] | None":
 
 def list_visible_keys(node: TargetNode) -> "JsonOf[KeysReply]":
     """Return the keys that the caller may see: those of all users, or only its own."""
-    return list_all_users_keys(node) or cast(
-        "JsonOf[KeysReply]", send_request(node, "GET", "/auth/keys")
-    )
+    return list_all_users_keys(node) or send_request(node, "GET", "/auth/keys")
 
 
 def key_state(key: "JsonOf[KeyItem]", now: int) -> str:

@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
-from aeorsync.cli.node_requests import CommandError, JsonResponse, error_text
+from aeorsync.cli.node_requests import JsonResponse, error_text
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, UntrustedError
 from aeorsync.wire.addresses import AddressList, ClusterAddress

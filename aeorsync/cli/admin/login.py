@@ -11,13 +11,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_requests import (
-    CommandError,
-    JsonOption,
-    ProfileOption,
-    error_text,
-    send_request,
-)
+from aeorsync.cli.node_requests import JsonOption, ProfileOption, error_text, send_request
 from aeorsync.cli.output.text import make_table, print_json, print_lines
 from aeorsync.cli.path_syntax import expand_home
 from aeorsync.cli.people.password import offer_password, sign_in
@@ -38,6 +32,7 @@ from aeorsync.config.target import (
     expected_fingerprint,
     profile_name,
 )
+from aeorsync.config.values import CommandError
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.text import decode_text
 from aeorsync.errors import NotFoundError, UnauthorizedError

@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 
 from aeorsync.cli.files.completion import is_safe_completion, server_from_context
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError
 
 if TYPE_CHECKING:
@@ -32,7 +33,8 @@ _COMPLETION_TIMEOUT_S: Final = 3.0
 
 def find_node(node: TargetNode, name: str, route: str = PEERS_ROUTE) -> "_Node":
     """Return the peer or member that the user named."""
-    listed = cast("_Nodes", send_request(node, "GET", route))["items"]
+    reply: _Nodes = send_request(node, "GET", route)
+    listed = reply["items"]
     nodes = [one for one in listed if not cast("JsonOf[MemberState]", one).get("removed_at")]
     wanted = name.rstrip("/")
     kind, command = _NOUN_AND_LIST_COMMAND[route]
@@ -65,12 +67,12 @@ def complete_member(context: typer.Context, incomplete: str) -> list[str]:
 
 def _complete_node_names(context: typer.Context, incomplete: str, route: str) -> list[str]:
     try:
-        response = send_request(
+        response: _Nodes = send_request(
             server_from_context(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S
         )
     except (AeorError, OSError):
         return []
-    nodes = cast("_Nodes", response)["items"]
+    nodes = response["items"]
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)
     texts = {str(name) for name in names if name}
     return sorted(

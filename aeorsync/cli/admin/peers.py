@@ -15,12 +15,13 @@ from rich.text import Text
 from aeorsync.cli.admin.node_names import complete_peer, find_node
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, flag, option
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
 from aeorsync.cli.output.text import format_count
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import expand_address
 from aeorsync.core.globs import validate_peer_globs
 from aeorsync.errors import BadRequestError
@@ -131,8 +132,9 @@ def peers() -> None:
 def list_peers(*, caller: RequestOptions) -> None:
     """List the peers of a node, with their states."""
     none = Text(f"No peers. To add one: {_example_add_command(caller.node)}", "dim")
+    reply: JsonOf[PeersReply] = caller.request("GET", "/sync/peers")
     caller.show(
-        cast("JsonOf[PeersReply]", caller.request("GET", "/sync/peers")),
+        reply,
         lambda response: [peers_table(response["items"]) if response["items"] else none],
     )
 
@@ -156,7 +158,7 @@ def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> "Jso
     if ":" in address:  # a bare word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
     body = {"address": address, **options.to_request_fields()}
-    return cast("JsonOf[PeerState]", caller.request("POST", "/sync/peers", body))
+    return caller.request("POST", "/sync/peers", body)
 
 
 @peers.command("set", epilog=EPILOG)
@@ -172,7 +174,7 @@ def change(
     if not body:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     url_path = f"/sync/peers/{find_node(caller.node, peer)['node_id']}"
-    reply = cast("JsonOf[PeerState]", caller.request("PATCH", url_path, body))
+    reply: JsonOf[PeerState] = caller.request("PATCH", url_path, body)
     caller.show(reply, lambda peer: [peers_table([peer])])
     warn_of_unmatched_globs(caller.node, "the exclusion", terms.exclude or ())
 
@@ -181,9 +183,7 @@ def change(
 def remove(peer: PeerArgument, *, caller: RequestOptions) -> None:
     """Remove a peer connection. Both nodes keep their files."""
     removed = cast("JsonOf[PeerState]", find_node(caller.node, peer))
-    reply = cast(
-        "JsonOf[RemovedReply]", caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
-    )
+    reply: JsonOf[RemovedReply] = caller.request("DELETE", f"/sync/peers/{removed['node_id']}")
     caller.show(
         reply,
         lambda response: _render_removed_peer(response, _readd_command(caller.node, removed)),
@@ -205,12 +205,12 @@ def decide(
     """
     if choice not in {"delete", "keep"}:
         raise CommandError("specify delete or keep; nothing was changed", Exit.USAGE)
-    reply = caller.request(
+    reply: JsonOf[AbsenceReply] = caller.request(
         "POST", "/sync/absence", {"files": choice}, deadline_s=_SYNC_CYCLE_TIMEOUT_S
     )
     text = "the files are kept; other nodes get them back when they sync"
     if choice == "delete":
-        count = cast("JsonOf[AbsenceReply]", reply)["deleted"]
+        count = reply["deleted"]
         text = f"{format_count(count, 'file')} deleted; aeorsync restore can recover them"
     caller.show(reply, lambda _: [Text(text)])
 
@@ -232,8 +232,8 @@ def _trigger_sync_cycle(caller: RequestOptions, peer: str | None, direction: str
     if peer is not None:
         query["peer"] = str(find_node(caller.node, peer)["node_id"])
     url_path = f"/sync/trigger?{urlencode(query)}"
-    reply = cast(
-        "JsonOf[TriggerReport]", caller.request("POST", url_path, deadline_s=_SYNC_CYCLE_TIMEOUT_S)
+    reply: JsonOf[TriggerReport] = caller.request(
+        "POST", url_path, deadline_s=_SYNC_CYCLE_TIMEOUT_S
     )
     caller.show(reply, lambda response: [cycles_table(response, direction)])
     if text := describe_failed_cycles(reply, direction):

@@ -1,7 +1,7 @@
 """``aeorsync policies``: manages cluster-wide folder policies. Requires a root key."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final
 from urllib.parse import quote
 
 import typer
@@ -12,11 +12,12 @@ from rich.text import Text
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import CommandError, escape_json
+from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.text import format_count, format_time, make_table
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.diverged import DivergedPath, DivergedReply
@@ -64,8 +65,9 @@ def list_policies(*, caller: RequestOptions) -> None:
     """List folder policies. For each setting, the nearest folder that sets it applies."""
     example = node_command(caller.node, "policies", "set", "FOLDER", "--conflicts", "newest")
     none = Text(f"No policies. To create one: {example}", "dim")
+    reply: JsonOf[PoliciesReply] = caller.request("GET", _POLICIES_ROUTE)
     caller.show(
-        cast("JsonOf[PoliciesReply]", caller.request("GET", _POLICIES_ROUTE)),
+        reply,
         lambda it: [_policies_table(it["items"]) if it["items"] else none],
     )
 
@@ -134,7 +136,7 @@ def change(
         )
         raise CommandError(text, Exit.USAGE)
     body = {"path": validate_path_argument(folder), **body}
-    policy = cast("JsonOf[PolicyState]", caller.request("PUT", _POLICIES_ROUTE, body))
+    policy: JsonOf[PolicyState] = caller.request("PUT", _POLICIES_ROUTE, body)
     caller.show(policy, _render_updated_policy)
     warn_of_unmatched_globs(caller.node, "the policy", [policy["path"]])
 
@@ -145,9 +147,7 @@ def diverged(*, caller: RequestOptions) -> None:
     paths: list[JsonOf[DivergedPath]] = []
     after: str | None = ""
     while after is not None:
-        page = cast(
-            "JsonOf[DivergedReply]", caller.request("GET", f"/sync/diverged?after={quote(after)}")
-        )
+        page: JsonOf[DivergedReply] = caller.request("GET", f"/sync/diverged?after={quote(after)}")
         paths += page["items"]
         after = page["next"]
     caller.show(
@@ -159,7 +159,7 @@ def diverged(*, caller: RequestOptions) -> None:
 def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     """Remove a folder's policy. Its files are kept, and parent policies apply."""
     url_path = f"{_POLICIES_ROUTE}?path={quote(validate_path_argument(folder))}"
-    reply = cast("JsonOf[PolicyRemoved]", caller.request("DELETE", url_path))
+    reply: JsonOf[PolicyRemoved] = caller.request("DELETE", url_path)
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
 
 

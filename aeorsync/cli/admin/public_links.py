@@ -19,7 +19,7 @@ from aeorsync.cli.amounts import parse_size
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
+from aeorsync.cli.node_requests import JsonResponse, escape_json, send_request
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.output.text import aligned_lines, format_count, print_lines
 from aeorsync.cli.path_arguments import resolve_path
@@ -35,6 +35,7 @@ from aeorsync.cli.private.opening import require_unencrypted_path
 from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -150,7 +151,9 @@ def share(
         target, "nodes cannot decrypt it for a public link; see aeorsync private invite"
     )
     with hint_if_not_synced_yet(target):
-        response = send_request(target.node, "POST", "/auth/keys", wish.request_body(target.path))
+        response: JsonResponse = send_request(
+            target.node, "POST", "/auth/keys", wish.request_body(target.path)
+        )
     created = cast("JsonOf[PublicLinkMade]", response)
     shown = {name: response[name] for name in _CREATED_LINK_FIELDS}
     caller.show(shown, lambda _: _render_created_link(escape_json(created)))

@@ -10,16 +10,17 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final
 
 from rich.text import Text
 
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import option
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import join_printable, print_lines
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core.auth.access import subtree_rules
 from aeorsync.core.paths import parse, to_names
 from aeorsync.errors import AeorError
@@ -96,14 +97,14 @@ class AccessOptions:
 
 def follows_items(node: TargetNode) -> bool:
     """Whether a node can bind rules to files and folders."""
-    config = cast("JsonOf[ConfigReply]", send_request(node, "GET", "/blobs/config"))
+    config: JsonOf[ConfigReply] = send_request(node, "GET", "/blobs/config")
     return bool(config.get("items"))
 
 
 def patch_user(node: TargetNode, url_path: str, body: dict[str, object]) -> "JsonOf[UserReply]":
     """Change a user, and warn of the folders that the change takes away."""
     try:
-        reply = cast("JsonOf[UserReply]", send_request(node, "PATCH", url_path, body))
+        reply: JsonOf[UserReply] = send_request(node, "PATCH", url_path, body)
     except CommandError as error:
         if "no field 'hide'" not in error.message:
             raise

@@ -1,7 +1,7 @@
 """``aeorsync snapshots``: creates, lists, restores and deletes snapshots."""
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final
 from urllib.parse import quote
 
 import typer
@@ -10,7 +10,6 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -21,6 +20,7 @@ from aeorsync.cli.output.text import (
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -73,8 +73,8 @@ def create(
     caller: RequestOptions,
 ) -> None:
     """Take a snapshot of all files. This is instant and uses almost no space."""
-    reply = caller.request("POST", "/versions/snapshots", {"name": name})
-    caller.show(cast("JsonOf[SnapshotReply]", reply), _render_created_snapshot)
+    reply: JsonOf[SnapshotReply] = caller.request("POST", "/versions/snapshots", {"name": name})
+    caller.show(reply, _render_created_snapshot)
 
 
 @snapshots.command("delete")
@@ -86,9 +86,10 @@ def delete(snapshot: SnapshotArgument, *, yes: YesOption = False, caller: Reques
         "restored.",
         assume_yes=yes,
     )
-    reply = caller.request("DELETE", f"/versions/snapshots/{quote(snapshot, safe='')}")
-    deleted = cast("JsonOf[DeletedSnapshotReply]", reply)
-    caller.show(deleted, lambda it: [Text(f"deleted snapshot {it['name']}")])
+    reply: JsonOf[DeletedSnapshotReply] = caller.request(
+        "DELETE", f"/versions/snapshots/{quote(snapshot, safe='')}"
+    )
+    caller.show(reply, lambda it: [Text(f"deleted snapshot {it['name']}")])
 
 
 @snapshots.command("restore", epilog=EPILOG)
@@ -102,17 +103,17 @@ def restore(
     if snapshot == PRE_RESTORE_PREFIX:
         known = _fetch_snapshots(caller)["items"]
         snapshot = latest_pre_restore_snapshot([one["name"] for one in known])
+    reply: JsonOf[RestoredTreeReply] | JsonOf[RestoredPathReply]
     if path is None:
         # In this field the server looks for an id first, and then for a name.
-        response = caller.request(
+        reply = caller.request(
             "POST", "/versions/restore", {"name": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
         )
     else:
         url_path = f"/versions/restore/{quote(validate_path_argument(path, caller).strip('/'))}"
-        response = caller.request(
+        reply = caller.request(
             "POST", url_path, {"snapshot": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
         )
-    reply = cast("JsonOf[RestoredTreeReply] | JsonOf[RestoredPathReply]", response)
     caller.show(reply, _render_restore_result)
     if private := reply.get("private"):
         command = node_command(caller.node, "restore", "PATH", "--snapshot", snapshot)
@@ -121,7 +122,7 @@ def restore(
 
 
 def _fetch_snapshots(caller: RequestOptions) -> "JsonOf[SnapshotsReply]":
-    return cast("JsonOf[SnapshotsReply]", caller.request("GET", "/versions/snapshots"))
+    return caller.request("GET", "/versions/snapshots")
 
 
 def latest_pre_restore_snapshot(names: Sequence[str]) -> str:

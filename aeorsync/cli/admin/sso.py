@@ -4,16 +4,18 @@ from contextlib import suppress
 
 from rich.text import Text
 
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
+from aeorsync.config.values import CommandError
 
 
 def warn_of_lost_sso(node: TargetNode, name: str) -> None:
     """Say how a new administrator signs in, if the node has single sign-on."""
     with suppress(CommandError):  # also for null, and for a node without a console
-        if send_request(node, "GET", "/console/sso"):
+        sso: JsonResponse = send_request(node, "GET", "/console/sso")
+        if sso:
             command = node_command(node, "invite", "--person", name)
             text = (
                 "warning: an administrator cannot use single sign-on, and needs a password or "

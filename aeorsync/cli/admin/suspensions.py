@@ -1,13 +1,14 @@
 """Shows the suspended links, devices, keys and users, and resumes them."""
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.errors import DeniedError, NotFoundError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.suspensions import explain
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 def list_suspensions(node: TargetNode) -> "list[JsonOf[SuspensionItem]]":
     """Return the suspensions that the caller can resume. An older node has none."""
     try:
-        reply = cast("JsonOf[SuspensionsReply]", send_request(node, "GET", "/auth/suspensions"))
+        reply: JsonOf[SuspensionsReply] = send_request(node, "GET", "/auth/suspensions")
     except CommandError as error:
         if isinstance(error.__cause__, NotFoundError | DeniedError):
             return []

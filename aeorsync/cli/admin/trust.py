@@ -15,13 +15,14 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from aeorsync.cli.node_requests import CommandError, to_command_error
+from aeorsync.cli.node_requests import to_command_error
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.config import values
 from aeorsync.config.hints import is_connection_failure
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import expected_fingerprint
+from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import DEFAULT_PORT, expand_address, is_tls_downgrade
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.fingerprints import fingerprint

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, NamedTuple
 from rich.text import Text
 
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.config.settings import TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.globs import literal_prefix
 from aeorsync.core.paths import ROOT, TreePath, fold_case, join, parse, to_names

@@ -4,7 +4,7 @@ The commands take the name or the id of a user.
 """
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final
 from urllib.parse import urlencode
 
 import typer
@@ -22,13 +22,14 @@ from aeorsync.cli.admin.rules import (
 from aeorsync.cli.admin.sso import warn_of_lost_sso
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.devices.revocation import describe_ending
-from aeorsync.cli.node_requests import CommandError, JsonResponse, escape_json, send_request
+from aeorsync.cli.node_requests import JsonResponse, escape_json, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import make_table, print_lines
 from aeorsync.cli.people.requests import send_person_request
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -80,8 +81,9 @@ def list_users(*, caller: RequestOptions) -> None:
     none = Text(
         "No users. To add one: aeorsync users add NAME --write PATH --with-key LABEL", "dim"
     )
+    reply: JsonOf[UsersReply] = caller.request("GET", "/system/users")
     caller.show(
-        cast("JsonOf[UsersReply]", caller.request("GET", "/system/users")),
+        reply,
         lambda response: [_users_table(response["items"]) if response["items"] else none],
     )
 
@@ -102,12 +104,12 @@ def add(
     """Create a user. The rules limit what all of the user's keys may do."""
     body = {"username": name, **_request_fields(notes, rules.to_api_rules())}
     body |= rules.follow_field(caller.node)
-    user = cast("JsonOf[UserReply]", caller.request("POST", "/system/users", body))
+    user: JsonOf[UserReply] = caller.request("POST", "/system/users", body)
     key = None
     if with_key is not None:
         key_request = {"label": with_key, "user_id": user["user_id"]}
         try:
-            key = cast("JsonOf[KeyMade]", caller.request("POST", "/auth/keys", key_request))
+            key: JsonOf[KeyMade] = caller.request("POST", "/auth/keys", key_request)
         except CommandError as error:
             text = f"user {name} was created, but without a key: {error.message}. To create one:"
             raise CommandError(
@@ -160,7 +162,7 @@ def change(  # noqa: PLR0913  # its options
     if body:
         reply = patch_user(node, url_path, body)
     else:
-        reply = cast("JsonOf[UserReply]", caller.request("GET", url_path))
+        reply: JsonOf[UserReply] = caller.request("GET", url_path)
     lines = [] if admin is None else [_set_administrator(node, reply["username"], is_admin=admin)]
     if sso_subject is not None:
         link = {"user_id": reply["user_id"], "subject": sso_subject or None}
@@ -178,9 +180,11 @@ def _set_administrator(node: TargetNode, name: str, *, is_admin: bool) -> Text:
         send_person_request(node, "POST", "/auth/shares", {**share, "role": "own"})
         warn_of_lost_sso(node, name)
         return Text(escape_unprintable(f"{name} is now an administrator."))
-    reply = send_person_request(node, "DELETE", f"/auth/shares?{urlencode(share)}")
+    reply: JsonOf[ShareEnded] = send_person_request(
+        node, "DELETE", f"/auth/shares?{urlencode(share)}"
+    )
     text = f"{name} is no longer an administrator."
-    if count := cast("JsonOf[ShareEnded]", reply)["others"]:
+    if count := reply["others"]:
         text += f" Links, keys and guests that ended with that role: {count}."
     return Text(escape_unprintable(text))
 
@@ -194,7 +198,7 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions
     """
     url_path = f"/system/users/{find_user_id(caller.node, user)}"
     try:
-        plan = cast("JsonOf[Ending]", send_request(caller.node, "GET", f"{url_path}/removal"))
+        plan: JsonOf[Ending] = send_request(caller.node, "GET", f"{url_path}/removal")
         lines = describe_ending(plan, "This ends:")
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
@@ -202,7 +206,7 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions
         lines = ["The node cannot list what ends. Keys that this user made for others end too."]
     print_lines(*map(Text, lines), err=caller.as_json)
     confirm(f"Delete the user {user} and permanently revoke all their keys?", assume_yes=yes)
-    reply = caller.request("DELETE", url_path)
+    reply: JsonResponse = caller.request("DELETE", url_path)
     caller.show(reply, lambda _: [Text(f"deleted user {user} and revoked all their keys")])
     warn_of_disconnected_peers(caller.node)
 
@@ -211,7 +215,8 @@ def find_user_id(node: TargetNode, name: str) -> str:
     """Return the id of the user with this name or id."""
     from aeorsync.core.auth.users import normalize_username  # noqa: PLC0415  # loads the rules
 
-    users = cast("JsonOf[UserNames]", send_request(node, "GET", "/auth/keys/users"))["items"]
+    reply: JsonOf[UserNames] = send_request(node, "GET", "/auth/keys/users")
+    users = reply["items"]
     wanted = normalize_username(name)
     ids = [user["user_id"] for user in users if normalize_username(user["user_id"]) == wanted] or [
         user["user_id"] for user in users if normalize_username(user["username"]) == wanted

@@ -6,7 +6,7 @@ those in `admin.peers`.
 
 import asyncio
 import sys
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 from rich.console import RenderableType
@@ -19,7 +19,7 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_requests import CommandError, escape_json, print_response, send_request
+from aeorsync.cli.node_requests import JsonResponse, escape_json, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import make_console
@@ -28,6 +28,7 @@ from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
 from aeorsync.config.settings import Exit, Profiles, TargetNode, resolve_target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key
+from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import expand_address
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.runtime.redact import escape_unprintable
@@ -176,7 +177,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
         "aeorsync cluster leave --url ITS_URL. It can only rejoin as a new node."
     )
     _confirm_orphaned_data(orphans, text, is_agreed=yes)
-    reply = caller.request("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
+    reply: JsonResponse = caller.request("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
     caller.show(reply, lambda _: [Text(f"{display_name} is removed from the cluster")])
     warn_of_disconnected_peers(node, besides=member["node_id"])
 
@@ -258,7 +259,7 @@ def set_role(
         raise CommandError("specify full or readonly; nothing was changed", Exit.USAGE)
     member = find_node(caller.node, name, MEMBERS_ROUTE)
     body = {"replica_only": _REPLICA_ONLY_BY_ROLE[role]}
-    reply = caller.request("PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body)
+    reply: JsonResponse = caller.request("PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body)
     effect = (
         "only receives changes" if _REPLICA_ONLY_BY_ROLE[role] else "sends and receives changes"
     )
@@ -362,7 +363,9 @@ def _join_cluster(
     """Join a node to a cluster. In a terminal, confirm the fingerprint and any merge."""
     body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
     try:
-        reply = send_request(node, "POST", "/sync/joining", body, deadline_s=_JOIN_TIMEOUT_S)
+        reply: JsonOf[JoiningReply] = send_request(
+            node, "POST", "/sync/joining", body, deadline_s=_JOIN_TIMEOUT_S
+        )
     except CommandError as error:
         cause = error.__cause__
         details = cause.details if isinstance(cause, AeorError) else {}
@@ -382,7 +385,7 @@ def _join_cluster(
         confirm(question, assume_yes=False)
         return _join_cluster(node, address, key, fingerprint, is_merging=True)
     _await_ready(node)
-    return cast("JsonOf[JoiningReply]", reply)
+    return reply
 
 
 def _await_ready(node: TargetNode) -> None:
@@ -415,21 +418,21 @@ def _root_key_for(url: str, secret: str | None) -> str | None:
 def _describe_orphaned_data(node: TargetNode, node_id: int) -> str:
     """Describe the data that a node would leave behind, one sentence per line."""
     try:
-        reply = send_request(
+        reply: JsonOf[OrphansReply] = send_request(
             node, "GET", f"{MEMBERS_ROUTE}/{node_id}/orphans", deadline_s=_ORPHANS_TIMEOUT_S
         )
     except CommandError as error:
         if isinstance(error.__cause__, NotFoundError):  # older nodes do not have this route
             return ""
         raise
-    return "\n".join(map(escape_unprintable, cast("JsonOf[OrphansReply]", reply)["lines"]))
+    return "\n".join(map(escape_unprintable, reply["lines"]))
 
 
 def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
     """Make a node leave, and wait until it has handed over its data."""
 
     def request_state(method: str) -> "JsonOf[LeavingState]":
-        return cast("JsonOf[LeavingState]", send_request(node, method, LEAVING_ROUTE))
+        return send_request(node, method, LEAVING_ROUTE)
 
     state = request_state("PUT")
     try:

@@ -5,9 +5,9 @@ from typing import Final
 
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import Exit, preserve_environment
+from aeorsync.config.values import CommandError
 
 EPILOG: Final = """\
 Examples:

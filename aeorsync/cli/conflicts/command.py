@@ -13,9 +13,9 @@ from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import FolderArgument, PathArgument
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 
 EPILOG: Final = """\
 Examples:

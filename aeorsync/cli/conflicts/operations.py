@@ -12,7 +12,7 @@ from rich.text import Text
 from aeorsync.cli.conflicts.local_paths import version_in_local_file
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.diff_output import MAX_DIFF_BYTES, print_diff
-from aeorsync.cli.node_requests import CommandError, error_text
+from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
@@ -37,6 +37,7 @@ from aeorsync.client.model import (
 )
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.core.private.layout import SUFFIX

@@ -10,9 +10,10 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, flag, option
-from aeorsync.cli.node_requests import CommandError, JsonOption, error_text
+from aeorsync.cli.node_requests import JsonOption, error_text
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.settings import Exit, has_display
+from aeorsync.config.values import CommandError
 from aeorsync.desktop import entries, instance
 from aeorsync.errors import AeorError
 from aeorsync.runtime.redact import escape_unprintable, redact

@@ -9,13 +9,13 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, flag
-from aeorsync.cli.node_requests import CommandError, JsonOption, error_text
+from aeorsync.cli.node_requests import JsonOption, error_text
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.people.password import offer_password
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
-from aeorsync.config.values import RawValue
+from aeorsync.config.values import CommandError, RawValue
 from aeorsync.core.paths import parse
 from aeorsync.core.text import decode_text
 from aeorsync.errors import AeorError

@@ -11,7 +11,6 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.devices.accept import NoServiceOption, enable_desktop, has_user_files
 from aeorsync.cli.file_client import ServerPath, is_folder, parse_server_path, run_with_client
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.people.requests import OlderNodeError, fetch_person
@@ -20,7 +19,7 @@ from aeorsync.cli.private.opening import require_unencrypted_path
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.folders import RemoteLocation, parse_local
 from aeorsync.config.settings import Exit, TargetNode
-from aeorsync.config.values import RawValue
+from aeorsync.config.values import CommandError, RawValue
 from aeorsync.core.paths import ROOT, TreePath, is_inside, parse
 from aeorsync.errors import BadRequestError, DeniedError, NotFoundError, ReadOnlyError
 from aeorsync.runtime.redact import escape_unprintable

@@ -12,12 +12,13 @@ from aeorsync.cli.admin.key_names import ambiguous_name_error, is_id_prefix, lis
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.devices.revocation import format_access, has_left_access, revoke_device
 from aeorsync.cli.file_client import parse_server_path
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
@@ -99,7 +100,7 @@ def revoke(
 def fetch_devices(node: TargetNode) -> "JsonOf[DevicesReply]":
     """Return the devices that the caller may see."""
     try:
-        return cast("JsonOf[DevicesReply]", send_request(node, "GET", "/devices"))
+        return send_request(node, "GET", "/devices")
     except CommandError as error:
         if error.exit_code != Exit.NOT_FOUND:
             raise

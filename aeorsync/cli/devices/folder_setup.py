@@ -27,7 +27,6 @@ from aeorsync.cli.devices.reinstalled_node import (
 )
 from aeorsync.cli.devices.service import describe_service_limits, install, sync_service
 from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count, print_lines
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import running
@@ -36,6 +35,7 @@ from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import stored_ca_file
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath
 from aeorsync.core.reconcile import Direction

@@ -27,7 +27,7 @@ from aeorsync.cli.file_client import (
     run_with_client,
 )
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.path_syntax import is_local_spelling
@@ -38,7 +38,7 @@ from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import resolve_folder_target
-from aeorsync.config.values import RawValue
+from aeorsync.config.values import CommandError, RawValue
 from aeorsync.core.paths import ROOT, TreePath, parse
 from aeorsync.errors import AeorError, InvalidFieldError
 from aeorsync.runtime.redact import escape_unprintable
@@ -245,7 +245,9 @@ def _invite_person(
         "has_folder": not who.no_folder,
     }
     try:
-        reply = send_person_request(target, "POST", "/invitations", body | {"is_new": is_new})
+        reply: JsonResponse = send_person_request(
+            target, "POST", "/invitations", body | {"is_new": is_new}
+        )
     except CommandError as error:
         if not isinstance(error.__cause__, InvalidFieldError):
             raise
@@ -274,9 +276,7 @@ def _find_or_add_user(target: TargetNode, name: str) -> str:
     """Return the id of a user. A new user has no key but the one that the invitation grants."""
     if user_id := _find_user(target, name):
         return user_id
-    user = cast(
-        "JsonOf[UserReply]", send_request(target, "POST", "/system/users", {"username": name})
-    )
+    user: JsonOf[UserReply] = send_request(target, "POST", "/system/users", {"username": name})
     print_lines(Text(f"Added the user {escape_unprintable(name)}."), err=True)
     return str(user["user_id"])
 
@@ -285,7 +285,7 @@ def _create_invitation(target: TargetNode, body: dict[str, object]) -> "JsonOf[I
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415
 
     try:
-        return cast("JsonOf[InvitationMade]", send_request(target, "POST", "/invitations", body))
+        return send_request(target, "POST", "/invitations", body)
     except CommandError as error:
         if not (
             isinstance(error.__cause__, AeorError) and is_unsupported_by_node(error.__cause__)
@@ -441,7 +441,8 @@ def _wait_for_redemption(
         print_lines(Text(f"{escape_unprintable(person)} is signed in on {name}."))
         return
     try:
-        devices = cast("JsonOf[DevicesReply]", send_request(node, "GET", "/devices"))["items"]
+        reply: JsonOf[DevicesReply] = send_request(node, "GET", "/devices")
+        devices = reply["items"]
     except CommandError:  # an older node has no devices
         devices = []
     key_id, path = state["key_id"] or "", invitation["path"]

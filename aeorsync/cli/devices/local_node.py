@@ -17,11 +17,11 @@ from urllib.parse import urlsplit
 from rich.text import Text
 
 from aeorsync.cli.devices.service import install, node_service, print_service_limits
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode, is_loopback
 from aeorsync.config.target import is_unconfigured, stored_key
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.core.auth.fingerprints import fingerprint

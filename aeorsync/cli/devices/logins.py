@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 from rich.text import Text
 
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import confirm_at_terminal
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.people.requests import fetch_person
@@ -17,6 +17,7 @@ from aeorsync.config.folders import SyncFolder, find_config_file, load_if_exists
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.target import is_learned_address
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError, UntrustedError
 from aeorsync.folder.ledger.registry import FolderRegistry

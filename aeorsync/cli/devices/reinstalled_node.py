@@ -8,12 +8,13 @@ import asyncio
 import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
-from aeorsync.cli.node_requests import CommandError, send_request
+from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
@@ -35,7 +36,7 @@ def is_reinstalled(folder: SyncFolder, node: TargetNode, cluster: str | None) ->
     if not (cluster and known) or cluster in known:
         return False
     # A cluster that has merged with another one has a new name.
-    config = cast("JsonOf[ConfigReply]", send_request(node, "GET", "/blobs/config"))
+    config: JsonOf[ConfigReply] = send_request(node, "GET", "/blobs/config")
     return known.isdisjoint(config.get("formerly", ()))
 
 

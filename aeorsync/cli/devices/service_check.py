@@ -10,11 +10,11 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.cli.devices.service import sync_service
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count, make_console
 from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause

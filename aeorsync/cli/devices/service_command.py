@@ -14,10 +14,11 @@ from aeorsync.cli.devices.service import (
     print_service_limits,
     sync_service,
 )
-from aeorsync.cli.node_requests import CommandError, JsonOption
+from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config import folders
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import services
 from aeorsync.runtime.system.interface.services import (

@@ -5,10 +5,10 @@ from contextlib import ExitStack, suppress
 from itertools import takewhile
 from pathlib import Path
 
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import folders
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk.temp_names import PREFIX
 from aeorsync.runtime import randomness

@@ -7,7 +7,6 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import parse_at_option
 from aeorsync.cli.files.listing import PathArgument
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import (
     format_size,
     format_time,
@@ -18,6 +17,7 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.errors import NotFoundError
 
 if TYPE_CHECKING:

@@ -7,13 +7,13 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
 from aeorsync.cli.output.text import format_time, join_printable, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import require_unencrypted_path
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.event_kinds import EVENT_KINDS

@@ -18,13 +18,13 @@ from aeorsync.cli.files.listing import (
     require_no_forged_entries,
 )
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_time, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths, run_unless_private
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.clock import SystemClock
 
 if TYPE_CHECKING:

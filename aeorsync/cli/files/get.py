@@ -30,7 +30,6 @@ from aeorsync.cli.files.transfer_report import (
     progress_bar,
     run_transfer_jobs,
 )
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.path_syntax import ends_with_separator, expand_home
 from aeorsync.cli.private.checks import PrivateCheck
@@ -50,6 +49,7 @@ from aeorsync.client.calls.downloads import download_file, is_other_entry
 from aeorsync.client.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.model import Entry
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.errors import BadRequestError, BusyError, ConflictError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.pull import pull

@@ -7,10 +7,10 @@ from typing import Annotated, BinaryIO, Final
 import typer
 
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import CommandError, JsonOption
+from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.path_syntax import expand_local_paths
-from aeorsync.config.values import Exit
+from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.hashing import hasher
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import files

@@ -14,7 +14,7 @@ from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, is_folder
 from aeorsync.cli.files.listing import PathArgument
 from aeorsync.cli.files.timeline import timeline_lines
-from aeorsync.cli.node_requests import CommandError, print_response
+from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
@@ -29,6 +29,7 @@ from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime import command_lines

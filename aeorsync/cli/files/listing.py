@@ -21,7 +21,6 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import (
     aligned_lines,
     format_count,
@@ -37,6 +36,7 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:

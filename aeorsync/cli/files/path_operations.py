@@ -12,7 +12,7 @@ from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.file_client import ForkOption, ServerPath, explain_refusal, is_folder
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
-from aeorsync.cli.node_requests import CommandError, error_text
+from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
 from aeorsync.cli.partial_results import report_progress_on_error
@@ -21,6 +21,7 @@ from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.paths import join, name
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 

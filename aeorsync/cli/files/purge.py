@@ -5,7 +5,7 @@ import textwrap
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Final, cast
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 from rich.text import Text
@@ -13,7 +13,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completion import complete_path
-from aeorsync.cli.node_requests import CommandError, escape_json, print_response, send_request
+from aeorsync.cli.node_requests import escape_json, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -29,6 +29,7 @@ from aeorsync.cli.private.opening import as_private_client, run_on_paths
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import BadRequestError, NotFoundError
@@ -245,7 +246,7 @@ def preview_purge(
         **_old_versions_field(old_versions=old_versions),
     }
     try:
-        found = send_request(
+        found: JsonOf[PurgedReply] = send_request(
             where.node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S
         )
     except CommandError as error:
@@ -254,7 +255,7 @@ def preview_purge(
         raise CommandError(
             error.message.replace(stored_path, where.path), error.exit_code
         ) from error
-    return {**cast("JsonOf[PurgedReply]", found), "path": where.path}
+    return {**found, "path": where.path}
 
 
 def start_purge(
@@ -262,13 +263,12 @@ def start_purge(
 ) -> "JsonOf[PurgedReply]":
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
-    response = send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
-    return cast("JsonOf[PurgedReply]", response)
+    return send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
 
 
 def fetch_purges(node: TargetNode) -> "JsonOf[PurgesReply]":
     """Return all purges, with the progress of each node."""
-    return cast("JsonOf[PurgesReply]", send_request(node, "GET", PURGES_ROUTE))
+    return send_request(node, "GET", PURGES_ROUTE)
 
 
 def _old_versions_field(*, old_versions: bool) -> dict[str, bool]:

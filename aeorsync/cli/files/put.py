@@ -30,7 +30,6 @@ from aeorsync.cli.files.transfer_report import (
     progress_bar,
     run_transfer_jobs,
 )
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.local import (
     make_private_folder_predicate,
@@ -43,6 +42,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.calls.writes import WriteOptions
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath, join, parse
 from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, NotFoundError, PreconditionError

@@ -11,11 +11,11 @@ from typing import Annotated, Final, Literal
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption, parse_at_option
 from aeorsync.cli.files.listing import PathArgument
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import YesOption
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 
 RESTORE_EPILOG: Final = """\
 Examples:

@@ -16,7 +16,6 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import RestoreFailures, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.files.undelete import outermost_paths, refusal_reason
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
@@ -24,6 +23,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.model import DIRECTORY
 from aeorsync.client.private.store import map_concurrently
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import ConflictError, DeniedError, NotFoundError
 from aeorsync.folder.model.events import PlannedAction, Side

@@ -9,9 +9,9 @@ from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.suggested_commands import path_command
+from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.folder.model.events import PlannedAction
 from aeorsync.service.local_restore import (

@@ -21,7 +21,6 @@ from aeorsync.cli.files.restore_report import (
     suggestion_lines,
 )
 from aeorsync.cli.files.restore_target import RestoreTarget
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck
@@ -30,6 +29,7 @@ from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import PointInTimeChange, RestoreResult, to_json
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import format_exact_time

@@ -20,7 +20,7 @@ from rich.progress import (
 )
 from rich.text import Text
 
-from aeorsync.cli.node_requests import CommandError, error_text
+from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.text import (
     format_count,
     format_size,
@@ -29,6 +29,7 @@ from aeorsync.cli.output.text import (
     print_lines,
 )
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.errors import (
     AeorError,
     DeniedError,

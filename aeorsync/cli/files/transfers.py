@@ -18,11 +18,11 @@ from aeorsync.cli.file_client import (
 )
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PathArgument
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.cli.path_syntax import expand_local_paths
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 
 CAT_EPILOG: Final = """\
 Examples:

@@ -24,7 +24,6 @@ from aeorsync.cli.files.restore_report import (
     suggestion_lines,
 )
 from aeorsync.cli.files.restore_target import RestoreTarget
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
 from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.checks import PrivateCheck
@@ -33,6 +32,7 @@ from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import TrashEntry, UndeleteResult
 from aeorsync.client.trash_selection import deleted_together
+from aeorsync.config.values import CommandError
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
 from aeorsync.errors import AeorError, ConflictError, DeniedError, NotFoundError, ReadOnlyError

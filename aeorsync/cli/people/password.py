@@ -10,7 +10,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.devices.revocation import describe_ending
-from aeorsync.cli.node_requests import CommandError, error_text
+from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import format_count, print_lines
 from aeorsync.cli.people.requests import fetch_person, send_person_request
@@ -18,6 +18,7 @@ from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import is_loopback
 from aeorsync.errors import UnauthorizedError
 from aeorsync.runtime.redact import escape_unprintable
@@ -72,7 +73,7 @@ def password(
     current = read_secret_line("Current password") if person["needs_current_password"] else None
     new = read_secret_line(_NEW_PASSWORD_PROMPT, is_new=True)
     body = {"password": new, "current": current, "sign_out_others": sign_out_others}
-    reply = cast("JsonOf[PasswordSet]", send_person_request(node, "PUT", "/auth/password", body))
+    reply: JsonOf[PasswordSet] = send_person_request(node, "PUT", "/auth/password", body)
     text = escape_unprintable(f"The password of {person['name']} is set.")
     if sign_out_others:
         text += f" {format_count(reply['signed_out'], 'other device')} signed out."
@@ -119,9 +120,7 @@ def sign_in(url: str, cluster_ca: Path | None, name: str) -> TargetNode:
     }
     anonymous = TargetNode(url, None, cluster_ca).at_exact_url()
     try:
-        login = cast(
-            "JsonOf[LoginMade]", send_person_request(anonymous, "POST", "/auth/logins", body)
-        )
+        login: JsonOf[LoginMade] = send_person_request(anonymous, "POST", "/auth/logins", body)
     except CommandError as error:
         if not isinstance(error.__cause__, UnauthorizedError):
             raise

@@ -1,9 +1,10 @@
 """Requests about people, which older nodes do not know."""
 
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
-from aeorsync.cli.node_requests import CommandError, JsonResponse, send_request
+from aeorsync.cli.node_requests import Reply, send_request
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError, DeniedError
 
 if TYPE_CHECKING:
@@ -15,9 +16,7 @@ class OlderNodeError(CommandError):
     """The node does not know people."""
 
 
-def send_person_request(
-    node: TargetNode, method: str, path: str, body: object = None
-) -> JsonResponse:
+def send_person_request(node: TargetNode, method: str, path: str, body: object = None) -> Reply:  # type: ignore[type-var]  # the caller declares it
     """Send a request as `send_request` does. A refusal here concerns the person, not the key."""
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
 
@@ -37,7 +36,7 @@ def send_person_request(
 
 def fetch_person(node: TargetNode) -> "JsonOf[CurrentPerson]":
     """Return the person who is signed in."""
-    return cast("JsonOf[CurrentPerson]", send_person_request(node, "GET", "/auth/person"))
+    return send_person_request(node, "GET", "/auth/person")
 
 
 def is_signed_in(node: TargetNode) -> bool:

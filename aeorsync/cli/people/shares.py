@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, Annotated, Any, Final, cast
+from typing import TYPE_CHECKING, Annotated, Any, Final
 from urllib.parse import urlencode
 
 from rich.console import RenderableType
@@ -13,7 +13,7 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.commands import flag, option
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
-from aeorsync.cli.node_requests import CommandError, JsonResponse
+from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.text import (
     aligned_lines,
     format_count,
@@ -26,6 +26,7 @@ from aeorsync.cli.people.requests import OlderNodeError, send_person_request
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.runtime.clock import SystemClock
 
 if TYPE_CHECKING:
@@ -127,9 +128,8 @@ def _send_for_each(
 def list_shares(node: TargetNode) -> "list[JsonOf[ShareItem]]":
     """Return the shares that the caller may see. An older node has none."""
     try:
-        return cast("JsonOf[SharesReply]", send_person_request(node, "GET", "/auth/shares"))[
-            "items"
-        ]
+        reply: JsonOf[SharesReply] = send_person_request(node, "GET", "/auth/shares")
+        return reply["items"]
     except OlderNodeError:
         return []
 

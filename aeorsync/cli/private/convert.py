@@ -15,7 +15,6 @@ from rich.text import Text
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_count, print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase
@@ -27,6 +26,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.private.conversion import STAGING_SUFFIX, Conversion, PurgeRequests
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.layout import SUFFIX

@@ -17,7 +17,7 @@ import msgspec
 
 from aeorsync.cli.files.hashes import hash_open_file
 from aeorsync.cli.files.transfer_report import TransferReport
-from aeorsync.cli.node_requests import CommandError, error_text, exit_code_of
+from aeorsync.cli.node_requests import error_text, exit_code_of
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.client.calls.destinations import (
     Destination,
@@ -30,6 +30,7 @@ from aeorsync.client.model import Entry
 from aeorsync.client.private import vault
 from aeorsync.client.private.pieces import PieceSplitter
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.private import layout, seals
 from aeorsync.core.private.keys import NAME_CONTINUATION, FolderKey
 from aeorsync.core.private.seals import Seal

@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, TypeVar
 
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.checks import PassphraseNeededError, PrivateCheck
+from aeorsync.config.values import CommandError
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient

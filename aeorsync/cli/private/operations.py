@@ -9,7 +9,6 @@ from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.transfer_report import progress_bar
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -30,6 +29,7 @@ from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.client.private.store import EncryptedStore
 from aeorsync.client.private.vault import StoredSlot
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import command_lines

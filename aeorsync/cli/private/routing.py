@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any
 from rich.text import Text
 
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.checks import PassphraseNeededError, PrivateCheck
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import Entry
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.private.layout import KDF_FILE, SUFFIX
 from aeorsync.errors import (

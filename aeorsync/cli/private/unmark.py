@@ -6,10 +6,10 @@ from pathlib import Path
 
 from rich.text import Text
 
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
 from aeorsync.folder.local_checks.last_synced import remove_last_synced

@@ -8,12 +8,12 @@ next client to open the folder recreates the marker.
 from contextlib import suppress
 from itertools import groupby
 
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.private.opening import as_private_client
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import CopyResult, UndeleteResult
 from aeorsync.client.private.roots import PrivateRootFinder, find_roots_below, has_access_rules
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath, ancestors, is_inside

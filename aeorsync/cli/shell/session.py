@@ -22,10 +22,10 @@ from rich.text import Text
 
 from aeorsync.cli.files.completion import CALLER_QUOTES_KEY, complete_path
 from aeorsync.cli.main import app
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.run import run
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.system import user
 

@@ -3,8 +3,8 @@
 import pytest
 
 from aeorsync.cli.admin import node_names
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.settings import TargetNode
+from aeorsync.config.values import CommandError
 from tests.support.ports import REFUSING_URL
 
 

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.cli.admin.rules import AccessOptions, format_rules
-from aeorsync.cli.node_requests import CommandError
+from aeorsync.config.values import CommandError
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.auth.api_keys import read_rules
 

@@ -6,8 +6,8 @@ import pytest
 
 from aeorsync.cli.admin import trust
 from aeorsync.cli.admin.trust import establish_trusted_ca
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config.profiles import Profile, Profiles
+from aeorsync.config.values import CommandError
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey

@@ -7,10 +7,10 @@ import pytest
 
 from aeorsync.cli.admin import trust
 from aeorsync.cli.devices.folder_setup import set_up_folder
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import folders
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core.auth.code_exchange import SharedSecret
 from aeorsync.core.paths import parse
 from tests.support.nodes import NodeProcess

@@ -5,11 +5,11 @@ from pathlib import Path
 import pytest
 
 from aeorsync.cli.devices import folder_setup, logins
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import folders
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
 from aeorsync.core.paths import parse
 from aeorsync.folder.disk.temp_names import ID_FILE
 

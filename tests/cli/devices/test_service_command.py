@@ -10,10 +10,10 @@ from types import SimpleNamespace
 import pytest
 
 from aeorsync.cli.devices import service, service_check, service_command
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import folders
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.registry import StatusRecord
 from aeorsync.runtime.system.macos import services as macos_services

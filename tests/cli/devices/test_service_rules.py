@@ -9,10 +9,10 @@ import pytest
 
 from aeorsync.cli.devices import service, service_check
 from aeorsync.cli.devices.service import kind_of, node_service, sync_service
-from aeorsync.cli.node_requests import CommandError
 from aeorsync.config import service_environment
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
+from aeorsync.config.values import CommandError
 from aeorsync.core import internal_files
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger import pause

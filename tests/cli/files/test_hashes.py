@@ -6,7 +6,7 @@ from blake3 import blake3
 from typer.testing import CliRunner
 
 from aeorsync.cli.files.hashes import commands
-from aeorsync.cli.node_requests import CommandError
+from aeorsync.config.values import CommandError
 
 
 def test_hash_prints_the_blake3_hash_of_each_file(tmp_path: Path) -> None:
