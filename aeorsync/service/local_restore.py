@@ -7,24 +7,21 @@ command is interrupted, the folder is in an ordinary state: the next sync contin
 
 import asyncio
 import os
-from collections.abc import Iterable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final
+from typing import Final, Protocol, TypeVar
 from urllib.parse import quote
 
 from msgspec.structs import replace
 
-from aeorsync.cli.file_client import ServerPath, run_with_client
-from aeorsync.cli.output.text import make_console
-from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.client.base import BaseClient
 from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
-from aeorsync.core.paths import parse
+from aeorsync.core.paths import TreePath, parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BusyError, FolderMismatchError
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
@@ -66,16 +63,12 @@ from aeorsync.service.failures import sync_command
 from aeorsync.service.overlaps import refuse_other_users_overlaps, refuse_overlaps
 from aeorsync.service.status_writer import StatusWriter
 
+T = TypeVar("T")
+
 CLOSE_TIMEOUT_S: Final = 60.0
 """How long another process may take to close the folder."""
 LEFT_OUT_REASON: Final = "it is deselected or ignored, so it is not synced on this computer"
 _POLL_S: Final = 0.1
-_STEP_LABELS: Final = {
-    RestoreStep.COMPARE: "Comparing this disk with the server",
-    RestoreStep.SAVE: "Uploading local changes",
-    RestoreStep.APPLY: "Restoring this disk",
-    RestoreStep.REFILL: "Downloading missing files",
-}
 _NOT_SYNCED_REASONS: Final = frozenset(
     {ProblemReason.WITHHELD, ProblemReason.SPECIAL, ProblemReason.NOT_EMPTY}
 )
@@ -105,22 +98,11 @@ class DiskComparison:
     planned_elsewhere: int = 0
 
 
-def find_local_folder(where: ServerPath) -> "LocalFolder | None":
-    """Return the local folder that is synced with a server path or one of its ancestors.
+class ClientRunner(Protocol):
+    """Runs work with a client for the folder's server. Blocking."""
 
-    For a local path, that is the innermost folder which contains it.
-    """
-    if where.local is None:
-        known = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
-    else:
-        known = [(one.record, one.status) for one in find_synced_paths(str(where.local))]
-    for record, stored in known:
-        is_inside = (
-            RemoteScope.from_path(stored.current_path).relative(where.path.rstrip("/")) is not None
-        )
-        if is_inside and stored.has_address(where.node.url) and record.ledger.exists():
-            return LocalFolder(where, record, stored)
-    return None
+    def __call__(self, work: Callable[[BaseClient], Awaitable[T]], /) -> T:
+        """Return the result of ``work``, or raise `CommandError`."""
 
 
 class LocalFolder:
@@ -135,17 +117,25 @@ class LocalFolder:
             both sides have.
     """
 
-    def __init__(self, where: ServerPath, record: FolderRecord, stored: StatusRecord) -> None:
-        self._node = where.node
+    def __init__(
+        self,
+        path: TreePath,
+        record: FolderRecord,
+        stored: StatusRecord,
+        run_with_client: ClientRunner,
+        show_step: Callable[[RestoreStep], AbstractContextManager[object]],
+    ) -> None:
+        self._run_with_client = run_with_client
+        self._show_step = show_step
         self._record = record
         self._stored = stored
         self._scope = RemoteScope.from_path(stored.current_path)
-        self._restored_path = self._relative_path(where.path)
+        self._restored_path = self._relative_path(path)
         self._problems: dict[str, Problem] = {}
         self._outcome = Outcome()
         self.left_out: set[str] = set()
-        self.path = self.local_path(where.path)
-        self.server_path = where.path
+        self.path = self.local_path(path)
+        self.server_path = path
         options = stored.options or StoredOptions()
         self.folder = SyncFolder(
             local=Path(stored.local),
@@ -235,8 +225,8 @@ class LocalFolder:
             except FolderMismatchError as error:
                 raise FolderUnusableError(error.message) from error
 
-        with make_console(err=True).status(_STEP_LABELS[RestoreStep.COMPARE]):
-            run_with_client(self._node, dry_run)
+        with self._show_step(RestoreStep.COMPARE):
+            self._run_with_client(dry_run)
         return found
 
     @contextmanager
@@ -254,7 +244,7 @@ class LocalFolder:
         with ExitStack() as held:
             try:
                 held.enter_context(pause.request_pause(self._record.folder))
-                run_with_client(self._node, lambda _: self._wait_until_closed())
+                self._run_with_client(lambda _: self._wait_until_closed())
                 lock_name = f"{self._stored.cluster or self._stored.url}\0{self._stored.path}"
                 held.callback(FolderLock(self.folder.local, lock_name).release)
             except BusyError as error:
@@ -291,7 +281,7 @@ class LocalFolder:
         }
         waiting = found.planned_elsewhere + len(planned)
         if not waiting or self._shows_ended_hold():
-            run_with_client(self._node, lambda client: self._update_status(client, waiting))
+            self._run_with_client(lambda client: self._update_status(client, waiting))
         return planned | problems | dict.fromkeys(self.left_out, LEFT_OUT_REASON)
 
     def _require_same_path(self, ledger: Ledger) -> None:
@@ -356,8 +346,8 @@ class LocalFolder:
                 await blocking.run(self._require_same_path, sync.open_ledger)
                 return outcome
 
-        with make_console(err=True).status(_STEP_LABELS[step]):
-            self._outcome = outcome = run_with_client(self._node, passes)
+        with self._show_step(step):
+            self._outcome = outcome = self._run_with_client(passes)
         self._problems |= {self._scope.absolute(one.path): one for one in outcome.problems}
         return outcome
 

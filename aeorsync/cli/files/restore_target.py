@@ -3,26 +3,38 @@
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
 from rich.text import Text
 
-from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.restore_report import RestoreFailures, suggestion_lines
-from aeorsync.cli.output.text import print_lines
+from aeorsync.cli.output.text import make_console, print_lines
 from aeorsync.cli.suggested_commands import path_command
+from aeorsync.cli.synced_paths import find_synced_paths
 from aeorsync.config.values import CommandError
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath, is_inside
+from aeorsync.folder.ledger.registry import FolderRegistry
 from aeorsync.folder.model.events import PlannedAction
+from aeorsync.folder.model.options import RestoreStep
+from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.service.local_restore import (
     DiskComparison,
     FolderUnusableError,
     LocalFolder,
-    find_local_folder,
 )
 
 if TYPE_CHECKING:
     from aeorsync.folder.model.events import Outcome
+
+_STEP_LABELS: Final = {
+    RestoreStep.COMPARE: "Comparing this disk with the server",
+    RestoreStep.SAVE: "Uploading local changes",
+    RestoreStep.APPLY: "Restoring this disk",
+    RestoreStep.REFILL: "Downloading missing files",
+}
 
 
 class RestoreTarget:
@@ -40,7 +52,7 @@ class RestoreTarget:
         self.folder: LocalFolder | None = None
         self.initial_comparison = DiskComparison()
         self.local_change_count = 0
-        self._synced = find_local_folder(where)
+        self._synced = _find_local_folder(where)
         self._unusable_reason: str | None = None
         self._was_on_disk = self._synced is not None and self._synced.exists_locally(where.path)
         if where.local is None:
@@ -137,3 +149,26 @@ class RestoreTarget:
 
     def _count_local_changes(self, outcome: "Outcome") -> None:
         self.local_change_count += outcome.downloaded + outcome.deleted_local
+
+
+def _find_local_folder(where: ServerPath) -> LocalFolder | None:
+    """Return the local folder that is synced with a server path or one of its ancestors.
+
+    For a local path, that is the innermost folder which contains it.
+    """
+    if where.local is None:
+        known = FolderRegistry(app_directory("XDG_STATE_HOME")).all()
+    else:
+        known = [(path.record, path.status) for path in find_synced_paths(str(where.local))]
+    for record, stored in known:
+        is_inside = (
+            RemoteScope.from_path(stored.current_path).relative(where.path.rstrip("/")) is not None
+        )
+        if is_inside and stored.has_address(where.node.url) and record.ledger.exists():
+            run = partial(run_with_client, where.node)
+            return LocalFolder(where.path, record, stored, run, _show_step)
+    return None
+
+
+def _show_step(step: RestoreStep) -> AbstractContextManager[object]:
+    return make_console(err=True).status(_STEP_LABELS[step])
