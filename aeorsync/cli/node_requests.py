@@ -155,7 +155,7 @@ def send_request(
         roaming=roaming_for(node, "one" if _is_cluster_wide(method, path) else "named"),
     )
     try:
-        return asyncio.run(call)
+        return cast("Reply", asyncio.run(call))
     except StartupError:
         raise
     except AeorError as error:

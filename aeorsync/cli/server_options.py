@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from aeorsync.cli.node_requests import (
     REQUEST_TIMEOUT_S,
     JsonOption,
-    JsonResponse,
     KeyOption,
     ProfileOption,
+    Reply,
     Shown,
     UrlOption,
     print_response,
@@ -54,7 +54,7 @@ class RequestOptions(ServerOptions):
 
     def request(
         self, method: str, path: str, body: object = None, *, deadline_s: float = REQUEST_TIMEOUT_S
-    ) -> JsonResponse:
+    ) -> Reply:  # type: ignore[type-var]  # the caller declares it
         """Send one request to the server."""
         return send_request(self.node, method, path, body, deadline_s=deadline_s)
 

@@ -1,7 +1,7 @@
 """``aeorsync certificates``: shows a cluster's certificates and revokes them."""
 
 import asyncio
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 import typer
 from rich.console import RenderableType
@@ -10,7 +10,7 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import JsonOption, UrlOption, to_command_error
+from aeorsync.cli.node_requests import JsonOption, JsonResponse, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import aligned_lines, format_time, print_json
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
@@ -44,7 +44,7 @@ def certificates() -> None:
 @certificates.command("list")
 def list_certificates(*, caller: RequestOptions) -> None:
     """Show the certificate authority's fingerprint and the certificates it has signed."""
-    reply = cast("JsonOf[CertificatesReply]", caller.request("GET", "/sync/certificates"))
+    reply: JsonOf[CertificatesReply] = caller.request("GET", "/sync/certificates")
     caller.show(reply, _render_certificates)
 
 
@@ -75,7 +75,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     """
     node_id = find_node(caller.node, node, MEMBERS_ROUTE)["node_id"]
     confirm_at_terminal(f"Exclude node {node_id} from the cluster?", assume_yes=yes)
-    reply = caller.request("DELETE", f"/sync/certificates/{node_id}")
+    reply: JsonResponse = caller.request("DELETE", f"/sync/certificates/{node_id}")
     caller.show(reply, lambda _: [Text(f"{node} is excluded from the cluster")])
     warn_of_disconnected_peers(caller.node, besides=node_id)
 

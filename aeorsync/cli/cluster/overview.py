@@ -101,28 +101,26 @@ class Overview(TypedDict):
 
 def fetch_status(node: TargetNode) -> "JsonOf[StatusReply]":
     """Fetch the status of a node and its peer connections."""
-    return cast("JsonOf[StatusReply]", send_request(node, "GET", "/sync/status"))
+    return send_request(node, "GET", "/sync/status")
 
 
 def fetch_overview(node: TargetNode) -> Overview:
     """Fetch a node's view of its cluster. Removed nodes are omitted."""
     node = node.at_named_node()
     status = fetch_status(node)
-    members = cast("JsonOf[MembersReply]", send_request(node, "GET", "/sync/members"))["items"]
-    conflicts = cast("JsonOf[ConflictsReply]", send_request(node, "GET", "/sync/conflicts"))
+    member_list: JsonOf[MembersReply] = send_request(node, "GET", "/sync/members")
+    members = member_list["items"]
+    conflicts: JsonOf[ConflictsReply] = send_request(node, "GET", "/sync/conflicts")
     # Older nodes have no policy fields.
-    policies = (
-        cast("JsonOf[PoliciesReply]", send_request(node, "GET", "/sync/policies"))["items"]
-        if "consistency" in status
-        else []
-    )
+    policies = []
+    if "consistency" in status:
+        policy_list: JsonOf[PoliciesReply] = send_request(node, "GET", "/sync/policies")
+        policies = policy_list["items"]
     has_placement = any(one.get("copies") or one.get("zones") for one in policies)
     has_placement |= any(one.get("leaving") for one in members)
-    placement = (
-        cast("JsonOf[PlacementReply]", send_request(node, "GET", "/sync/placement"))
-        if has_placement
-        else None
-    )
+    placement: JsonOf[PlacementReply] | None = None
+    if has_placement:
+        placement = send_request(node, "GET", "/sync/placement")
     return {
         "url": node.url,
         "node_id": status["node_id"],
@@ -176,7 +174,7 @@ def _placement_by_node(
             percent = round(100 * one["copies"] / len(rule["partitions"]))
             keeps = found.setdefault(one["node_id"], {"keeps": {}})["keeps"]
             keeps.update(dict.fromkeys(rule["folders"], percent))
-    pending = cast("JsonOf[WorkReply]", send_request(node, "GET", "/sync/placement/nodes"))
+    pending: JsonOf[WorkReply] = send_request(node, "GET", "/sync/placement/nodes")
     for work in pending["items"]:
         found.setdefault(work["node_id"], {}).update(
             {"moves": work["moves"], "leaving": work["leaving"]}

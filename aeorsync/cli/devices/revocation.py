@@ -1,7 +1,7 @@
 """Revokes a device or one of its folders, for ``devices revoke`` and ``keys revoke``."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
 from rich.text import Text
@@ -39,7 +39,7 @@ def revoke_device(
         query = {"keep_made": str(keep_made).lower(), "dry_run": str(dry_run).lower()}
         query |= {} if folder is None else {"folder": folder}
         url_path = f"/devices/{device_id}?{urlencode(query)}"
-        return cast("JsonOf[DeviceRevoked]", send_request(node, "DELETE", url_path))
+        return send_request(node, "DELETE", url_path)
 
     plan = send(dry_run=True)
     print_lines(*map(_printable, _describe_plan(plan, has_ended=has_ended)), err=as_json)
@@ -59,7 +59,7 @@ def revoke_device(
 def has_left_access(node: TargetNode, device_id: str) -> bool:
     """Whether any link, key, device or password that a device made still works."""
     url_path = f"/devices/{device_id}?dry_run=true"
-    plan = cast("JsonOf[DeviceRevoked]", send_request(node, "DELETE", url_path))
+    plan: JsonOf[DeviceRevoked] = send_request(node, "DELETE", url_path)
     return bool(plan["made"] or plan["hidden"] or plan.get("ends_password"))
 
 

@@ -1,7 +1,7 @@
 """Lists the ways in which people reach a folder, each with the command that ends it."""
 
 from collections.abc import Collection, Sequence
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlencode
 
 from rich.console import RenderableType
@@ -40,7 +40,7 @@ def list_other_access(
     by_folder: dict[str, list[JsonOf[FolderAccessItem]]] = {}
     for folder in owned:
         url_path = f"/auth/access?{urlencode({'path': folder})}"
-        reply = cast("JsonOf[FolderAccess]", send_person_request(node, "GET", url_path))
+        reply: JsonOf[FolderAccess] = send_person_request(node, "GET", url_path)
         if "links" not in reply:
             text = "warning: this older node may omit the links and guests that others have added"
             print_lines(Text(text, "yellow"), err=True)
