@@ -20,7 +20,6 @@ from aeorsync.folder.disk.directory import FileDescriptor
 from aeorsync.folder.model import local
 from aeorsync.folder.on_demand.state import MountBridge, to_remote_state
 from aeorsync.mount.content import ContentReader
-from aeorsync.mount.indexers import is_indexer
 from aeorsync.mount.local_copies import LocalCopier
 from aeorsync.mount.namespace import Namespace, make_directory
 from aeorsync.mount.nodes import DIRECTORY, Node, NodeTable, OpenHandle, attributes_of, identity_of
@@ -45,6 +44,16 @@ from aeorsync.runtime.system.interface.fuse import (
 _NAMES_PER_LOOKUP: Final = 32
 _DOT_NAMES: Final = (".", "..")
 _SECTOR_SIZE: Final = 512
+_INDEXER_PREFIXES: Final = (
+    "baloo_file",
+    "gnome-desktop-thumbnail",
+    "localsearch-",
+    "recollindex",
+    "tracker-extract",
+    "tracker-miner",
+    "tumblerd",
+)
+"""Programs that read every file they find, and would download a whole mount."""
 
 
 class _OpenDirectory(msgspec.Struct):
@@ -208,14 +217,14 @@ class MountedFolder:
         found = self._nodes[node]
         if flags.is_writable or flags.is_truncated:
             return self._open_for_writing(found, pid, is_truncated=flags.is_truncated)
-        if found.is_online and is_indexer(fuse.program_name(pid)):
+        if found.is_online and _is_indexer(fuse.program_name(pid)):
             synced = self._copier.online_state(found)
             if not self._copier.is_cached(found.path, synced):
                 raise os_error(errno.EACCES)
         opened = self._add_handle(found, pid, is_writable=False)
         # Recorded now, because the kernel may serve the reads from its cache.
         is_watched = self._on_demand.reads.is_watched(found.path)
-        if not (is_watched and is_indexer(fuse.program_name(pid))):
+        if not (is_watched and _is_indexer(fuse.program_name(pid))):
             self._record_read(self._nodes.handles[opened.handle])
         return opened
 
@@ -390,3 +399,8 @@ class MountedFolder:
     def _report(self, change: FileChange, node: Node) -> None:
         if path := node.find_path():
             self._on_demand.report_changes([(change, path)])
+
+
+def _is_indexer(program: str) -> bool:
+    """Whether the executable with this name makes thumbnails or a search index."""
+    return "thumbnailer" in program or program.startswith(_INDEXER_PREFIXES)
