@@ -115,7 +115,7 @@ class Member:
         """Create all components; `start` runs them.
 
         ``advertised_url`` is the address that this node advertises to its peers
-        (`wire.headers.AT_HEADER`). Without ``facts``, the node publishes no metadata about itself.
+        (`CALLER_URL_HEADER`). Without ``facts``, the node publishes no metadata about itself.
         Without ``tombstone_retention_s``, tombstones never expire. Without ``commits``, the node
         pushes only at intervals.
         """

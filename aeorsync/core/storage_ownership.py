@@ -21,8 +21,8 @@ intermediary, raises an error before this module is consulted (`storage.shared.b
 
 `is_garbage` is called by each garbage collection (`Store.removal_blocker`) and before a pack is
 removed from a bucket. `is_lost` is called whenever a read, an upload, a check or a pack rewrite
-finds data that does not match the index (``_lose`` of each store). One step needs neither, because
-it is reversible: at startup, a node omits data that its packs do not contain
+finds data that does not match the index (in each store). One step needs neither,
+because it is reversible: at startup, a node omits data that its packs do not contain
 (`storage.store.startup_checks`).
 
 A storage location is identified by its marks: names that only one history of one database has

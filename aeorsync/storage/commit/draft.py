@@ -668,6 +668,6 @@ class ConflictMarks:
     def _is_in_conflict(self, key: bytes, visible: VisibleVersions) -> bool:
         if not visible.is_live or visible.losers:
             return visible.is_live
-        # A fork records a deletion as a live entry (`GONE`), which may have others inside.
+        # A fork records a deletion as a live marker entry, which may have others inside.
         may_hold_entries = visible.winner.kind == Kind.DIRECTORY or is_system_key(key)
         return not may_hold_entries and self._draft.has_inside(key)

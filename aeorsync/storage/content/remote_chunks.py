@@ -57,7 +57,7 @@ class ContentPlacement(Protocol):
 
 
 class FullPlacement:
-    """The placement in which all content belongs on this node."""
+    """The `ContentPlacement` in which all content belongs on this node."""
 
     is_limited = False
     digest = ""
@@ -65,17 +65,14 @@ class FullPlacement:
     has_lost_packs = False
 
     def is_placed_here(self, key: bytes) -> bool:
-        """See `ContentPlacement`."""
         del key
         return True
 
     def is_limited_at(self, key: bytes) -> bool:
-        """See `ContentPlacement`."""
         del key
         return False
 
     def holders(self, path: TreePath) -> None:
-        """See `ContentPlacement`."""
         del path
 
     def mark_content_missing(self) -> None:

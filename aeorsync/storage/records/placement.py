@@ -47,7 +47,7 @@ class PlacementGroup(NamedTuple):
 
 
 class Placement:
-    """Maps files to the nodes that hold them. Blocking and thread-safe."""
+    """A `ContentPlacement` that maps files to their holders. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository, policies: Policies) -> None:
         self._repository = repository
@@ -73,11 +73,9 @@ class Placement:
 
     @property
     def is_limited(self) -> bool:
-        """See `ContentPlacement`."""
         return self._policies.table.has_partial_replication
 
     def is_placed_here(self, key: bytes) -> bool:
-        """See `ContentPlacement`."""
         group = self.group_of(key)
         if group is None:
             return True
@@ -105,12 +103,10 @@ class Placement:
         return self._node_id in self.leaving
 
     def is_limited_at(self, key: bytes) -> bool:
-        """See `ContentPlacement`."""
         return self.group_of(key) is not None
 
     @property
     def has_missing_content(self) -> bool:
-        """See `ContentPlacement`."""
         is_lifted = bool(self.complete_digest) and not self.is_limited
         return self.missing_content_token is not None or is_lifted
 
@@ -122,7 +118,6 @@ class Placement:
         return self._missing_token
 
     def mark_content_missing(self) -> None:
-        """See `ContentPlacement`."""
         token = b"%d" % randomness.bits(64)
         _MISSING_CONTENT.write(self._repository, token)
         self._missing_token = token
@@ -175,7 +170,6 @@ class Placement:
         )
 
     def holders(self, path: TreePath) -> tuple[int, ...] | None:
-        """See `ContentPlacement`."""
         group = self.group_of(to_key(path))
         if group is None:
             return None

@@ -81,11 +81,9 @@ class SharedChunkStore(SharedRecords):
     _pending: PendingChunks
 
     def head(self) -> Head:
-        """See the contract."""
         raise NotImplementedError
 
     def put_chunks(self, chunks: Sequence[StoredChunk], *, are_missing: bool = False) -> None:
-        """See the contract."""
         if self._holds_write_lock:
             self._needed.update(chunk.id for chunk in chunks)  # the commit skips stored chunks
         elif not are_missing:
@@ -101,7 +99,6 @@ class SharedChunkStore(SharedRecords):
         return self._lock_holder == threading.get_ident()
 
     def missing(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         unknown = {name for name in ids if self._pending.get(name) is None}
         if not unknown:
             return unknown
@@ -112,7 +109,6 @@ class SharedChunkStore(SharedRecords):
         return unknown.difference(name for name, pack in rows if pack not in gone)
 
     def touch(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         if self._holds_write_lock:
             self._needed.update(ids)
         unknown = {name for name in ids if self._pending.get(name) is None}
@@ -145,14 +141,12 @@ class SharedChunkStore(SharedRecords):
         return {name: pack for name, pack in held.items() if pack not in gone}
 
     def pin(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         unknown = self.touch(ids)
         if any(self._pending.get(name) is not None for name in ids):
             self.flush()
         return unknown
 
     def release_chunks(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
         self._touch(list(ids), self._wall.now_ms() - FULL_DISK_GRACE_MS - 1)
 
     def _touch(self, ids: list[bytes], at_ms: int) -> None:
@@ -160,7 +154,6 @@ class SharedChunkStore(SharedRecords):
         self._postgres.write(lambda db: db.execute(query, (at_ms, ids)))
 
     def chunk_sizes(self, ids: Collection[bytes]) -> dict[bytes, int]:
-        """See the contract."""
         found = {name: self._pending.get(name) for name in ids}
         sizes = {name: at.size for name, at in found.items() if at is not None}
         rest = [name for name, at in found.items() if at is None]
@@ -168,24 +161,21 @@ class SharedChunkStore(SharedRecords):
         return sizes | dict(self._postgres.rows(query, (rest,))) if rest else sizes
 
     def ranges(self, ids: Collection[bytes]) -> dict[bytes, ChunkRange]:
-        """See the contract; no chunk lies in a file."""
+        """This store keeps no chunk in a local file."""
         del ids
         return {}
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract."""
         read, gone = self._read(ids)
         if gone:
             self._record_lost(gone)
         return [read[name] for name in ids if name in read]
 
     def peek(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract."""
         read, _ = self._read(ids)
         return [read[name] for name in ids if name in read]
 
     def quarantine(self, ids: Collection[bytes]) -> None:
-        """See the contract."""
         found, locations = self._locate(ids)
         intact = {name for name, chunk in found.items() if is_intact(chunk)}
         self._pending.drop(found.keys() - intact)
@@ -200,11 +190,9 @@ class SharedChunkStore(SharedRecords):
 
     @property
     def copy_warning(self) -> str | None:
-        """See the contract."""
         return self._claim.copy_warning
 
     def removal_blocker(self) -> str | None:
-        """See the contract."""
         return self._claim.removal_blocker()
 
     def _record_lost(
@@ -277,7 +265,6 @@ class SharedChunkStore(SharedRecords):
         return found, locations
 
     def flush(self) -> None:
-        """See the contract."""
         is_drafting = self._holds_write_lock
         self._write_index_batch(
             self._pending.select_index_batch(self._needed) if is_drafting else self._pending.sync()
@@ -297,7 +284,6 @@ class SharedChunkStore(SharedRecords):
         dry_run: bool = False,
         backup_days: int = BACKUP_DAYS,
     ) -> CompactionResult:
-        """See the contract."""
 
         def unread() -> set[int]:
             return {location.pack for location in _UNREAD.all(self).values()}
@@ -308,14 +294,12 @@ class SharedChunkStore(SharedRecords):
         return packing.estimate(garbage) if dry_run else packing.run(garbage, should_continue)
 
     def retry_quarantined(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         notes = _UNREAD.all(self)
         noted = self.missing({name for name in ids if name.hex() in notes})
         locations = {name: notes[name.hex()] for name in noted}
         return self._reindex_intact(locations)
 
     def recover_from_packs(self, ids: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         wanted = set(ids)
         locations: dict[bytes, Location] = {}
         for number, size in self._packs.sizes():

@@ -88,11 +88,9 @@ class SharedRecords:
     """Prefetched tree nodes that are about to be read."""
 
     def head(self) -> Head:
-        """See the contract."""
         raise NotImplementedError
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
-        """See the contract."""
         body = self._prefetched.pop(name, None)
         if body is None:
             condition, values = match_ids([name, *following])
@@ -109,36 +107,29 @@ class SharedRecords:
         return body
 
     def put_nodes(self, nodes: dict[bytes, bytes]) -> None:
-        """See the contract."""
         self._postgres.write(lambda db: insert_nodes(db, nodes, 0))
 
     def missing_nodes(self, names: Collection[bytes]) -> set[bytes]:
-        """See the contract."""
         query = "SELECT name FROM nodes WHERE name = ANY(%b::bytea[])"
         return set(names) - {row[0] for row in self._postgres.rows(query, (list(names),))}
 
     def node_names(self, after: bytes, limit: int) -> list[bytes]:
-        """See the contract."""
         query = "SELECT name FROM nodes WHERE name > %s ORDER BY name LIMIT %s"
         return [row[0] for row in self._postgres.rows(query, (after, limit))]
 
     def chunk_rows(self, after: bytes, limit: int) -> list[ChunkRow]:
-        """See the contract."""
         query = "SELECT id, stored, size, touched FROM chunks WHERE id > %s ORDER BY id LIMIT %s"
         return [ChunkRow(*row) for row in self._postgres.rows(query, (after, limit))]
 
     def changes(self, after: int, limit: int) -> list[Change]:
-        """See the contract."""
         query = "SELECT seq, key, was, now, via FROM feed WHERE seq > %s ORDER BY seq LIMIT %s"
         return [Change(*row) for row in self._postgres.rows(query, (after, limit))]
 
     def first_seq(self) -> int:
-        """See the contract."""
         found = self._postgres.rows("SELECT min(seq) FROM feed")[0][0]
         return self.head().seq + 1 if found is None else int(found)
 
     def trim_feed(self, upto: int) -> None:
-        """See the contract."""
 
         def work(db: Db) -> None:
             db.execute("DELETE FROM feed WHERE seq <= %s", (upto,))
@@ -151,34 +142,28 @@ class SharedRecords:
         self._postgres.write(work)
 
     def seq_of_root(self, root: bytes) -> int | None:
-        """See the contract."""
         found: int | None = self._fetch_value("SELECT max(seq) FROM heads WHERE root = %s", root)
         return found
 
     def conflicts(self, after: bytes, limit: int) -> list[bytes]:
-        """See the contract."""
         query = "SELECT key FROM conflicts WHERE key > %s ORDER BY key LIMIT %s"
         return [row[0] for row in self._postgres.rows(query, (after, limit))]
 
     def stored_responses(self, names: Collection[bytes]) -> dict[bytes, bytes]:
-        """See the contract."""
         condition, values = match_ids(list(names))
         query = f"SELECT name, value FROM answers WHERE name{condition}"  # noqa: S608
         return dict(self._postgres.rows(query, values))
 
     def get_record(self, space: str, name: str) -> bytes | None:
-        """See the contract."""
         query = "SELECT value FROM notes WHERE space = %s AND name = %s"
         found: bytes | None = self._fetch_value(query, space, name)
         return found
 
     def list_records(self, space: str) -> dict[str, bytes]:
-        """See the contract."""
         query = "SELECT name, value FROM notes WHERE space = %s ORDER BY name"
         return dict(self._postgres.rows(query, (space,)))
 
     def set_record(self, space: str, name: str, value: bytes | None) -> None:
-        """See the contract."""
         if value is None:
             gone = "DELETE FROM notes WHERE space = %s AND name = %s"
             self._postgres.write(lambda db: db.execute(gone, (space, name)))
@@ -192,7 +177,6 @@ class SharedRecords:
         return [number for (number,) in rows]
 
     def sizes(self) -> StoreSizes:
-        """See the contract."""
         (row,) = self._postgres.rows(
             "SELECT (SELECT count(*) FROM chunks), (SELECT coalesce(sum(stored), 0)::bigint"
             " FROM chunks), (SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class"
@@ -202,7 +186,7 @@ class SharedRecords:
         return StoreSizes(*map(int, row))
 
     def check_metadata(self, *, repair: bool) -> list[tuple[str, str]]:
-        """See the contract; the server's own checksums cover the rows."""
+        """The server's own checksums cover the rows."""
         del repair
         (row,) = self._postgres.rows("SELECT count(*), min(seq), max(seq) FROM feed")
         count, first, last = row
@@ -221,17 +205,15 @@ def write_note(db: Db, space: str, name: str, value: bytes) -> None:
 
 
 class MovableRecords:
-    """Base class of `storage.shared.store.SharedStore`."""
+    """Base class of `storage.shared.store.SharedStore`; see `Store` and `MovableStore`."""
 
     _postgres: Postgres
     _packs: ObjectPacks
 
     def head(self) -> Head:
-        """See the contract."""
         raise NotImplementedError
 
     def refresh_head(self) -> bool:
-        """See the contract."""
         raise NotImplementedError
 
     def invalidate_cached_head(self) -> None:
@@ -239,7 +221,6 @@ class MovableRecords:
         raise NotImplementedError
 
     def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
-        """See the contract."""
         if after == BEFORE_ALL:
             self._packs.clear_cache()  # a full scan must see the current contents
         query = (
@@ -249,12 +230,10 @@ class MovableRecords:
         return self._postgres.rows(query, (*after[:3], limit))
 
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
-        """See `MovableStore`."""
         query = "SELECT name, body FROM nodes WHERE name > %s ORDER BY name LIMIT %s"
         return dict(self._postgres.rows(query, (after, limit)))
 
     def metadata(self) -> MovableStoreState:
-        """See `MovableStore`."""
         rows = self._postgres.rows
         notes = rows(
             "SELECT space, name, value FROM notes WHERE space <> %s", (UNREADABLE_CHUNKS.space,)
@@ -269,7 +248,6 @@ class MovableRecords:
         )
 
     def replace_metadata(self, metadata: MovableStoreState) -> None:
-        """See `MovableStore`."""
         # The write is idempotent, so it is safe to retry after a lost connection.
         self._postgres.write(lambda db: _replace_metadata(db, metadata))
         self.invalidate_cached_head()

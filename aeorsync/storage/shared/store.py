@@ -72,7 +72,7 @@ log = get_logger(__name__)
 
 
 class SharedStore(MovableRecords, SharedChunkStore):
-    """See `storage.store.base.Store`."""
+    """A store that several processes share. `Store` and `MovableStore` document its methods."""
 
     is_shared = True
 
@@ -125,7 +125,6 @@ class SharedStore(MovableRecords, SharedChunkStore):
             raise
 
     def begin_run(self) -> None:
-        """See the contract."""
         self._claim.claim_folder(self._packs, self.known_packs())
         # Hold the lock, so that the head's data is not deleted before the heartbeat protects it.
         with self.write_lock():
@@ -143,12 +142,10 @@ class SharedStore(MovableRecords, SharedChunkStore):
 
     @property
     def epochs(self) -> list[tuple[int, int]]:
-        """See the contract."""
         return self._epochs
 
     @contextmanager
     def write_lock(self) -> Iterator[None]:
-        """See the contract."""
         with self._thread_lock:
             self._lock_holder, self._needed = threading.get_ident(), set()
             try:
@@ -223,7 +220,6 @@ class SharedStore(MovableRecords, SharedChunkStore):
         self._newest = self._newest._replace(number=-1, epoch=0)
 
     def refresh_head(self) -> bool:
-        """See the contract."""
         known, ask = self._newest.number, self._postgres.rows
         self._adopt_head(self._find_newest(ask), ask)
         return self._newest.number != known
@@ -274,12 +270,11 @@ class SharedStore(MovableRecords, SharedChunkStore):
         return None if row[0] is None else str(row[0])
 
     def other_process_urls(self) -> list[str]:
-        """See `MovableStore`."""
         rows = self._postgres.rows(OTHERS, (self._processes.own,))
         return [url or "a process that is starting" for (url,) in rows]
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
-        """See the contract.
+        """Read a tree node.
 
         Raises `UnavailableError` if the database lost the node with its last commits, or if other
         processes considered this one dead and deleted data that only it was reading.
@@ -302,7 +297,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
             raise
 
     def chunks(self, ids: Sequence[bytes]) -> list[StoredChunk]:
-        """See the contract.
+        """Read chunks.
 
         Raises `UnavailableError` if the database lost some of the chunks with its last commits.
         """
@@ -330,16 +325,13 @@ class SharedStore(MovableRecords, SharedChunkStore):
 
     @property
     def own_incarnation(self) -> int | None:
-        """See the contract."""
         is_ours = self._newest.begun > self._opened
         return self._newest.head.incarnation if is_ours else None
 
     def head(self) -> Head:
-        """See the contract."""
         return self._newest.head
 
     def commit(self, commit: Commit) -> Collection[bytes]:
-        """See the contract."""
         if self._held is None or not self._holds_write_lock:
             self.flush()
             with self.write_lock():
@@ -385,7 +377,6 @@ class SharedStore(MovableRecords, SharedChunkStore):
     def sweep(
         self, nodes: Collection[bytes], chunks: Collection[bytes], before: int, permit: bytes = b""
     ) -> bool:
-        """See the contract."""
         if self._held is None or not self._holds_write_lock:
             with self.write_lock():
                 return self.sweep(nodes, chunks, before, permit)
@@ -400,12 +391,10 @@ class SharedStore(MovableRecords, SharedChunkStore):
         return True
 
     def retain_nodes_up_to(self, seq: int | None) -> None:
-        """See the contract."""
         kept = -1 if seq is None else seq
         self._postgres.write(lambda db: db.execute("UPDATE kept SET seq = %s", (kept,)))
 
     def close(self) -> None:
-        """See the contract."""
         with suppress(AeorError):
             self.flush()
             self._postgres.write(self._processes.unregister)
@@ -421,5 +410,4 @@ class SharedPins(ViewPins):
         self._waiting = waiting
 
     def dropped_nodes(self) -> list[bytes]:
-        """See `ViewPins`."""
         return self._waiting()

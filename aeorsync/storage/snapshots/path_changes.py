@@ -30,7 +30,7 @@ _OLDER_NS: Final = 60 * 1_000_000_000
 """Minimum decrease of a file's modification time that counts as backdating."""
 _COARSE_SIZE_BITS: Final = 16
 _STAMP: Final = b"%016x"
-"""Name prefix of a replaced version; see `past.replaced_version_key`."""
+"""Name prefix of a replaced version; see `replaced_versions.replaced_version_key`."""
 _LAST_DOT: Final = (2**64 - 1, 2**64 - 1)
 _DIRECTORY: Final = int(Kind.DIRECTORY)
 _arrival_of: Final = attrgetter("arrived_ms")

@@ -35,14 +35,13 @@ class Revision(Protocol):
 
 
 class PastRevision:
-    """A read-only past tree, together with its tombstone tree."""
+    """A read-only `Revision`: a past tree, together with its tombstone tree."""
 
     def __init__(self, repository: Repository, trees: tuple[bytes, bytes]) -> None:
         self._repository = repository
         self._trees = trees
 
     def view(self) -> View:
-        """See `Revision`."""
         return self._repository.view().for_trees(*self._trees)
 
     def read(
@@ -60,11 +59,9 @@ class PastRevision:
         return self._repository.read(content, start, stop)
 
     def commit(self, operation: Callable[[Draft], T], by: Intent = NODE_INTENT) -> "Future[T]":
-        """See `Revision`."""
         return self._repository.commit(lambda draft: operation(self._draft(draft)), by)
 
     def dry_run(self, operation: Callable[[Draft], object], by: Intent = NODE_INTENT) -> None:
-        """See `Revision`."""
         self._repository.dry_run(lambda draft: operation(self._draft(draft)), by)
 
     def _draft(self, _: Draft, /) -> Draft:
@@ -80,7 +77,6 @@ class ForkRevision(PastRevision):
         self._fork = fork
 
     def view(self) -> View:
-        """See `Revision`."""
         return ForkView(self._repository.view(), self._fork)
 
     def _draft(self, draft: Draft, /) -> Draft:
