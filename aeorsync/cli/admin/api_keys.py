@@ -142,12 +142,14 @@ def create(
     person who is signed in, it is an app password, such as for WebDAV.
     """
     api_rules = rules.to_api_rules() or []
-    if root and (api_rules or user is not None):
+    has_callers_access = not api_rules and user is None
+    if root and not has_callers_access:
         raise CommandError("--root cannot be combined with rules or --user", Exit.USAGE)
     node = caller.node
-    should_confirm = not (api_rules or user is not None or root) and sys.stdin.isatty()
-    is_login = not (api_rules or user is not None) and is_signed_in(node)
-    if (root or should_confirm) and not is_login and list_all_users_keys(node) is not None:
+    should_confirm = has_callers_access and not root and sys.stdin.isatty()
+    is_login = has_callers_access and is_signed_in(node)
+    expects_root_key = root or should_confirm
+    if expects_root_key and not is_login and list_all_users_keys(node) is not None:
         question = (
             "Without --read, --write or another rule, the key has full access. Create a root key?"
         )
@@ -166,7 +168,7 @@ def create(
     for text in created.get("warnings", ()):
         print_lines(Text(escape_unprintable(f"warning: {text}")), err=True)
     warn_of_unmatched_denials(node, api_rules)
-    if _is_root_key(created) and not (root or should_confirm):
+    if _is_root_key(created) and not expects_root_key:
         text = "warning: a root key was created because no rule was given; pass --root to confirm"
         undo = node_command(node, "keys", "revoke", created["key_id"])
         print_lines(Text(f"{text}. To revoke it: {undo}"), err=True)

@@ -390,9 +390,9 @@ def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[s
             f"{folder['path']}: nodes that joined later lack files that were last on {names}. "
             f"No other node may write there. Choose a node that has the files: {command}"
         )
-    if found := reply["conflict_count"]:
+    if count := reply["conflict_count"]:
         shown = (
-            f"{found}+ conflicts" if reply["more_conflicts"] else format_count(found, "conflict")
+            f"{count}+ conflicts" if reply["more_conflicts"] else format_count(count, "conflict")
         )
         yield f"{shown} to resolve: {_suggested_command(target, 'conflicts', 'list')}"
     for node in reply["nodes"]:
@@ -403,10 +403,22 @@ def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[s
         ):
             command = _suggested_command(target, "cluster", "remove", str(node["node_id"]))
             yield f"{display_name(node)} has long been offline; if it is lost: {command}"
+    yield from _describe_quorum_problems(reply)
+    if len(reply["nodes"]) == 1:
+        yield (
+            "add a second node to keep your files safe if this one fails. On another "
+            "machine: aeorsync login URL, then aeorsync start --join URL"
+        )
+
+
+def _describe_quorum_problems(reply: Overview) -> Iterator[str]:
+    """Yield a message if too few voting nodes are reachable, or if their number is even."""
     voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
     states = [node["presence"] for node in voting]
-    voters, reachable = len(states), sum(state in _REACHABLE_STATES for state in states)
-    needed, is_used = voters // 2 + 1, "quorum" in reply.get("consistency", ())
+    voters = len(states)
+    reachable = sum(state in _REACHABLE_STATES for state in states)
+    needed = voters // 2 + 1
+    is_used = "quorum" in reply.get("consistency", ())
     if reachable < needed and (is_used or voters >= _MIN_QUORUM_CLUSTER_SIZE):
         yield (
             f"only {reachable} of {voters} nodes can be reached: requests that need a quorum "
@@ -415,8 +427,3 @@ def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[s
     elif is_used and voters % 2 == 0:
         tolerance = f"{voters - needed or 'none'} can fail; with one more node, {needed - 1} can"
         yield f"a quorum of {voters} nodes is {needed}, so {tolerance}"
-    if len(reply["nodes"]) == 1:
-        yield (
-            "add a second node to keep your files safe if this one fails. On another "
-            "machine: aeorsync login URL, then aeorsync start --join URL"
-        )

@@ -91,17 +91,23 @@ def set_up_folder(
     listed folder with a server that is not known to be in its cluster.
     """
     require_not_private(local, _NOT_ENCRYPTED_REASON)
-    file, remote = folders.find_config_file(None), RemoteLocation(node.url, path)
+    file = folders.find_config_file(None)
+    remote = RemoteLocation(node.url, path)
     direction = Direction.BOTH if may_write else Direction.PULL
-    known = next((one for one in configured_folders() if one.local == local), None)
-    is_moved = known is not None and known.remote != remote
-    # Any server can claim a cluster's name, so the CA of the folder's login decides.
-    is_proven = known is None or may_merge or not is_outside_pinned_cluster(known, node)
-    if known is not None and is_moved:
-        _require_same_remote(known, remote, cluster if is_proven else None, file)
-    is_new_cluster = known is not None and not is_moved and is_reinstalled(known, node, cluster)
-    if (is_new_cluster and not may_merge) or not is_proven:
-        confirm_merge_with_new_node(local, node)
+    known = next((listed for listed in configured_folders() if listed.local == local), None)
+    is_moved = False
+    is_new_cluster = False
+    if known is not None:
+        is_moved = known.remote != remote
+        # Any server can claim a cluster's name, so the CA of the folder's login decides.
+        is_proven = may_merge or not is_outside_pinned_cluster(known, node)
+        if is_moved:
+            _require_same_remote(known, remote, cluster if is_proven else None, file)
+        else:
+            is_new_cluster = is_reinstalled(known, node, cluster)
+        if (is_new_cluster and not may_merge) or not is_proven:
+            confirm_merge_with_new_node(local, node)
+
     # Store the login first, so an interruption here leaves only an unused profile.
     login = store_login(node, local, known)
     name = login.name
@@ -117,20 +123,36 @@ def set_up_folder(
     if is_new_cluster:
         # After the login: a crash in between leaves a client that refuses the new cluster.
         forget_old_cluster(folder)
+
     if known is not None and is_moved:
         text = f"{local} now syncs through {node.url} instead of {known.remote.url}."
         print_lines(Text(text), err=quiet)
-    lines = [] if (folder.profile or DEFAULT_PROFILE) == name else [f'profile = "{name}"']
-    if (folder.direction is Direction.PULL) == may_write:
-        lines.append(f'direction = "{direction.value}"')
-    if lines:
+    if lines := _settings_to_change(folder, name, direction):
         text = f"{local} keeps its settings in {file}. To use the new key as intended, write"
         print_lines(Text(f"{text} there: {' and '.join(lines)}", "yellow"), err=True)
+
     manager = start_syncing(folder, has_service=has_service, quiet=quiet, is_moved=is_moved)
-    names = (name for _, _, files in os.walk(local) for name in files)
+    return _summarize_setup(folder, local, manager)
+
+
+def _settings_to_change(folder: SyncFolder, profile: str, direction: Direction) -> list[str]:
+    """Return the lines of ``aeorsync.toml`` that a folder needs to use a new key as intended."""
+    lines = []
+    if (folder.profile or DEFAULT_PROFILE) != profile:
+        lines.append(f'profile = "{profile}"')
+    if (folder.direction is Direction.PULL) != (direction is Direction.PULL):
+        lines.append(f'direction = "{direction.value}"')
+    return lines
+
+
+def _summarize_setup(
+    folder: SyncFolder, local: Path, manager: ServiceManager | None
+) -> SetupResult:
+    """Count the files and the problems after the first pass."""
     status = find_folder_record(folder).read()
-    files = sum(not name.startswith(PREFIX) for name in names)
-    return SetupResult(manager, files, 0 if status is None else status.problem_count)
+    names = (name for _, _, files in os.walk(local) for name in files)
+    file_count = sum(not name.startswith(PREFIX) for name in names)
+    return SetupResult(manager, file_count, 0 if status is None else status.problem_count)
 
 
 def start_syncing(

@@ -22,6 +22,7 @@ from aeorsync.cli.devices.add import (
     warn_of_service_limits,
 )
 from aeorsync.cli.file_client import (
+    ServerPath,
     is_folder,
     parse_server_path,
     run_with_client,
@@ -305,40 +306,50 @@ def _resolve_invited_folder(
     is_url = text.startswith(_URL_SCHEMES)
     local = None if is_url else parse_local(RawValue(text, "PATH"))
     is_local = local is not None and local.is_dir()
-    found = find_local_path(text) if is_local else None
-    is_only_local = is_local_spelling(text) or text.startswith("~")
-    remote = None if is_only_local else parse_server_path(text, caller)
-    if found is not None and remote is not None and remote.path == found.path:
-        remote = None
+    synced = find_local_path(text) if is_local else None
+    remote = _find_remote_folder(text, caller, None if synced is None else synced.path)
     if remote is not None:
-        reject_private_folder(remote.node, remote.path)
-    exists_remotely = remote is not None and (
-        remote.path == ROOT
-        or run_with_client(remote.node, lambda client: is_folder(client, remote.path))
-    )
-    if is_local and exists_remotely and not _ask_if_local(text):
-        is_local = False
-    if not is_local:
-        if remote is not None and exists_remotely:
+        prefers_local = is_local and _ask_if_local(text)
+        if not prefers_local:
             return remote.node, remote.path
+    if local is None or not is_local:
         if local is not None and local.exists():
             raise CommandError(
                 f"{local} is a file; specify the folder that contains it", Exit.USAGE
             )
         where = "" if is_url else " here, nor on the node"
         raise CommandError(f"there is no folder {escape_unprintable(text)}{where}", Exit.NOT_FOUND)
-    if found is not None:
-        node = resolve_folder_target((found.status.url,), caller.key, found.status.profile)
-        reject_private_folder(node, parse(found.path))
-        _finish_setup(Path(found.status.local), has_service=has_service, quiet=caller.as_json)
-        return node, parse(found.path)
-    node, local = caller.node.at_named_node(), local or Path()  # it must have the folder
+    if synced is not None:
+        node = resolve_folder_target((synced.status.url,), caller.key, synced.status.profile)
+        reject_private_folder(node, parse(synced.path))
+        _finish_setup(Path(synced.status.local), has_service=has_service, quiet=caller.as_json)
+        return node, parse(synced.path)
+    node = caller.node.at_named_node()  # it must have the folder
     path = default_path(node, local)
     setup = add_folder(
         node, path, local, has_service=has_service, may_merge=may_merge, quiet=caller.as_json
     )
     warn_of_service_limits(local, setup.stays)
     return node, path
+
+
+def _find_remote_folder(
+    text: str, caller: RequestOptions, synced_path: str | None
+) -> ServerPath | None:
+    """Return the existing folder on a node that an argument names. Reject a private folder.
+
+    The folder at ``synced_path`` does not count: the local folder of that name syncs with it.
+    """
+    if is_local_spelling(text) or text.startswith("~"):
+        return None
+    remote = parse_server_path(text, caller)
+    if remote.path == synced_path:
+        return None
+    reject_private_folder(remote.node, remote.path)
+    if remote.path == ROOT:
+        return remote
+    exists = run_with_client(remote.node, lambda client: is_folder(client, remote.path))
+    return remote if exists else None
 
 
 def _ask_if_local(text: str) -> bool:

@@ -1,5 +1,6 @@
 """Lists a path as it was at an earlier time, for ``ls --at``."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from msgspec.structs import replace
@@ -41,47 +42,60 @@ async def list_at_time(
         version = await client.version_at(path, at_ms)
         entry = await client.stat(version.path or path, version=version.id)
         return ListingAtTime([_with_path(entry, path)], [], [])
-    found = {
+    entries = {
         entry.path: entry
         for entry in await _list_current_entries(client, earlier, recursive=recursive)
     }
     # A folder without an entry of its own existed only while it had contents.
-    implied = {at for at, one in found.items() if one.is_folder and not one.created_at}
-    await earlier.fetch_differences(
-        client
-    )  # the walk may include changes made since the first request
+    implied = {at for at, entry in entries.items() if entry.is_folder and not entry.created_at}
+    # The walk may include changes made since the first request.
+    await earlier.fetch_differences(client)
 
     def is_listed(at: str) -> bool:
         return recursive or at == _direct_child_path(path, at)
 
     for unknown in earlier.unknown:
-        found.pop(unknown, None)
+        entries.pop(unknown, None)
     if earlier.private:  # from above, a node does not say what was different in them
-        omitted = {*earlier.private, *(root + SUFFIX for root in earlier.private)}
-        found = {
-            at: one
-            for at, one in found.items()
-            if omitted.isdisjoint((at, *paths.ancestors(paths.TreePath(at))))
-        }
+        entries = _without_private_folders(entries, earlier.private)
     for changed, change in earlier.changes.items():
         if change.version is None:
-            found.pop(changed, None)
-        elif changed != path:
-            found[changed] = (
-                await _entry_from_change(client, change)
-                if is_listed(changed)
-                else Entry(path=changed)
-            )
+            entries.pop(changed, None)
+        elif changed == path:
+            continue
+        elif is_listed(changed):
+            entries[changed] = await _entry_from_change(client, change)
+        else:
+            entries[changed] = Entry(path=changed)
     doubtful = implied if recursive else implied & _changed_children(earlier)
-    found = {at: one for at, one in found.items() if at not in doubtful or one.created_at}
-    for inner in list(found):
-        for folder in paths.ancestors(paths.TreePath(inner)):
-            if len(folder) > len(path) and folder not in found:
-                found[folder] = _with_path(Entry(path=folder, entry_type=Kind.DIRECTORY), folder)
-    ordered = sorted(filter(is_listed, found), key=lambda at: at.split("/"))
+    entries = {
+        at: entry for at, entry in entries.items() if at not in doubtful or entry.created_at
+    }
+    _add_missing_folders(entries, path)
+    ordered = sorted(filter(is_listed, entries), key=lambda at: at.split("/"))
     unknown_paths = sorted(filter(is_listed, set(earlier.unknown)))
     private = [*filter(is_listed, earlier.private)]
-    return ListingAtTime([found[at] for at in ordered], unknown_paths, private)
+    return ListingAtTime([entries[at] for at in ordered], unknown_paths, private)
+
+
+def _without_private_folders(
+    entries: dict[str, Entry], roots: Collection[str]
+) -> dict[str, Entry]:
+    """Return the entries outside these private folders and their encrypted data."""
+    omitted = {*roots, *(root + SUFFIX for root in roots)}
+    return {
+        path: entry
+        for path, entry in entries.items()
+        if omitted.isdisjoint((path, *paths.ancestors(paths.TreePath(path))))
+    }
+
+
+def _add_missing_folders(entries: dict[str, Entry], root: str) -> None:
+    """Add an entry for each folder below ``root`` that has contents but no entry."""
+    for path in list(entries):
+        for folder in paths.ancestors(paths.TreePath(path)):
+            if len(folder) > len(root) and folder not in entries:
+                entries[folder] = _with_path(Entry(path=folder, entry_type=Kind.DIRECTORY), folder)
 
 
 async def _list_current_entries(

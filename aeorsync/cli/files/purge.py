@@ -119,35 +119,29 @@ def purge(
     stored_path, is_root = _resolve_stored_path(where)
     is_inside = stored_path != where.path
     if old_versions and is_root:
-        stored_path, is_root, is_inside = stored_path + SUFFIX, False, True
-    found = preview_purge(where, stored_path, old_versions=old_versions)
+        stored_path += SUFFIX
+        is_root = False
+        is_inside = True
+    preview = preview_purge(where, stored_path, old_versions=old_versions)
     if not caller.as_json:
-        print_lines(_format_purge_counts(found, old_versions=old_versions), err=True)
+        print_lines(_format_purge_counts(preview, old_versions=old_versions), err=True)
         if is_root:
             print_lines(
                 Text(_PRIVATE_KEPT_NOTICE.format(_purge_command(where, where.path + SUFFIX))),
                 err=True,
             )
         else:
-            print_lines(*_describe_consequences(where, found, old_versions=old_versions), err=True)
-            print_lines(*_describe_other_paths(where, found, is_private=is_inside), err=True)
-    what = "the old versions of " * old_versions + "the history of the marker file " * is_root
-    what += escape_unprintable(where.path)
+            print_lines(
+                *_describe_consequences(where, preview, old_versions=old_versions), err=True
+            )
+            print_lines(*_describe_other_paths(where, preview, is_private=is_inside), err=True)
+    what = _describe_target(where, old_versions=old_versions, is_root=is_root)
     confirm(f"Permanently remove {what} from all nodes of {where.node.url}?", assume_yes=yes)
     if is_inside and not old_versions:
-        run_on_paths(
-            [where],
-            lambda client: _delete_in_private_folder(client, where.path),
-            PrivateCheck.PARENTS,
-        )
-        before, found = found, preview_purge(where, stored_path)
-        if not yes and (
-            found["files"] > before["files"] or found["contents"] > before["contents"]
-        ):
-            raise CommandError(f"{where.path} has changed; it was deleted but not purged")
+        preview = _delete_before_purge(where, stored_path, preview, yes=yes)
     # A confirmation applies only to the content that was previewed.
     done = start_purge(
-        where.node, stored_path, None if yes else found["seen"], old_versions=old_versions
+        where.node, stored_path, None if yes else preview["seen"], old_versions=old_versions
     )
     if is_root:
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loaded by now
@@ -155,7 +149,9 @@ def purge(
         run_with_client(where.node, lambda client: whole_folders.put_marker(client, where.path))
     state = wait_for_purge(where.node, str(done["id"]))
     # The marker file of a private folder was put back on purpose.
-    entries = state["entries"] = 0 if old_versions or is_root else state["entries"]
+    if old_versions or is_root:
+        state["entries"] = 0
+    entries = state["entries"]
     reply = {**done, "path": where.path, "nodes": state["nodes"], "entries": entries}
     verb = "are" if old_versions else "is"
     print_response(
@@ -166,13 +162,43 @@ def purge(
         as_json=caller.as_json,
     )
     if not (caller.as_json or is_root):
-        print_lines(
-            Text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE), err=True
-        )
-        if not is_inside:
-            print_lines(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
+        _print_closing_notes(where, done, old_versions=old_versions, is_private=is_inside)
     if entries or done.get("conflicts") or _unfinished_nodes(state):
         raise CommandError("the purge is not complete", Exit.PROBLEMS, is_reported=True)
+
+
+def _describe_target(where: ServerPath, *, old_versions: bool, is_root: bool) -> str:
+    """Name what a purge removes. ``is_root`` means the marker file of a private folder."""
+    path = escape_unprintable(where.path)
+    if old_versions:
+        return f"the old versions of {path}"
+    if is_root:
+        return f"the history of the marker file {path}"
+    return path
+
+
+def _delete_before_purge(
+    where: ServerPath, stored_path: str, confirmed: "JsonOf[PurgedReply]", *, yes: bool
+) -> "JsonOf[PurgedReply]":
+    """Delete a path in a private folder, and return a new preview of its purge."""
+    run_on_paths(
+        [where], lambda client: _delete_in_private_folder(client, where.path), PrivateCheck.PARENTS
+    )
+    preview = preview_purge(where, stored_path)
+    if yes:
+        return preview
+    if preview["files"] > confirmed["files"] or preview["contents"] > confirmed["contents"]:
+        raise CommandError(f"{where.path} has changed; it was deleted but not purged")
+    return preview
+
+
+def _print_closing_notes(
+    where: ServerPath, done: "JsonOf[PurgedReply]", *, old_versions: bool, is_private: bool
+) -> None:
+    """Say what happens in synced folders, and which earlier paths still have versions."""
+    print_lines(Text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE), err=True)
+    if not is_private:
+        print_lines(*_earlier_path_lines(where, done, old_versions=old_versions), err=True)
 
 
 def _show_status(path: str | None, caller: RequestOptions) -> None:

@@ -43,29 +43,13 @@ def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
     """Print the address, the keys and the first steps; as one JSON line for programs."""
     at_terminal = sys.stdout.isatty() and not as_json
     key_file = None
-    is_hidden = bool(ready.root_key) and (
-        is_stdout_journal() or terminal.is_stdout_discarded() or _is_stdout_synced_file()
-    )
-    if is_hidden or (ready.root_key and at_terminal and ready.console):
+    shows_sign_in_link = at_terminal and ready.console
+    if ready.root_key and (_is_stdout_unsafe_for_key() or shows_sign_in_link):
         key_file = _save_root_key(ready)
         ready = replace(ready, root_key=None)
     if ready.console and not at_terminal:
         ready = replace(ready, console=ready.console.partition("#")[0])
-    if as_json:
-        fields = {"event": "ready", "version": ready.version, "url": ready.url}
-        fields |= {"data": str(ready.data), "node_id": str(ready.node_id)}
-        fields |= {"console": ready.console} if ready.console else {}
-        fields |= {"root_key": ready.root_key} if ready.root_key else {}
-        fields |= {"root_key_file": str(key_file)} if key_file else {}
-        fields |= {"fingerprint": ready.fingerprint} if ready.fingerprint else {}
-        text = json.dumps(fields) + "\n"
-    else:
-        page = io.StringIO()
-        is_terminal = sys.stdout.isatty() or None
-        console = Console(file=page, force_terminal=is_terminal, highlight=False, soft_wrap=True)
-        for line in _banner_lines(ready, key_file):
-            console.print(line)
-        text = page.getvalue()
+    text = _format_json_banner(ready, key_file) if as_json else _format_banner(ready, key_file)
     try:
         sys.stdout.write(text)
         sys.stdout.flush()
@@ -78,6 +62,39 @@ def print_banner(ready: ReadyInfo, *, as_json: bool) -> None:
             reason=error.strerror,
             **({"root_key_file": str(key_file)} if key_file else {}),
         )
+
+
+def _format_json_banner(ready: ReadyInfo, key_file: Path | None) -> str:
+    fields = {
+        "event": "ready",
+        "version": ready.version,
+        "url": ready.url,
+        "data": str(ready.data),
+        "node_id": str(ready.node_id),
+    }
+    if ready.console:
+        fields["console"] = ready.console
+    if ready.root_key:
+        fields["root_key"] = ready.root_key
+    if key_file:
+        fields["root_key_file"] = str(key_file)
+    if ready.fingerprint:
+        fields["fingerprint"] = ready.fingerprint
+    return json.dumps(fields) + "\n"
+
+
+def _format_banner(ready: ReadyInfo, key_file: Path | None) -> str:
+    page = io.StringIO()
+    is_terminal = sys.stdout.isatty() or None
+    console = Console(file=page, force_terminal=is_terminal, highlight=False, soft_wrap=True)
+    for line in _banner_lines(ready, key_file):
+        console.print(line)
+    return page.getvalue()
+
+
+def _is_stdout_unsafe_for_key() -> bool:
+    """Whether a printed root key would be lost, or be readable by other people."""
+    return is_stdout_journal() or terminal.is_stdout_discarded() or _is_stdout_synced_file()
 
 
 def _is_stdout_synced_file() -> bool:

@@ -55,24 +55,33 @@ def _help_lines(command: Any, ctx: Any, width: int) -> Iterator[str]:  # noqa: A
     for paragraph in (command.help or "").split("\n\n"):
         yield ""
         yield from _wrap_text(paragraph, width)
-    shown = [one for one in command.get_params(ctx) if not one.hidden]
-    arguments = [one for one in shown if one.param_type_name == "argument" and one.help]
-    yield from _format_help_section(
-        "Arguments", ((metavar(one), parameter_help(one)) for one in arguments), width
-    )
-    options = [one for one in shown if one.param_type_name == "option"]
-    yield from _format_help_section(
-        "Options", ((format_flags(one), parameter_help(one)) for one in options), width
-    )
+    yield from _parameter_sections(command.get_params(ctx), width)
     if hasattr(command, "list_commands"):
-        below = [command.commands[name] for name in command.list_commands(ctx)]
-        for title, some in groupby(
-            (one for one in below if not one.hidden), lambda one: one.rich_help_panel or "Commands"
-        ):
-            rows = ((one.name, (one.help or "").partition("\n\n")[0]) for one in some)
-            yield from _format_help_section(title, rows, width)
+        subcommands = [command.commands[name] for name in command.list_commands(ctx)]
+        yield from _command_sections(subcommands, width)
     if command.epilog:
         yield from _format_epilog(command.epilog, width)
+
+
+def _parameter_sections(parameters: Iterable[Any], width: int) -> Iterator[str]:
+    arguments = []
+    options = []
+    for parameter in parameters:
+        if parameter.hidden:
+            continue
+        if parameter.param_type_name == "option":
+            options.append((format_flags(parameter), parameter_help(parameter)))
+        elif parameter.param_type_name == "argument" and parameter.help:
+            arguments.append((metavar(parameter), parameter_help(parameter)))
+    yield from _format_help_section("Arguments", arguments, width)
+    yield from _format_help_section("Options", options, width)
+
+
+def _command_sections(commands: Iterable[Any], width: int) -> Iterator[str]:
+    shown = (command for command in commands if not command.hidden)
+    for title, section in groupby(shown, lambda command: command.rich_help_panel or "Commands"):
+        rows = ((command.name, (command.help or "").partition("\n\n")[0]) for command in section)
+        yield from _format_help_section(title, rows, width)
 
 
 def metavar(argument: Any) -> str:  # noqa: ANN401

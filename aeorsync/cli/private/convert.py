@@ -233,15 +233,22 @@ def _remaining_plaintext(where: ServerPath, purges: "list[JsonOf[PurgedReply]]")
     if left is not None and left["files"] > 1:  # one is the marker file
         files = format_count(left["files"] - 1, "unencrypted file")
         yield f"{where.path} has {files} again; run the same command again"
-    copies = dict.fromkeys(copy for one in purges for copy in one["copies"])
+    yield from _plaintext_at_other_paths(where, purges)
+
+
+def _plaintext_at_other_paths(
+    where: ServerPath, purges: "list[JsonOf[PurgedReply]]"
+) -> Iterator[str]:
+    """Yield a line for each copy of a purged file, and for each path that it had before a move."""
+    copies = dict.fromkeys(copy for reply in purges for copy in reply["copies"])
     in_use = run_with_client(where.node, lambda client: _check_copies(client, copies))
     current = {copy for reply in purges for copy in reply.get("current_copies", ())}
     for copy, is_in_use in in_use.items():
         command = _purge_advice(where, copy, keeps_current=is_in_use and copy not in current)
         yield f"{copy} has or had the content of one of the files: {command}"
-    if any(len(one["copies"]) >= _MAX_COPIES for one in purges):
+    if any(len(reply["copies"]) >= _MAX_COPIES for reply in purges):
         yield f"there may be more than these {_MAX_COPIES} paths; check the folders they are in"
-    earlier = {old["path"]: old for one in purges for old in one.get("earlier_paths", ())}
+    earlier = {old["path"]: old for reply in purges for old in reply.get("earlier_paths", ())}
     for path, old in earlier.items():
         if path not in copies:
             command = _purge_advice(where, path, keeps_current=old["is_in_use"])
