@@ -17,7 +17,8 @@ from aeorsync.folder.local_checks import state_reset
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.options import Options
 from aeorsync.runtime.system import files
-from aeorsync.runtime.system.linux import birth_time, mounts
+from aeorsync.runtime.system.linux import files as linux_files
+from aeorsync.runtime.system.linux import mounts
 from aeorsync.storage.maintenance.collector import GarbageCollector
 from tests.folder.scenarios import PULL, PUSH, Person, PersonFactory, create_and_sync, sync
 from tests.support.clock import FastForwardClock
@@ -332,7 +333,7 @@ def test_a_new_file_that_reuses_the_inode_of_a_hidden_one_is_uploaded(
         was = ledger.journal.hidden.get("hr/x")
         reused = was.fingerprint._replace(inode=(a.path / "new").stat().st_ino)
         ledger.journal.hidden.update({"hr/x": replace(was, fingerprint=reused)})
-    with patch.object(birth_time, "_statx", birth_time._statx if has_birth_times else None):
+    with patch.object(linux_files, "_statx", linux_files._statx if has_birth_times else None):
         assert [one.path for one in a.sync().failures] == ["renamed/y"]
     b.sync()
     assert b.all_contents == ["hr/x", "hr/y", "new", "open"]

@@ -1,12 +1,15 @@
 """The ``files`` part for Linux."""
 
+import ctypes
 import os
 import re
+import struct
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aeorsync.runtime.system.linux import birth_time, encryption, openat2
+from aeorsync.runtime.system.linux import encryption, openat2
 from aeorsync.runtime.system.linux.attributes import (
     apply_metadata,
     get_attribute,
@@ -65,13 +68,29 @@ from aeorsync.runtime.system.posix.files import (
 _UMASK: Final = re.compile(rb"^Umask:\s*([0-7]+)$", re.MULTILINE)
 _USUAL_UMASK: Final = 0o022
 
+_AT_SYMLINK_NOFOLLOW: Final = 0x100
+_STATX_BTIME: Final = 0x800
+_STATX_SIZE: Final = 256
+_STATX_FIELDS: Final = struct.Struct("=I76xqI")
+"""Of ``struct statx``: which fields are filled, and the birth time in seconds and nanoseconds."""
+
+_statx: Callable[..., int] | None = getattr(ctypes.CDLL(None), "statx", None)
+
 
 def open_beneath(path: str, directory: int) -> int | None:
     return openat2.open_subdirectory(directory, path)
 
 
 def birth_time_ns(path: str, directory: int) -> int | None:
-    return birth_time.birth_time_ns(directory, path)
+    if _statx is None:
+        return None
+    buffer = ctypes.create_string_buffer(_STATX_SIZE)
+    if _statx(directory, os.fsencode(path), _AT_SYMLINK_NOFOLLOW, _STATX_BTIME, buffer):
+        return None
+    filled, seconds, nanoseconds = _STATX_FIELDS.unpack_from(buffer.raw)
+    if filled & _STATX_BTIME and seconds:
+        return int(seconds * 1_000_000_000 + nanoseconds)
+    return None
 
 
 def real_path(descriptor: int) -> str:
