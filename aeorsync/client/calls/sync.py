@@ -401,30 +401,27 @@ class SyncCalls(BaseCalls):
 
         files = list(map(blobs.without_sizes, request.files))
         request = msgspec.structs.replace(request, files=files)
+        # Drop the fields that the node does not support, newest first.
         for field, unset, feature in _NEWER_FILE_FIELDS:
-            if any(getattr(file, field) for file in files):
-                if getattr(await self._cached_config(), feature) and (
-                    reply := await send(request)
-                ):
+            if any(getattr(file, field) for file in request.files):
+                is_supported = getattr(await self._cached_config(), feature)
+                if is_supported and (reply := await send(request)):
                     return reply
-                files = [msgspec.structs.replace(file, **{field: unset}) for file in files]
-                request = msgspec.structs.replace(request, files=files)
+                request = _with_file_fields(request, **{field: unset})
         if request.expects:
             if (await self._cached_config()).items and (reply := await send(request)):
                 return reply
             request = msgspec.structs.replace(request, expects={})
-        if any(one.confirmed for one in request.deletes):
+        if any(delete.confirmed for delete in request.deletes):
             if (await self._cached_config()).confirmations and (reply := await send(request)):
                 return reply
-            deletes = [msgspec.structs.replace(one, confirmed=False) for one in request.deletes]
-            request = msgspec.structs.replace(request, deletes=deletes)
+            request = _without_confirmations(request)
         has_exact_modes = any(file.exact_mode for file in request.files)
         is_newer = request.origins or has_exact_modes
         if is_newer and await self._supports_newer_fields() and (reply := await send(request)):
             return reply
         if has_exact_modes:
-            files = [msgspec.structs.replace(file, exact_mode=False) for file in request.files]
-            request = msgspec.structs.replace(request, files=files)
+            request = _with_file_fields(request, exact_mode=False)
         request = msgspec.structs.replace(request, origins=[])
         return await self._commit(request, chunks, along, consistency)
 
@@ -555,6 +552,16 @@ class SyncCalls(BaseCalls):
 def _commit_result_request(op: str) -> Request:
     """Return the request for the result of the commit with this ID."""
     return Call(method="GET", path=url_path("/blobs/commits", op)).request()
+
+
+def _with_file_fields(request: blobs.CommitRequest, **fields: object) -> blobs.CommitRequest:
+    files = [msgspec.structs.replace(file, **fields) for file in request.files]
+    return msgspec.structs.replace(request, files=files)
+
+
+def _without_confirmations(request: blobs.CommitRequest) -> blobs.CommitRequest:
+    deletes = [msgspec.structs.replace(delete, confirmed=False) for delete in request.deletes]
+    return msgspec.structs.replace(request, deletes=deletes)
 
 
 def _pack_chunk_ids(file: blobs.CommitFile) -> blobs.CommitFile:

@@ -30,7 +30,7 @@ from aeorsync.core.copy_names import conflict_copy_name, next_numbered_name
 from aeorsync.core.private.seals import strip_mark
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError, PreconditionError
 from aeorsync.wire.authors import device_name
-from aeorsync.wire.blobs import CommitDelete
+from aeorsync.wire.blobs import CommitDelete, CommitReply
 from aeorsync.wire.headers import parse_closed
 from aeorsync.wire.timeline import Timeline, TimelineDetail, TimelineFile
 
@@ -258,25 +258,27 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
     ) -> ResolveResult:
         """Keep one version. Unless ``name`` is None, also save the others as copies."""
         conflict = await self._require_unchanged_conflict(path, if_match, consistency)
-        full_path, versions = conflict.path, conflict.versions
-        folder = next(
-            (one for one in versions if one.kind == "directory" and not one.deleted), None
-        )
-        chosen_version = (
-            folder if folder and name is not None else _pick_version(conflict, pick or "winner")
-        )
+        full_path = conflict.path
+        live = [version for version in conflict.versions if not version.deleted]
+        folder = _find_folder(live)
+        if folder and name is not None:
+            chosen_version = folder
+        else:
+            chosen_version = _pick_version(conflict, pick or "winner")
         current = await self._stat_or_none(full_path)
-        if current is None or current.is_folder or (folder and chosen_version is not folder):
+        discards_folder = folder is not None and chosen_version is not folder
+        if current is None or current.is_folder or discards_folder:
             raise ConflictError(
                 f"{full_path} is both a file and a folder. Keep both, then delete one; "
                 "nothing was changed"
             )
         if strip_mark(current.etag) != conflict.etag:
             raise PreconditionError(f"{full_path} was changed concurrently; try again")
-        others = [one for one in versions if one is not chosen_version and not one.deleted]
+        others = [version for version in live if version is not chosen_version]
         copies = {} if name is None else await self._choose_copy_paths(full_path, name, others)
         changes = [
-            await self._rewrite_change(full_path, one, to, "") for to, one in copies.items()
+            await self._rewrite_change(full_path, version, copy_path, "")
+            for copy_path, version in copies.items()
         ]
         if chosen_version.deleted or chosen_version is folder:
             changes.append(CommitDelete(path=full_path, base=current.etag))
@@ -287,11 +289,8 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
                 )
             )
         [reply] = await self.apply([changes], consistency=consistency)
-        ids = {
-            one.path: strip_mark(one.version)
-            for one in (*reply.deletes, *reply.files, *reply.links)
-        }
-        saved = [SavedConflictCopy(one, ids[one]) for one in copies]
+        ids = _committed_version_ids(reply)
+        saved = [SavedConflictCopy(copy_path, ids[copy_path]) for copy_path in copies]
         return ResolveResult(full_path, ids.get(full_path, ""), _as_retained(others), saved)
 
     async def _rewrite_change(
@@ -323,6 +322,15 @@ class AsyncPrivateFolder(PrivateHistoryCalls):
             used_names.add(chosen)
             found[paths.parse(f"{folder}/{chosen}")] = one
         return found
+
+
+def _find_folder(versions: list[ConflictVersion]) -> ConflictVersion | None:
+    return next((version for version in versions if version.kind == "directory"), None)
+
+
+def _committed_version_ids(reply: CommitReply) -> dict[str, str]:
+    results = (*reply.deletes, *reply.files, *reply.links)
+    return {result.path: strip_mark(result.version) for result in results}
 
 
 def _pick_version(conflict: Conflict, pick: str) -> ConflictVersion:

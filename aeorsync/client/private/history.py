@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from aeorsync.client.call import Consistency
@@ -66,6 +67,15 @@ _PastVersion = tuple[Entry, VersionSelector]
 """A past version and the state to read it from."""
 _RestoreTargets = Mapping[str, _PastVersion | None]
 """The desired version at each path, or None to delete the path."""
+
+
+class _RestorePlan(Struct):
+    """The changes that a point-in-time restore makes."""
+
+    wanted: dict[str, _PastVersion | None] = {}  # see `_RestoreTargets`
+    losers: dict[str, list[_PastVersion]] = {}  # restored in conflict with the wanted versions
+    changes: list[PointInTimeChange] = []
+    unreadable: list[str] = []  # paths that stay, because a past version cannot be read
 
 
 class PrivateHistoryCalls(PrivateWriteCalls):
@@ -285,57 +295,69 @@ class PrivateHistoryCalls(PrivateWriteCalls):
     ) -> RestoreResult:
         check = preview is None or preview.check_content
         reply = await self._differences_since(path, at, check_content=check)
-        reported, unknown, earliest = reply.changes, reply.unknown, reply.earliest
         current = await self._stat_or_none(path)
-        now = (
-            {} if current is None or not reported else await self._subtree(current, CURRENT_STATE)
-        )
-        is_new = (
-            reported and not unknown and path != self.root and _was_created_later(reported, now)
-        )
-        if is_new and (
-            moved := await self._differences_before_move(path, at, now, check_content=check)
-        ):
-            (reported, unknown), earliest = moved, None
-        conflicts = await self._server.look_up(
-            one.path for one in reported if one.path in now and now[one.path].conflict
-        )
-        wanted: dict[str, _PastVersion | None] = {}
-        others: dict[str, list[_PastVersion]] = {}
-        changes = []
-        for change, versions in zip(
-            reported, await map_concurrently(self._past_versions, reported), strict=True
-        ):
-            then, losers = next(iter(versions), None), versions[1:]
-            if then is None and change.change != "gone":
-                unknown.append(change.path)
-            elif not (
-                then is not None
-                and _is_same_version(then[0], now.get(change.path))
-                and _has_losers(conflicts.get(change.path), losers)
-            ):
-                wanted[change.path], others[change.path] = then, losers
-                fields = {"size": then[0].size, "kind": then[0].kind} if then else {}
-                changes.append(replace(change, **fields))
-        # Nodes keep no history of folders, so a recreated folder appears to be newer than it is.
-        for one in _non_empty_folders(now, wanted) & wanted.keys() & now.keys():
-            if wanted[one] is None and now[one].is_folder:
-                del wanted[one]
-        changes = [one for one in changes if one.path in wanted]
-        before = None if preview else await self._apply_restore(wanted, now, consistency, others)
-        after_parts = ((preview and preview.after) or "").split("/")
+        now: dict[str, Entry] = {}
+        if current is not None and reply.changes:
+            now = await self._subtree(current, CURRENT_STATE)
+        may_have_moved = reply.changes and not reply.unknown and path != self.root
+        if may_have_moved and _was_created_later(reply.changes, now):
+            moved = await self._differences_before_move(path, at, now, check_content=check)
+            if moved is not None:
+                changes, unknown = moved
+                reply = replace(reply, changes=changes, unknown=unknown, earliest=None)
+
+        plan = await self._plan_restore(reply.changes, now)
+        before = None
+        after_parts = [""]
+        if preview is None:
+            before = await self._apply_restore(plan.wanted, now, consistency, plan.losers)
+        elif preview.after:
+            after_parts = preview.after.split("/")
+        unknown = reply.unknown + plan.unreadable
         return RestoreResult(
-            changed=len(changes),
+            changed=len(plan.changes),
             path=path,
-            changes=[one for one in changes if one.path.split("/") > after_parts],
+            changes=[change for change in plan.changes if change.path.split("/") > after_parts],
             unknown=sorted(unknown),
             stays=len(unknown),
             before=before,
             content_checked=reply.content_checked and preview is not None,
-            earliest=earliest,
+            earliest=reply.earliest,
             unversioned=[path] if reply.unversioned else [],
             disconnected_peers=reply.disconnected_peers,
         )
+
+    async def _plan_restore(
+        self, reported: Sequence[PointInTimeChange], now: Mapping[str, Entry]
+    ) -> _RestorePlan:
+        """Read the past versions of the reported paths, and select those that really differ."""
+        conflicts = await self._server.look_up(
+            change.path for change in reported if change.path in now and now[change.path].conflict
+        )
+        past_versions = await map_concurrently(self._past_versions, reported)
+        plan = _RestorePlan()
+        for change, versions in zip(reported, past_versions, strict=True):
+            path = change.path
+            if versions:
+                winner, *losers = versions
+                entry, _ = winner
+                is_same_winner = _is_same_version(entry, now.get(path))
+                if is_same_winner and _has_losers(conflicts.get(path), losers):
+                    continue
+                plan.wanted[path] = winner
+                plan.losers[path] = losers
+                plan.changes.append(replace(change, size=entry.size, kind=entry.kind))
+            elif change.change == "gone":
+                plan.wanted[path] = None
+                plan.changes.append(change)
+            else:
+                plan.unreadable.append(path)
+        # Nodes keep no history of folders, so a recreated folder appears to be newer than it is.
+        for path in _non_empty_folders(now, plan.wanted) & plan.wanted.keys() & now.keys():
+            if plan.wanted[path] is None and now[path].is_folder:
+                del plan.wanted[path]
+        plan.changes = [change for change in plan.changes if change.path in plan.wanted]
+        return plan
 
     async def _past_versions(self, change: PointInTimeChange) -> list[_PastVersion]:
         """Return a path's past versions, winner first, or an empty list if any is unreadable."""
@@ -442,22 +464,7 @@ class PrivateHistoryCalls(PrivateWriteCalls):
 
         ``others`` holds the versions to restore as conflicts with the wanted versions.
         """
-        deletes, writes = [], []
-        non_empty = _non_empty_folders(now, wanted)
-        for path in deepest_first(wanted):
-            then, current = wanted[path], now.get(path)
-            is_other = current is not None and (
-                then is None or then[0].is_folder != current.is_folder
-            )
-            if current is not None and is_other and not (current.is_folder and path in non_empty):
-                base = None if current.is_folder else current.etag
-                deletes.append(
-                    CommitDelete(path=path, base=base, folder=current.is_folder, confirmed=True)
-                )
-            if then is not None:
-                writes.append(
-                    (path, then, "" if current is None or is_other else current.etag or "")
-                )
+        deletes, writes = _deletes_and_writes(wanted, now)
 
         async def write(path: str, then: _PastVersion, base: str) -> AtomicStep:
             # A version without a base replaces nothing, and the version written last wins.
@@ -465,20 +472,23 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             versions = [await self._prepare_rewrite(path, *loser, "") for loser in losers]
             return [*versions, await self._prepare_rewrite(path, *then, base)]
 
-        written = await map_concurrently(lambda one: write(*one), reversed(writes))
-        steps: list[AtomicStep] = [
-            *([one] for one in deletes),
-            *(one for one in written if len(one) == 1),
-        ]
-        conflicts = [one for one in written if len(one) > 1]
+        written = await map_concurrently(lambda arguments: write(*arguments), reversed(writes))
+        steps: list[AtomicStep] = [[delete] for delete in deletes]
+        steps += [step for step in written if len(step) == 1]
+        conflicts = [step for step in written if len(step) > 1]
         await self.apply(steps, consistency=consistency)
         await self.apply(conflicts, "keep", consistency)
-        for first in (step[0] for step in (*steps, *conflicts)[:1]):
-            with suppress(NotFoundError, UnavailableError):
-                latest = (
-                    await self._node.history(self._server.encrypt_path(first.path), 1)
-                ).versions
-                return max((max(one.written_at, one.ended_at) - 1 for one in latest), default=None)
+        applied = steps + conflicts
+        if not applied:
+            return None
+        return await self._time_before_last_change(applied[0][0].path)
+
+    async def _time_before_last_change(self, path: str) -> int | None:
+        """Return the node's time just before the latest change of a path, if it is known."""
+        with suppress(NotFoundError, UnavailableError):
+            history = await self._node.history(self._server.encrypt_path(path), 1)
+            times = (max(version.written_at, version.ended_at) - 1 for version in history.versions)
+            return max(times, default=None)
         return None
 
     async def _prepare_rewrite(
@@ -509,6 +519,30 @@ class PrivateHistoryCalls(PrivateWriteCalls):
             executable=entry.executable,
             mode=entry.mode or "644",
         )
+
+
+def _deletes_and_writes(
+    wanted: _RestoreTargets, now: Mapping[str, Entry]
+) -> tuple[list[CommitDelete], list[tuple[str, _PastVersion, str]]]:
+    """Return the deletions of a restore, and each write's path, version and base."""
+    deletes = []
+    writes = []
+    non_empty = _non_empty_folders(now, wanted)
+    for path in deepest_first(wanted):
+        then = wanted[path]
+        current = now.get(path)
+        base = ""
+        if current is not None:
+            can_overwrite = then is not None and then[0].is_folder == current.is_folder
+            if can_overwrite:
+                base = current.etag or ""
+            elif not current.is_folder:
+                deletes.append(CommitDelete(path=path, base=current.etag, confirmed=True))
+            elif path not in non_empty:
+                deletes.append(CommitDelete(path=path, base=None, folder=True, confirmed=True))
+        if then is not None:
+            writes.append((path, then, base))
+    return deletes, writes
 
 
 def _was_created_later(changes: Sequence[PointInTimeChange], now: Mapping[str, Entry]) -> bool:
