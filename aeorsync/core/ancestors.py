@@ -184,26 +184,42 @@ class Lineage:
         }
         if not common:
             bases.discard(EMPTY_CONTENT_HASH)  # a move marks an emptied side in this way
+        if len(bases) > 1:
+            return None
         if bases:
-            return self._with_content(bases.pop(), common) if len(bases) == 1 else None
+            return self._with_content(bases.pop(), common)
+        return self._find_from_tips(sides, common)
+
+    def _find_from_tips(self, sides: Sequence[Version], common: Vector) -> Version | None:
+        """Apply rules 3 and 4."""
         tips = sorted((self.versions[dot] for dot in common if dot in self.versions), key=_stamp)
         if not tips:
             return None
         later = _not_common(self.versions.values(), sides, common)
         merges = [
-            one
-            for one in later
-            if one.is_merge and tips[-1].dot in self.resolved.get(one.dot, ())
-            if all(covers(common, dot) for dot in self.resolved[one.dot])
+            version
+            for version in later
+            if version.is_merge and tips[-1].dot in self.resolved.get(version.dot, ())
+            if all(covers(common, dot) for dot in self.resolved[version.dot])
         ]
-        if len({one.content.hash for one in merges}) > 1:
-            return None
-        best = max(merges, key=_stamp, default=tips[-1])
-        if not (merges or len(tips) == len(common) or self._is_fork(best, later, common)):
-            return None
-        forks = (tip for tip in tips if any(self._is_parent(tip, one) for one in later))
-        others = {tip.dot for tip in forks if tip.content.hash != best.content.hash}
-        return best if not others or others <= self._known_ancestors(best) else None
+        if merges:  # rule 3
+            if len({merge.content.hash for merge in merges}) > 1:
+                return None
+            best = max(merges, key=_stamp)
+        else:  # rule 4
+            best = tips[-1]
+            is_tip_missing = len(tips) != len(common)
+            if is_tip_missing and not self._is_fork(best, later, common):
+                return None
+        return None if self._has_concurrent_fork(best, tips, later) else best
+
+    def _has_concurrent_fork(
+        self, ancestor: Version, tips: Sequence[Version], later: Sequence[Version]
+    ) -> bool:
+        """Whether the sides also diverged from a tip that is not known to precede ``ancestor``."""
+        forks = (tip for tip in tips if any(self._is_parent(tip, version) for version in later))
+        others = {tip.dot for tip in forks if tip.content.hash != ancestor.content.hash}
+        return bool(others) and not others <= self._known_ancestors(ancestor)
 
     def _is_fork(self, tip: Version, later: Sequence[Version], common: Vector) -> bool:
         """Whether a version that is not common directly replaced a tip.

@@ -112,8 +112,10 @@ def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = Fals
     policy = repository.policies.at(path)
     with repository.view() as view:
         entry = view.live_entry(path)
-        visible = None if entry is None else policy.apply_conflict_policy(visible_versions(entry))
-        if entry is None or visible is None or not visible.losers:
+        if entry is None:
+            raise no_conflict_error(path)
+        visible = policy.apply_conflict_policy(visible_versions(entry))
+        if not visible.losers:
             raise no_conflict_error(path)
         sides = [visible.winner, *visible.losers]
         if by_policy and policy.conflicts != "merge":
@@ -133,7 +135,7 @@ def plan_merge(repository: Repository, path: TreePath, *, by_policy: bool = Fals
     # A file that took the name of another one continues its versions, but not its text.
     if order is None or not is_one_file:
         raise refusal_error(path, Refusal.NO_ANCESTOR)
-    if any(one.content.size > MAX_MERGE_SIZE for one in order.ancestors):
+    if _exceeds_size_limit(order.ancestors):
         raise refusal_error(path, Refusal.TOO_LARGE)
     return MergePlan(path, entry, *order, lineage.branch_points(sides))
 
@@ -149,9 +151,13 @@ def _reason_to_refuse(view: View, path: TreePath, sides: list[Version]) -> Refus
         return Refusal.PRIVATE
     if any(side.deleted or side.kind != Kind.FILE for side in sides):
         return Refusal.NOT_FILES
-    if any(side.content.size > MAX_MERGE_SIZE for side in sides):
+    if _exceeds_size_limit(sides):
         return Refusal.TOO_LARGE
     return Refusal.TOO_COMPLEX if len(sides) > MAX_SIDES else None
+
+
+def _exceeds_size_limit(versions: list[Version]) -> bool:
+    return any(version.content.size > MAX_MERGE_SIZE for version in versions)
 
 
 def merged_text(repository: Repository, plan: MergePlan) -> bytes:

@@ -39,23 +39,23 @@ def separate(draft: Draft, is_bound: Callable[[bytes], bool]) -> None:
     bound_above: dict[bytes, list[bytes]] = {b"": []}
 
     def find_bound(key: bytes) -> list[bytes]:
+        """Return the bound keys at and above a key, outermost first."""
         unknown = []
         while key not in bound_above:
             unknown.append(key)
             key = key.rpartition(b"\0")[0]
+        bound = bound_above[key]
         for below in reversed(unknown):
-            bound_above[below] = (
-                [*bound_above[key], below] if is_bound(below) else bound_above[key]
-            )
-            key = below
-        return bound_above[key]
+            if is_bound(below):
+                bound = [*bound, below]
+            bound_above[below] = bound
+        return bound
 
     for key in draft.peer_merged_keys:
         if is_system_key(key):
             continue
-        if _replaces_folder_with_leftovers(draft, key) or (
-            is_bound(key) and _has_twins(draft, key)
-        ):
+        has_leftovers = _replaces_folder_with_leftovers(draft, key)
+        if has_leftovers or (is_bound(key) and _has_twins(draft, key)):
             mixed.add(from_key(key))
         for folder in find_bound(key.rpartition(b"\0")[0]):
             if any(_predates(draft, key, version, folder) for version in _arrivals(draft, key)):
@@ -69,13 +69,19 @@ def find_strays(draft: Draft, *, in_directories: bool) -> dict[Reference, TreePa
 
     These are edited files and, if ``in_directories``, the moved directories that get new files.
     """
-    left, checked = set[Reference](), {b""}
+    left = set[Reference]()
+    checked = {b""}
     for key in draft.peer_merged_keys:
-        entry = None if is_system_key(key) else draft.entry(key)
-        if entry is not None and len(entry.versions) > 1:
-            left.update(Reference(from_key(key), c) for c in items.live_identities(entry))
+        if is_system_key(key):
+            continue
+        entry = draft.entry(key)
+        if entry is None:
+            continue
+        if len(entry.versions) > 1:
+            identities = items.live_identities(entry)
+            left.update(Reference(from_key(key), identity) for identity in identities)
         above = key.rpartition(b"\0")[0]
-        if not (entry and in_directories and above not in checked):
+        if not in_directories or above in checked:
             continue
         if all(version.deleted for version in _arrivals(draft, key)):
             continue
@@ -91,7 +97,9 @@ def find_strays(draft: Draft, *, in_directories: bool) -> dict[Reference, TreePa
 def _arrivals(draft: Draft, key: bytes) -> Iterator[Version]:
     """Yield the merged files and symlinks of other nodes, deleted ones included."""
     entry = draft.entry(key)
-    for version in new_versions(draft.entry_before_operation(key), entry) if entry else ():
+    if entry is None:
+        return
+    for version in new_versions(draft.entry_before_operation(key), entry):
         if version.kind != Kind.DIRECTORY and version.node != draft.node:
             yield version
 
@@ -118,7 +126,8 @@ def _replaces_folder_with_leftovers(draft: Draft, key: bytes) -> bool:
     before = draft.entry_before_operation(key)
     if before is None or before.versions[0].kind != Kind.DIRECTORY:
         return False
-    path, previous = from_key(key), before.versions[0].created
+    path = from_key(key)
+    previous = before.versions[0].created
     visible = draft.live(path)
     if visible is None or visible.winner.kind != Kind.DIRECTORY:
         return False
@@ -141,15 +150,22 @@ def _has_twins(draft: Draft, key: bytes) -> bool:
     writers = [set(dict(version.context)) for version in entry.versions if not version.deleted]
     if set.intersection(*writers):  # they have a common history
         return False
-    keys = (record_key(path, FROM) for path in (from_key(key), *ancestors(from_key(key))))
-    records = filter(None, map(draft.entry, filter(None, keys)))
-    return any(len({move.target for move in record.versions}) > 1 for record in records)
+    path = from_key(key)
+    for destination in (path, *ancestors(path)):
+        move_key = record_key(destination, FROM)
+        if move_key and (record := draft.entry(move_key)):
+            sources = {move.target for move in record.versions}
+            if len(sources) > 1:
+                return True
+    return False
 
 
 def _is_leftover(draft: Draft, path: TreePath) -> bool:
     """Whether a path has a file that this node wrote, and that the move did not take along."""
     entry = draft.entry(to_key(path))
-    for version in () if entry is None else entry.versions:
+    if entry is None:
+        return False
+    for version in entry.versions:
         if version.kind == Kind.FILE and not version.deleted and version.node == draft.node:
             record = items.forwarding_record(draft, Reference(path, version.created))
             if record is None or record.base != version.content.hash:

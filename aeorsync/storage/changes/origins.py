@@ -50,16 +50,19 @@ def apply_batch_with_origins(
     """
     if not (origins or expected):
         return private_moves.apply_batch_moving_stores(draft, changes)
-    access, puts = changes.access, {put.path: put for put in changes.puts}
-    of_files = [one for one in origins if one.path in puts]
-    of_directories = [one for one in origins if one.path not in puts]
+    access = changes.access
+    puts = {put.path: put for put in changes.puts}
+    of_files = [origin for origin in origins if origin.path in puts]
+    of_directories = [origin for origin in origins if origin.path not in puts]
     file_moves = list(_file_moves(draft, of_files, puts, access))
     moved = [*_directory_moves(draft, of_directories, file_moves, changes), *file_moves]
     copied = list(_copies(draft, origins, moved, access))
     created = dict(expected)
-    created |= {one.path: file_identity.new_identity(draft, one.path) for one in of_files}
+    created |= {origin.path: file_identity.new_identity(draft, origin.path) for origin in of_files}
     created |= {move.target: move.target_created for move in moved}
-    replaced = [one.path for one in of_directories if _may_replace(draft, one.path, access)]
+    replaced = [
+        origin.path for origin in of_directories if _may_replace(draft, origin.path, access)
+    ]
     # Do this first, so that no peer receives the new files before it learns that their directory
     # is new.
     for path in replaced:
@@ -75,14 +78,21 @@ def apply_batch_with_origins(
     )
     for path, identity in directories.items():  # those that the batch has created
         file_identity.set_identity(draft, path, identity)
+    _record_moves_and_copies(draft, moved, copied)
+    for path in replaced:
+        on_replaced(path)
+    return outcome
+
+
+def _record_moves_and_copies(
+    draft: Draft, moved: Sequence[Move], copied: Sequence[tuple[Reference, TreePath]]
+) -> None:
+    """Record the source of each moved or copied item that the batch has written."""
     file_identity.record_moves(draft, [move for move in moved if _is_move_applied(draft, move)])
     for (source, identity), target in copied:
         if visible := draft.live(target):
             copy = Move(source, target, identity, visible.winner.created)
             file_identity.forward(draft, copy, is_copy=True)
-    for path in replaced:
-        on_replaced(path)
-    return outcome
 
 
 def _copies(

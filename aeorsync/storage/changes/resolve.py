@@ -120,30 +120,30 @@ def keep_both(
     copies. Raises `ConflictError` if a name is taken, or if a file was picked over a non-empty
     folder.
     """
-    entry, visible = draft.entry(to_key(path)), draft.live(path)
-    has_content = visible is not None and has_visible_entries(draft, path, access)
-    if (
-        entry is None
-        or visible is None
-        or not (visible.losers or (has_content and is_file_or_symlink(visible)))
-    ):
+    key = to_key(path)
+    entry = draft.entry(key)
+    visible = draft.live(path)
+    if entry is None or visible is None:
+        raise no_conflict_error(path)
+    has_content = has_visible_entries(draft, path, access)
+    is_conflict = visible.losers or (has_content and is_file_or_symlink(visible))
+    if not is_conflict:
         raise no_conflict_error(path)
     sides = (visible.winner, *visible.losers)
     if has_content and pick is None:
-        chosen = next(
-            (one for one in sides if one.kind == Kind.DIRECTORY and not one.deleted), None
-        )
+        folders = (side for side in sides if side.kind == Kind.DIRECTORY and not side.deleted)
+        chosen = next(folders, None)
     else:
         chosen = pick_version(path, entry, pick or "winner")
         if has_content and chosen.kind != Kind.DIRECTORY:
             raise ConflictError(f"{path} is also a folder, and only the folder can keep this name")
-    others = [one for one in sides if chosen is None or not is_same_state(one, chosen)]
-    saved = [one for one in others if not one.deleted and one.kind != Kind.DIRECTORY]
+    saved = _sides_to_copy(sides, chosen)
     copies = list(_save_copies(draft, path, saved, name, access, device_of=device_of))
-    state = (
-        new_folder_state(draft) if chosen is None else state_of(chosen, base=chosen.content.hash)
-    )
-    key, version = to_key(path), draft.write(path, state)
+    if chosen is None:
+        state = new_folder_state(draft)
+    else:
+        state = state_of(chosen, base=chosen.content.hash)
+    version = draft.write(path, state)
     if len(sides) == 1:
         # The draft cannot detect a conflict between a file and the contents of a folder.
         draft.write_tombstones(conflict_side_records(key, version, sides))
@@ -151,6 +151,13 @@ def keep_both(
         conflict_copy_record(key, version, copy.path, copy.version) for copy in copies
     )
     return version, copies
+
+
+def _sides_to_copy(sides: Sequence[Version], chosen: Version | None) -> list[Version]:
+    """Return the live files and symlinks that differ from the chosen version."""
+    if chosen is not None:
+        sides = [side for side in sides if not is_same_state(side, chosen)]
+    return [side for side in sides if not side.deleted and side.kind != Kind.DIRECTORY]
 
 
 def _save_copies(

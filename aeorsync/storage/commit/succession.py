@@ -31,26 +31,37 @@ from aeorsync.storage.commit.draft import Draft
 
 def superseded_versions(before: Entry, after: Entry) -> list[Version]:
     """Return the versions that a local change supersedes and that must be retained."""
-    if len(before.versions) == len(after.versions) == 1:
-        [old], [new] = before.versions, after.versions
-        is_other_directory = old.kind == Kind.DIRECTORY and old.created != new.created
-        if _has_same_state(old, new) and not is_other_directory:
-            return [old] if old.deleted and not new.deleted and not old.is_purge else []
-        return [] if old.is_purge or discarded_versions(before, after) else [old]
-    found = replaced_versions(before, after)
+    if not len(before.versions) == len(after.versions) == 1:
+        return _superseded_concurrent_versions(before, after)
+    [old] = before.versions
+    [new] = after.versions
+    is_other_directory = old.kind == Kind.DIRECTORY and old.created != new.created
+    if _has_same_state(old, new) and not is_other_directory:
+        is_undeleted = old.deleted and not new.deleted
+        return [old] if is_undeleted and not old.is_purge else []
+    if old.is_purge or discarded_versions(before, after):
+        return []
+    return [old]
+
+
+def _superseded_concurrent_versions(before: Entry, after: Entry) -> list[Version]:
+    """Return the `superseded_versions` of a path with several versions before or afterwards."""
+    superseded = replaced_versions(before, after)
     visible = visible_versions(before)
-    sides = [side for _, some in conflict_resolutions(before, after) for side in some]
-    heirs = [one for one in after.versions if one not in before.versions]
+    resolved: list[Version] = []
+    for _, sides in conflict_resolutions(before, after):
+        resolved += sides
+    heirs = [new for new in after.versions if new not in before.versions]
     for old in before.versions:
-        if old in found or old in after.versions or old.is_purge:
+        if old in superseded or old in after.versions or old.is_purge:
             continue
         is_visible = old == visible.winner or old in visible.losers
-        continues = old in sides or any(
+        continues = old in resolved or any(
             _find_replaced_version(before, new) == old for new in heirs
         )
         if old.deleted or (is_visible and not continues):
-            found.append(old)
-    return found
+            superseded.append(old)
+    return superseded
 
 
 def newly_hidden_versions(before: Entry, after: Entry) -> list[Version]:

@@ -21,7 +21,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from heapq import merge
 from itertools import groupby
-from operator import itemgetter
+from operator import attrgetter, itemgetter
 
 import msgspec
 
@@ -256,32 +256,31 @@ def _promote_path(draft: Draft, base: View, path: TreePath, entry: Entry) -> boo
 
     Returns whether the path was written.
     """
-    before = base.entry(to_key(path))
-    context = before.context if before is not None else ()
-    base_versions = None if before is None else visible_versions(before)
-    edited = (
-        base_versions.winner.content.hash
-        if base_versions is not None and base_versions.is_live
-        else b""
-    )
+    context: Vector = ()
+    inherited: tuple[Version, ...] = ()
+    original = None
+    edited = b""
+    if (before := base.entry(to_key(path))) is not None:
+        context = before.context
+        inherited = before.versions
+        base_versions = visible_versions(before)
+        if base_versions.is_live:
+            original = base_versions.winner
+            edited = original.content.hash
     visible = visible_versions(entry)
     if not visible.is_live:
-        if base_versions is None or not base_versions.is_live or draft.live(path) is None:
+        if original is None or draft.live(path) is None:
             return False
-        draft.write(path, state_of(base_versions.winner, deleted=True, base=edited), context)
+        draft.write(path, state_of(original, deleted=True, base=edited), context)
         return True
-    lives = filter(None, map(draft.live, ancestors(path)))
-    above = next(lives, None)
-    # If a file occupies a parent folder's path, both are kept, as when two nodes create them.
-    if (above is None or above.winner.kind == Kind.DIRECTORY) and parent(path) != ROOT:
-        make_folder(draft, parent(path))
-    sides = sorted((visible.winner, *visible.losers), key=lambda version: version.rank)
-    inherited = () if before is None else before.versions
+    _make_parent_unless_file(draft, path)
+    sides = sorted((visible.winner, *visible.losers), key=attrgetter("rank"))
     unseen = [old for old in inherited if any(_is_copy(side, old) for side in sides)]
     if unseen:
         # The originals stay in the tree, in conflict with what the fork has written.
-        sides = [side for side in sides if not any(_is_copy(side, old) for old in unseen)]
-        context, edited = Entry(tuple(old for old in inherited if old not in unseen)).context, b""
+        sides = _without_copies(sides, unseen)
+        context = Entry(tuple(old for old in inherited if old not in unseen)).context
+        edited = b""
     # Sides that diverged inside the fork have an ancestor that the main tree never had.
     has_own_ancestor = len(sides) > 1 and context and any(side.base != edited for side in sides)
     for version in sides:
@@ -289,6 +288,19 @@ def _promote_path(draft: Draft, base: View, path: TreePath, entry: Entry) -> boo
         draft.write(path, state_of(version, base=side_base), context)
     draft.mark_possible_collision(path)
     return True
+
+
+def _make_parent_unless_file(draft: Draft, path: TreePath) -> None:
+    """Create the parent folder. A file in its way is kept, as when two nodes create both."""
+    live_ancestors = filter(None, map(draft.live, ancestors(path)))
+    above = next(live_ancestors, None)
+    is_below_file = above is not None and above.winner.kind != Kind.DIRECTORY
+    if not is_below_file and parent(path) != ROOT:
+        make_folder(draft, parent(path))
+
+
+def _without_copies(sides: list[Version], originals: list[Version]) -> list[Version]:
+    return [side for side in sides if not any(_is_copy(side, old) for old in originals)]
 
 
 def _is_copy(version: Version, inherited: Version) -> bool:

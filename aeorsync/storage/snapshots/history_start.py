@@ -20,16 +20,16 @@ _PAUSE_MS: Final = 60_000
 
 
 def earliest_restore_time(
-    view: View, path: TreePath, when_ms: int, found: Sequence[PathDifference], access: Access
+    view: View, path: TreePath, when_ms: int, differences: Sequence[PathDifference], access: Access
 ) -> int | None:
     """Return the earliest useful restore time if a path had no file up to ``when_ms``.
 
     The result is the time when the first upload was complete, or just before one of its files was
-    changed. It is None if the path had had a file. ``found`` lists the differences from
+    changed. It is None if the path had had a file. ``differences`` are relative to
     ``when_ms``. Blocking.
     """
-    later = {one.path for one in found if one.was is None and one.is_known}
-    if not later or any(one.was is not None and one.was.kind != Kind.DIRECTORY for one in found):
+    later = {change.path for change in differences if change.was is None and change.is_known}
+    if not later or _restores_files(differences):
         return None
     spans: list[tuple[int, int]] = []
     for key, entry, line in timelines(view, path, when_ms):
@@ -37,18 +37,20 @@ def earliest_restore_time(
         if is_directory or not access.may(from_key(key), Op.READ):
             continue
         is_live = any(not version.deleted for version in entry.versions)
+        had_existed = line.present or line.replaced or line.deleted_ms
         # A live file that is not in `later` was moved here, or its history is unknown.
-        if (
-            line.present
-            or line.replaced
-            or line.deleted_ms
-            or (is_live and from_key(key) not in later)
-        ):
+        if had_existed or (is_live and from_key(key) not in later):
             return None
         if (first := line.first_after) is not None:
             is_current = is_live and first.version in entry.versions
             spans.append((first.arrived_ms, 0 if is_current else first.until))
     return _end_of_first_upload(sorted(spans))
+
+
+def _restores_files(differences: Sequence[PathDifference]) -> bool:
+    return any(
+        change.was is not None and change.was.kind != Kind.DIRECTORY for change in differences
+    )
 
 
 def _end_of_first_upload(spans: Sequence[tuple[int, int]]) -> int | None:
