@@ -278,10 +278,8 @@ def _read_ranges(
             yield key, data
 
 
-def _read_feed(
-    repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
-) -> Iterator[FeedStep]:
-    last = view.head.seq
+def _next_rows(repository: Repository, cursor: Cursor, last: int) -> list[Change]:
+    """Return a page of the rows after a cursor, up to row ``last``, or raise `StaleError`."""
     # Rows beyond the end of a full page would be read again for the next one.
     limit = min(MAX_ROWS_PER_PAGE, MAX_PAGE)
     rows = [row for row in repository.changes(cursor.seq, limit) if row.seq <= last]
@@ -289,9 +287,16 @@ def _read_feed(
         raise StaleError(
             "the change feed was truncated while it was being read; retry the request"
         )
+    return rows
+
+
+def _read_feed(
+    repository: Repository, view: View, cursor: Cursor, reader_filter: ReaderFilter
+) -> Iterator[FeedStep]:
+    rows = _next_rows(repository, cursor, view.head.seq)
     end = rows[-1].seq if rows else cursor.seq
     is_filtered = not reader_filter.peer_scope.is_everything
-    kept_back = is_filtered and any(reader_filter.hides_path(row.key) for row in rows)
+    has_hidden_changes = is_filtered and any(reader_filter.hides_path(row.key) for row in rows)
     if not reader_filter.shows_system:
         rows = [row for row in rows if not is_system_key(row.key)]
     spans = change_spans_by_path(rows)
@@ -314,9 +319,9 @@ def _read_feed(
             span.key,
             span,
             current_entry=None if data is None else decode_entry(data),
-            has_hidden_changes=kept_back,
+            has_hidden_changes=has_hidden_changes,
         )
-    yield FeedStep(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=kept_back)
+    yield FeedStep(msgspec.structs.replace(cursor, seq=end), has_hidden_changes=has_hidden_changes)
 
 
 def batch_senders(batch: Batch[Committed], reader_id: int) -> tuple[int, ...]:

@@ -12,7 +12,7 @@ tombstone is old enough, so an idle cluster stays idle.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
@@ -185,16 +185,14 @@ class TombstoneCollector:
         droppable: list[tuple[bytes, Entry]] = []
         pollable: list[UnacknowledgedTombstone] = []
         waiting = 0
-        must_publish = False
-        members = [m.node_id for m in self._members.all().values() if not m.is_removed]
-        everybody, replies = frozenset(members), self._polls.read_replies()
+        is_awaited = False
+        members = self._current_members()
+        everybody = frozenset(members)
+        replies = self._polls.read_replies()
         with self._repository.view() as view:
             acks = self._members.acks(view)
             ours = dict(acks[self._node].vector) if self._node in acks else None
             is_retracted = ours is not None and not is_subset(ours, known)
-            # A new member has to publish its knowledge, too: others wait for it, even if it never
-            # gets the tombstones in question.
-            is_late = ours is None and self._node in members and bool(acks)
             vectors = acknowledged_knowledge(acks, members, known)
             for key, data in view.tombstones(system=True):
                 if key.startswith(REPLACED):
@@ -212,16 +210,13 @@ class TombstoneCollector:
                         break
                     continue
                 waiting += 1
-                must_publish = must_publish or not knows_all_versions(ours or {}, entry)
+                is_awaited = is_awaited or not knows_all_versions(ours or {}, entry)
                 if replies and len(pollable) < MAX_POLLED and key not in self._polls.retained_keys:
-                    pairs = zip(members, vectors, strict=True)
-                    by = frozenset(
-                        node for node, vector in pairs if not knows_all_versions(vector, entry)
-                    )
-                    if self._node not in by and can_poll(by, everybody, replies):
-                        pollable.append(UnacknowledgedTombstone(key, entry, by))
+                    unaware = _unaware_members(members, vectors, entry)
+                    if self._node not in unaware and can_poll(unaware, everybody, replies):
+                        pollable.append(UnacknowledgedTombstone(key, entry, unaware))
         can_publish = to_vector(known) is not None
-        must_publish = (must_publish or is_late) and can_publish and self._node in members
+        must_publish = can_publish and self._owes_knowledge(members, acks, is_awaited=is_awaited)
         return TombstoneDropPlan(
             known,
             must_publish,
@@ -232,10 +227,30 @@ class TombstoneCollector:
             everybody,
         )
 
+    def _current_members(self) -> list[int]:
+        return [member.node_id for member in self._members.all().values() if not member.is_removed]
+
+    def _owes_knowledge(
+        self, members: Sequence[int], acks: Mapping[int, Ack], *, is_awaited: bool
+    ) -> bool:
+        """Whether others need this node's knowledge. ``is_awaited``: a tombstone waits for it."""
+        # A new member has to publish its knowledge, too: others wait for it, even if it never
+        # gets the tombstones in question.
+        is_late = bool(acks) and self._node not in acks
+        return self._node in members and (is_awaited or is_late)
+
     def _publish_knowledge(self, known: Knowledge) -> None:
         vector = to_vector(known)
         if vector is not None:
             self._members.acknowledge(Ack(self._node, self._wall.now_ms(), vector))
+
+
+def _unaware_members(
+    members: Sequence[int], vectors: Sequence[Knowledge], tombstone: Entry
+) -> frozenset[int]:
+    """Return the members that have not acknowledged a tombstone, given the knowledge of each."""
+    pairs = zip(members, vectors, strict=True)
+    return frozenset({node for node, vector in pairs if not knows_all_versions(vector, tombstone)})
 
 
 def scan_interval_s(retention_s: float) -> float:
