@@ -85,22 +85,22 @@ async def merge_repositories(
                 writes=writes
             )
         except (StaleError, DiskError, BadNameError, DamagedChunkError) as error:
-            reason = (
-                ProblemReason.MISSING_CONTENT
-                if isinstance(error, DamagedChunkError)
-                else ProblemReason.DISK
-            )
+            reason = ProblemReason.DISK
+            if isinstance(error, DamagedChunkError):
+                reason = ProblemReason.MISSING_CONTENT
             text = (
                 "its branches cannot be compared with the server's, so syncing it is "
                 f"postponed: {error}"
             )
             context.report_problem(prefix.rstrip("/"), reason, text)
-            for some in (remaining, rows):
-                for path in [path for path in some if path.startswith(prefix)]:
-                    del some[path]
+            for changes in (remaining, rows):
+                for path in [path for path in changes if path.startswith(prefix)]:
+                    del changes[path]
         else:
             rows |= await record_as_outdated(context, remaining, older, rows)
-    return remaining, sorted(rows.items()) if prefixes else remote_changes
+    if not prefixes:
+        return remaining, remote_changes
+    return remaining, sorted(rows.items())
 
 
 def _find_repositories(
@@ -113,16 +113,17 @@ def _find_repositories(
     """Return the path prefix of each repository that needs a merge. Blocking."""
     if is_rolled_back:
         prefixes = {
-            path[: at.start()]
+            path[: match.start()]
             for path in local_changes
-            for at in _REPOSITORY_FILE_PATTERN.finditer(f"/{path}")
+            for match in _REPOSITORY_FILE_PATTERN.finditer(f"/{path}")
         }
     else:
-        named = (path for path in rows if local.name(path) == "HEAD" and rows[path])
-        synced = {path: context.ledger.synced_state(path) for path in named}
-        prefixes = {
-            at.removesuffix("HEAD") for at, one in synced.items() if not (one and one.version)
-        }
+        prefixes = set()
+        for path, row in rows.items():
+            if local.name(path) == "HEAD" and row:
+                synced = context.ledger.synced_state(path)
+                if not (synced and synced.version):
+                    prefixes.add(path.removesuffix("HEAD"))
     for path in rows.keys() & local_changes.keys():
         if local.name(path) == _PACKED_REFS and _changed_on_both_sides(
             local_changes[path], rows[path]
@@ -137,9 +138,12 @@ def _find_repositories(
 
 
 def _changed_on_both_sides(change: LocalChange, row: bytes) -> bool:
-    remote_state, synced = remote.decode(row), change.synced
-    if remote_state is None or synced is None:
-        return remote_state is not None
+    remote_state = remote.decode(row)
+    if remote_state is None:
+        return False
+    synced = change.synced
+    if synced is None:
+        return True
     is_edited = change.content is None or change.content.hash != synced.content
     return is_edited and remote_state.content != synced.content
 
@@ -158,14 +162,14 @@ class _RepositoryMerge:
         self._prefix = prefix
         self._local_changes = local_changes
         self._rows = rows
-        self._locally_changed = {
-            path.removeprefix(prefix)
-            for path, change in local_changes.items()
-            if path.startswith(prefix)
-            and (change.synced is None or path in rows)
-            and change.copy is None
-            if change.fingerprint is not None and change.fingerprint.kind is Kind.FILE
-        }
+        self._locally_changed: set[str] = set()
+        for path, change in local_changes.items():
+            if not path.startswith(prefix) or change.copy is not None:
+                continue
+            is_file = change.fingerprint is not None and change.fingerprint.kind is Kind.FILE
+            needs_merge = change.synced is None or path in rows
+            if is_file and needs_merge:
+                self._locally_changed.add(path.removeprefix(prefix))
 
     async def merge_branches(self, *, writes: bool) -> set[str]:
         """Write files for the branches that need one, and return the paths to replace."""
@@ -175,38 +179,31 @@ class _RepositoryMerge:
         theirs = {name: tip for name, tip in _read_ref_tips(files).items() if name not in hidden}
         differ = [name for name, tip in ours.items() if theirs.get(name, tip) != tip]
         logs = [f"logs/{name}" for name in ("HEAD", *differ)]
-        remote_logs, local_logs = (
-            await self._read_remote(logs),
-            await blocking.run(self._read_local, ["HEAD", *logs]),
-        )
-        former_tips = {
-            name for name in differ if ours[name] in remote_logs.get(f"logs/{name}", "")
-        }
-        ahead = {
-            name for name in differ if theirs[name] in local_logs[f"logs/{name}"]
-        } - former_tips
-        behind = set(differ) - ahead
-        former_tips |= await self._former_remote_tips(
-            {name: ours[name] for name in behind - former_tips}
-        )
-        rescued = {
-            name: f"{name}-rescued-{ours[name][:7]}"
-            for name in behind - former_tips
-            if not name.startswith("refs/remotes/")
-        }
-        # These lines would be lost with the local `packed-refs`, or overridden by remote files.
-        stay = ahead | (ours.keys() - theirs.keys() if _PACKED_REFS in files else set())
+        remote_logs = await self._read_remote(logs)
+        local_logs = await blocking.run(self._read_local, ["HEAD", *logs])
+
+        ahead: set[str] = set()
+        diverged: dict[str, str] = {}
+        for name in differ:
+            if ours[name] in remote_logs.get(f"logs/{name}", ""):
+                continue  # an earlier tip of the remote branch
+            if theirs[name] in local_logs[f"logs/{name}"]:
+                ahead.add(name)
+            else:
+                diverged[name] = ours[name]
+        for name in await self._former_remote_tips(diverged):
+            del diverged[name]
+
         if writes:
-            tips = {name: ours[name] for name in stay - self._locally_changed}
-            await blocking.run(
-                self._write_ref_files, tips | {new: ours[old] for old, new in rescued.items()}
-            )
-            for name, new in sorted(rescued.items()):
-                text = (
-                    "the server has different commits on this branch; the local commits are "
-                    f"in {new}"
-                )
-                self._context.report(Noted(self._prefix + name, text))
+            # These lines would be lost with the local `packed-refs`, or be overridden by remote
+            # files.
+            kept = set(ahead)
+            if _PACKED_REFS in files:
+                kept |= ours.keys() - theirs.keys()
+            packed_tips = {name: ours[name] for name in kept - self._locally_changed}
+            await self._preserve_branches(packed_tips, diverged)
+
+        behind = set(differ) - ahead
         older = behind | (files.keys() & {_PACKED_REFS})
         if _has_newer_work(local_logs, remote_logs.get("logs/HEAD", ""), ahead):
             ahead.add("HEAD")
@@ -214,6 +211,23 @@ class _RepositoryMerge:
             older |= self._outdated_bookkeeping(is_on_branch=local_logs["HEAD"].startswith("ref:"))
         await blocking.run(self._record_as_edits, ahead)
         return {self._prefix + name for name in older & self._locally_changed}
+
+    async def _preserve_branches(
+        self, kept: Mapping[str, str], diverged: Mapping[str, str]
+    ) -> None:
+        """Write the kept tips under their own names, and the diverged ones under new names."""
+        rescued = {
+            name: f"{name}-rescued-{tip[:7]}"
+            for name, tip in diverged.items()
+            if not name.startswith("refs/remotes/")
+        }
+        rescued_tips = {new: diverged[name] for name, new in rescued.items()}
+        await blocking.run(self._write_ref_files, {**kept, **rescued_tips})
+        for name, new in sorted(rescued.items()):
+            text = (
+                f"the server has different commits on this branch; the local commits are in {new}"
+            )
+            self._context.report(Noted(self._prefix + name, text))
 
     def _outdated_bookkeeping(self, *, is_on_branch: bool) -> set[str]:
         """Return the local bookkeeping files that the remote state replaces or deletes."""
@@ -226,12 +240,15 @@ class _RepositoryMerge:
             name for name in bookkeeping if self._remote_file(name) or name.endswith("_HEAD")
         }
         # Only HEAD refers to commits that are on no branch.
-        return bookkeeping | ({"HEAD"} if is_on_branch and self._remote_file("HEAD") else set())
+        if is_on_branch and self._remote_file("HEAD"):
+            bookkeeping.add("HEAD")
+        return bookkeeping
 
     def _record_as_edits(self, names: Iterable[str]) -> None:
         """Record local files as edits of the remote versions that they descend from. Blocking."""
         for name in names:
-            path, remote_state = self._prefix + name, self._remote_file(name)
+            path = self._prefix + name
+            remote_state = self._remote_file(name)
             if remote_state is not None and path in self._local_changes:
                 fingerprint = Fingerprint(
                     Kind.FILE, remote_state.size, executable=remote_state.executable
@@ -286,29 +303,30 @@ class _RepositoryMerge:
         if sum(state.size for state in remote_state.values()) > _MAX_READ_BYTES:
             raise DamagedChunkError("its lists of branches are too large")
         lists = {name: split_chunk_ids(state.chunks) for name, state in remote_state.items()}
-        wanted = {one for ids in lists.values() for one in ids}
-        chunks = {one.id: one for one in await fetch_chunks(self._context, wanted, checked=True)}
+        wanted = {chunk_id for ids in lists.values() for chunk_id in ids}
+        fetched = await fetch_chunks(self._context, wanted, checked=True)
+        chunks = {chunk.id: chunk for chunk in fetched}
         if wanted - chunks.keys():
             raise DamagedChunkError("some of its content has not reached the server yet")
-        return await blocking.run(
-            lambda: {
-                name: _bytes_to_text(
-                    b"".join(
-                        verify_and_unpack(chunks[one], self._context.root.chunking) for one in ids
-                    )
+
+        def unpack_texts() -> dict[str, str]:
+            texts = {}
+            for name, ids in lists.items():
+                parts = (
+                    verify_and_unpack(chunks[chunk_id], self._context.root.chunking)
+                    for chunk_id in ids
                 )
-                for name, ids in lists.items()
-            }
-        )
+                texts[name] = _bytes_to_text(b"".join(parts))
+            return texts
+
+        return await blocking.run(unpack_texts)
 
     async def _former_remote_tips(self, tips: Mapping[str, str]) -> set[str]:
         """Return the branches that once had these tips on the server, for lack of a reflog."""
         names = {self._context.scope.absolute(self._prefix + name): name for name in tips}
-        queried = {at: content_hash(f"{tips[name]}\n".encode()) for at, name in names.items()}
-        return {
-            names[at]
-            for at in names.keys() & await self._context.server.find_replaced_contents(queried)
-        }
+        queried = {path: content_hash(f"{tips[name]}\n".encode()) for path, name in names.items()}
+        replaced = await self._context.server.find_replaced_contents(queried)
+        return {names[path] for path in names.keys() & replaced}
 
     def _write_ref_files(self, tips: Mapping[str, str]) -> None:
         """Durably write a separate file for each branch. Blocking."""
@@ -347,14 +365,18 @@ def _bytes_to_text(data: bytes) -> str:
 def _read_ref_tips(files: Mapping[str, str]) -> dict[str, str]:
     """Return the commit of each branch or tag, as git reads it from these files."""
     packed = {name: tip for tip, name in _PACKED_REF_PATTERN.findall(files.get(_PACKED_REFS, ""))}
-    return packed | {
-        name: at[1] for name, text in files.items() if (at := _LOOSE_REF_PATTERN.fullmatch(text))
+    loose = {
+        name: match[1]
+        for name, text in files.items()
+        if (match := _LOOSE_REF_PATTERN.fullmatch(text))
     }
+    return packed | loose
 
 
 def _has_newer_work(local_logs: Mapping[str, str], their_log: str, ahead: set[str]) -> bool:
     """Whether the branch that is checked out here is ahead, or HEAD has moved only here."""
     if local_logs["HEAD"].removeprefix("ref:").strip() in ahead:
         return True
-    ours, theirs = local_logs["logs/HEAD"].splitlines(), their_log.splitlines()
+    ours = local_logs["logs/HEAD"].splitlines()
+    theirs = their_log.splitlines()
     return bool(theirs) and theirs[-1] in ours and ours[-1] not in theirs
