@@ -158,7 +158,7 @@ class PeerClient:
     async def fetch_node_id(self) -> int | None:
         """Request the node's ID in a way that all nodes support. Returns None if it has none."""
         response = await self.connection.call("GET", "/sync/status", deadline_s=STATUS_TIMEOUT_S)
-        return self._parse(response, _StatusReply).node_id
+        return parse_response(self.address, response, _StatusReply).node_id
 
     async def wake(self, node_id: int, *, repair: bool = False) -> WakeReply:
         """Notify the peer of new changes. With ``repair``, ask it to compare its trees."""
@@ -279,7 +279,7 @@ class PeerClient:
         response = await self.connection.call(
             "POST", path, body, content_type=FRAMES_TYPE, deadline_s=STREAM_TIMEOUT_S
         )
-        return self._parse(response, shape)
+        return parse_response(self.address, response, shape)
 
     async def fetch_tree_nodes(self, names: Sequence[bytes]) -> TreeNodesResponse:
         """Fetch tree nodes by ID. Without IDs, only the roots are sent.
@@ -318,7 +318,7 @@ class PeerClient:
                 for name, data in decoder.feed(piece):
                     shape = _EVENTS.get(name)
                     if shape is not None:
-                        yield self._parse(data, shape)
+                        yield parse_response(self.address, data, shape)
         raise UnavailableError(f"{self.address} ended its event stream")
 
     async def _fetch_frames(
@@ -344,15 +344,16 @@ class PeerClient:
         self, path: str, body: object, shape: type[T], deadline_s: float = CALL_TIMEOUT_S
     ) -> T:
         payload = msgspec.json.encode(body)
-        return self._parse(
-            await self.connection.call("POST", path, payload, deadline_s=deadline_s), shape
-        )
+        response = await self.connection.call("POST", path, payload, deadline_s=deadline_s)
+        return parse_response(self.address, response, shape)
 
-    def _parse(self, data: bytes, shape: type[T]) -> T:
-        try:
-            return msgspec.json.decode(data, type=shape)
-        except DECODE_ERRORS as error:
-            raise BadRequestError(f"{self.address} sent a malformed response: {error}") from error
+
+def parse_response(address: str, data: bytes, shape: type[T]) -> T:
+    """Decode the JSON response of the node at ``address``, or raise `BadRequestError`."""
+    try:
+        return msgspec.json.decode(data, type=shape)
+    except DECODE_ERRORS as error:
+        raise BadRequestError(f"{address} sent a malformed response: {error}") from error
 
 
 def _memory_size(chunk: Chunk | Delta) -> int:

@@ -14,16 +14,16 @@ memory.
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from email.utils import parsedate_to_datetime
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 
 from aeorsync.cluster.peers.records import is_valid_id
 from aeorsync.core.hlc import MAX_AHEAD_MS
 from aeorsync.core.replication.peer_state import ClockEstimate
-from aeorsync.errors import DECODE_ERRORS, BadRequestError, TooLargeError, UnavailableError
+from aeorsync.errors import BadRequestError, TooLargeError, UnavailableError
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.peer import PeerClient
+from aeorsync.remote.peer import PeerClient, parse_response
 from aeorsync.runtime.clock import WallClock
 from aeorsync.wire.limits import MIB
 
@@ -31,8 +31,6 @@ _RUNNING_STATUSES: Final = frozenset({"healthy", "degraded", "unhealthy"})
 _DATE_MS: Final = 1000
 """Resolution of a ``Date`` header."""
 
-
-T = TypeVar("T")
 
 PROBE_TIMEOUT_S: Final = 10.0
 DIFF_TIMEOUT_S: Final = 900.0
@@ -134,7 +132,8 @@ class AeordbRemote:
         """Request the node's health, and read the date of the response."""
         body, date = await self._connection.look("/system/health", deadline_s=PROBE_TIMEOUT_S)
         return HealthProbe(
-            self._parse(body, AeordbHealth), None if date is None else _http_date_to_ms(date)
+            parse_response(self.address, body, AeordbHealth),
+            None if date is None else _http_date_to_ms(date),
         )
 
     async def diff(
@@ -146,14 +145,14 @@ class AeordbRemote:
         """
         body = msgspec.json.encode(_DiffRequest(current, since, paths))
         response = await self._post_and_read("/sync/diff", body, MAX_LISTING, DIFF_TIMEOUT_S)
-        return self._parse(response, AeordbDiff)
+        return parse_response(self.address, response, AeordbDiff)
 
     async def chunks(self, ids: Sequence[bytes]) -> dict[bytes, bytes]:
         """Fetch chunks without verifying them. Chunks that the node lacks are omitted."""
         wanted = {name.hex(): name for name in ids}
         body = msgspec.json.encode(_ChunksRequest(list(wanted)))
         response = await self._post_and_read("/sync/chunks", body, MAX_BATCH, CHUNKS_TIMEOUT_S)
-        reply = self._parse(response, _ChunksReply)
+        reply = parse_response(self.address, response, _ChunksReply)
         return {wanted[one.hash]: one.data for one in reply.chunks if one.hash in wanted}
 
     async def _post_and_read(self, path: str, body: bytes, limit: int, deadline_s: float) -> bytes:
@@ -170,12 +169,6 @@ class AeordbRemote:
                         f"{self.address} responded to {path} with more than {limit} bytes"
                     )
         return bytes(response)
-
-    def _parse(self, data: bytes, shape: type[T]) -> T:
-        try:
-            return msgspec.json.decode(data, type=shape)
-        except DECODE_ERRORS as error:
-            raise BadRequestError(f"{self.address} sent a malformed response: {error}") from error
 
 
 @dataclass(slots=True)
