@@ -28,6 +28,7 @@ from typing import Final, Never
 import msgspec
 
 from aeorsync.core.chunks.chunking import PLAIN, Chunking
+from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.modes import add_read_bits, restrict_mode
 from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, StaleError
@@ -461,7 +462,7 @@ class Directory:
     def change_spelling(self, name: str, wanted: str) -> bool:
         """Rename an entry if the disk treats both names as one. Return whether it did."""
         listed = names.find_listed_variant(self.handle, wanted)
-        if listed is None or names.to_nfc(listed) != names.to_nfc(name):
+        if listed is None or to_nfc(listed) != to_nfc(name):
             return False
         self._require_not_moved()
         files.replace(name, wanted, self.handle, self.handle)
@@ -532,7 +533,7 @@ class Directory:
 
     def _replace_entry(self, staged: StagedFile, name: str, expected: Fingerprint) -> None:
         self._require_unchanged(name, expected)
-        if names.to_nfc(name) not in self._listed_names:  # one listing serves a whole batch
+        if to_nfc(name) not in self._listed_names:  # one listing serves a whole batch
             self.require_exact_name(name, in_any_form=True)
         if self.settings.volume.has_mandatory_locks:  # such disks have no exchange
             self._replace_without_exchange(staged, name, expected)

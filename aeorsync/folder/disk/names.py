@@ -27,6 +27,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from aeorsync.core import paths
+from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.core.paths import MAX_NAME
 from aeorsync.core.versions import MAX_TARGET
 from aeorsync.errors import BadRequestError, NotFoundError, StartupError
@@ -239,11 +240,6 @@ def invalid_name_error(name: str) -> OSError:
 def fold_name(name: str) -> str:
     """Return the form of a name that ignores case, Unicode form and trailing dots."""
     return to_nfc(name).casefold().rstrip(_STRIPPED_TRAILING_CHARS)
-
-
-def to_nfc(name: str) -> str:
-    """Return the composed Unicode form of a name."""
-    return unicodedata.normalize("NFC", name)
 
 
 def _stat_summary(folder: int, name: str) -> tuple[int, int, int]:

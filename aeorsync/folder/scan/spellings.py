@@ -13,6 +13,7 @@ disks find the entry under that name too, so it would seem to exist twice.
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
+from aeorsync.core.equivalent_paths import to_nfc
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk import names
 from aeorsync.folder.disk.root import SafeRoot
@@ -29,14 +30,14 @@ def find_remote_names(ledger: Ledger, changes: Mapping[str, LocalChange]) -> dic
     uploaded as a duplicate. Blocking.
     """
     new = {
-        names.to_nfc(path): path
+        to_nfc(path): path
         for path, change in changes.items()
         if not path.isascii() and change.fingerprint and not (change.synced or change.copy)
     }
     listed = {path for path, row in ledger.pending() if row} if new else set()
     found: dict[str, list[str]] = {}
     for path in sorted(listed):
-        scanned = new.get(names.to_nfc(path))
+        scanned = new.get(to_nfc(path))
         if scanned is not None and scanned not in listed:
             found.setdefault(local.parent(path), []).append(local.name(path))
     return found
@@ -71,7 +72,7 @@ class Spellings:
                 with suppress(AeorError, OSError, UnicodeError):
                     self._names[requested] = self._scanned_name(folder, name)
             scanned = self._names[requested]
-            if names.to_nfc(scanned) != names.to_nfc(name):
+            if to_nfc(scanned) != to_nfc(name):
                 self.aliases.add(requested)
                 return [requested, local.join(folder, scanned)]
             folder = local.join(folder, scanned)
@@ -98,10 +99,10 @@ class Spellings:
             return name
         if path not in self._synced_forms:
             known = self._ledger.entry_names(path)
-            self._synced_forms[path] = {names.to_nfc(one): one for one in known}
+            self._synced_forms[path] = {to_nfc(one): one for one in known}
             self._synced_forms[path].update((one, one) for one in known)
         forms = self._synced_forms[path]
-        return forms.get(name) or forms.get(names.to_nfc(name), name)
+        return forms.get(name) or forms.get(to_nfc(name), name)
 
     def _list_by_folded_name(self, handle: int, path: str) -> dict[str, list[str]]:
         if path not in self._listings:
