@@ -9,16 +9,11 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
-from aeorsync.cli.output.text import (
-    format_count,
-    format_time,
-    join_printable,
-    make_table,
-    skipped_private_lines,
-)
+from aeorsync.cli.output.text import format_time, join_printable, make_table, skipped_private_lines
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:

@@ -19,9 +19,9 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.node_requests import JsonOption, print_response
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import format_count
 from aeorsync.cli.setting_option import DataFolderOption, setting_option
 from aeorsync.config.settings import Exit, load
+from aeorsync.core.plurals import format_count
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.runtime import command_lines

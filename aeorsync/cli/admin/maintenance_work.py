@@ -19,9 +19,10 @@ from rich.filesize import decimal
 from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.text import Text
 
-from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
+from aeorsync.cli.output.text import aligned_lines, print_json, print_lines
 from aeorsync.config.settings import Exit, load
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock

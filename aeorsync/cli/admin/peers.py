@@ -17,13 +17,13 @@ from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
-from aeorsync.cli.output.text import format_count
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import expand_address
 from aeorsync.core.globs import validate_peer_globs
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import BadRequestError
 
 if TYPE_CHECKING:

@@ -13,11 +13,12 @@ from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, option
 from aeorsync.cli.file_client import validate_path_argument
 from aeorsync.cli.node_requests import escape_json
-from aeorsync.cli.output.text import format_count, format_time, make_table
+from aeorsync.cli.output.text import format_time, make_table
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.diverged import DivergedPath, DivergedReply

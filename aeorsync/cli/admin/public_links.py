@@ -21,7 +21,7 @@ from aeorsync.cli.file_client import hint_if_not_synced_yet
 from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.node_requests import JsonResponse, escape_json, send_request
 from aeorsync.cli.output.tables import format_time_ago
-from aeorsync.cli.output.text import aligned_lines, format_count, print_lines
+from aeorsync.cli.output.text import aligned_lines, print_lines
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.people.reach import list_other_access, render_access
 from aeorsync.cli.people.shares import (
@@ -36,6 +36,7 @@ from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:

@@ -8,9 +8,10 @@ from rich.text import Text
 
 from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
-from aeorsync.cli.output.text import format_count, format_size, make_table
+from aeorsync.cli.output.text import format_size, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable

@@ -33,13 +33,13 @@ from aeorsync.cli.conflicts.operations import describe_conflict, format_version_
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.tables import describe_peer_settings
-from aeorsync.cli.output.text import format_count
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.calls.events import CONNECTED, DISCONNECTED
 from aeorsync.client.model import Conflict, Event
 from aeorsync.config.roaming import roaming_for
 from aeorsync.config.settings import TargetNode, has_display
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable

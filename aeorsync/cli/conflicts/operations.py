@@ -16,7 +16,6 @@ from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.text import (
     aligned_lines,
     author_name,
-    format_count,
     format_size,
     format_time,
     print_json,
@@ -40,6 +39,7 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, is_inside
+from aeorsync.core.plurals import format_count
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.runtime.redact import escape_unprintable

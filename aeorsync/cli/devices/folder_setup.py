@@ -27,7 +27,7 @@ from aeorsync.cli.devices.reinstalled_node import (
 )
 from aeorsync.cli.devices.service import describe_service_limits, install, sync_service
 from aeorsync.cli.devices.service_check import ServiceCheck, find_folder_record
-from aeorsync.cli.output.text import format_count, print_lines
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.private.local import require_not_private
 from aeorsync.cli.sync import running
 from aeorsync.config import folders, service_environment
@@ -38,6 +38,7 @@ from aeorsync.config.target import stored_ca_file
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import TreePath
+from aeorsync.core.plurals import format_count
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk.temp_names import PREFIX

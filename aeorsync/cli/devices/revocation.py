@@ -9,9 +9,10 @@ from rich.text import Text
 from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.key_names import warn_of_numbered_keys
 from aeorsync.cli.node_requests import send_request
-from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
+from aeorsync.cli.output.text import join_printable, print_json, print_lines
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.paths import TreePath, is_inside, parse
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:

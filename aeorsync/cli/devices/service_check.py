@@ -1,8 +1,9 @@
 """Waits until the installed service has synced a folder.
 
 The service runs in another environment than the command that installs it, so a pass of that
-command proves nothing about it. The evidence is the folder's status note (`service.folder_status`):
-a watching client that started after the installation has completed a pass.
+command proves nothing about it. The evidence is the folder's status note
+(`service.folder_status`): a watching client that started after the installation has completed a
+pass.
 """
 
 import asyncio
@@ -10,12 +11,13 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.cli.devices.service import sync_service
-from aeorsync.cli.output.text import format_count, make_console
+from aeorsync.cli.output.text import make_console
 from aeorsync.config import service_environment
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Final, TypeAlias
 
 from aeorsync.cli.files.transfer_report import ProgressBar, TransferReport
-from aeorsync.cli.output.text import format_count
 from aeorsync.cli.private.opening import as_private_client
 from aeorsync.client.base import BaseClient
 from aeorsync.client.call import RETRY_TIMEOUT_S, Backoff
@@ -25,6 +24,7 @@ from aeorsync.client.calls.changes import diff_pages
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.chunks.chunking import PLAIN
+from aeorsync.core.plurals import format_count
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError, UnavailableError
 from aeorsync.folder.context import PassContext, PassStats, RemainingWork

@@ -23,7 +23,6 @@ from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.output.text import (
     aligned_lines,
-    format_count,
     format_size,
     format_time,
     join_printable,
@@ -37,6 +36,7 @@ from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:

@@ -14,7 +14,7 @@ from aeorsync.cli.files.completion import complete_path
 from aeorsync.cli.files.listing import PATH_HELP, PathArgument
 from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.confirm import YesOption, confirm
-from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
+from aeorsync.cli.output.text import join_printable, print_json, print_lines
 from aeorsync.cli.partial_results import report_progress_on_error
 from aeorsync.cli.path_arguments import resolve_path, resolve_paths, warn_if_local_copy_is_stale
 from aeorsync.cli.private.checks import PrivateCheck
@@ -23,6 +23,7 @@ from aeorsync.cli.server_options import RequestOptions, ServerOptions
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import join, name
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 
 if TYPE_CHECKING:

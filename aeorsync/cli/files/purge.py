@@ -17,7 +17,6 @@ from aeorsync.cli.node_requests import escape_json, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
-    format_count,
     format_time,
     join_printable,
     make_console,
@@ -31,6 +30,7 @@ from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath
+from aeorsync.core.plurals import format_count
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import escape_unprintable

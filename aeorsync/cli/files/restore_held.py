@@ -16,7 +16,7 @@ from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.restore_report import RestoreFailures, display_path
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.files.undelete import outermost_paths, refusal_reason
-from aeorsync.cli.output.text import format_count, print_json, print_lines
+from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.client.base import BaseClient
@@ -25,6 +25,7 @@ from aeorsync.client.private.store import map_concurrently
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath, ancestors
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import ConflictError, DeniedError, NotFoundError
 from aeorsync.folder.model.events import PlannedAction, Side
 from aeorsync.folder.plan.holds import SIDE_PHRASES

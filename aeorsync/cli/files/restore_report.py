@@ -10,13 +10,9 @@ from rich.text import Text
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.file_client import ServerPath
-from aeorsync.cli.output.text import (
-    aligned_lines,
-    format_count,
-    format_size,
-    skipped_private_lines,
-)
+from aeorsync.cli.output.text import aligned_lines, format_size, skipped_private_lines
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.redact import escape_unprintable
 

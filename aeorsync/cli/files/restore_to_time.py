@@ -22,7 +22,7 @@ from aeorsync.cli.files.restore_report import (
 )
 from aeorsync.cli.files.restore_target import RestoreTarget
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import format_count, join_printable, print_json, print_lines
+from aeorsync.cli.output.text import join_printable, print_json, print_lines
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
@@ -30,6 +30,7 @@ from aeorsync.client.base import BaseClient
 from aeorsync.client.model import PointInTimeChange, RestoreResult, to_json
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.clock import format_exact_time

@@ -21,15 +21,10 @@ from rich.progress import (
 from rich.text import Text
 
 from aeorsync.cli.node_requests import error_text
-from aeorsync.cli.output.text import (
-    format_count,
-    format_size,
-    make_console,
-    print_json,
-    print_lines,
-)
+from aeorsync.cli.output.text import format_size, make_console, print_json, print_lines
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import (
     AeorError,
     DeniedError,

@@ -24,7 +24,7 @@ from aeorsync.cli.files.restore_report import (
     suggestion_lines,
 )
 from aeorsync.cli.files.restore_target import RestoreTarget
-from aeorsync.cli.output.text import aligned_lines, format_count, print_json, print_lines
+from aeorsync.cli.output.text import aligned_lines, print_json, print_lines
 from aeorsync.cli.private import whole_folders
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.private.opening import as_private_client, run_on_paths
@@ -35,6 +35,7 @@ from aeorsync.client.trash_selection import deleted_together
 from aeorsync.config.values import CommandError
 from aeorsync.core.deletion_series import MAX_GAP_MS
 from aeorsync.core.paths import TreePath, ancestors
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, ConflictError, DeniedError, NotFoundError, ReadOnlyError
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import escape_unprintable

@@ -12,9 +12,9 @@ from rich.progress import BarColumn, DownloadColumn, Progress, TextColumn
 
 from aeorsync.cli.mount.records import open_ledger
 from aeorsync.cli.mount.status import read_mount_status
-from aeorsync.cli.output.text import format_count
 from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.values import Exit
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import StartupError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderState

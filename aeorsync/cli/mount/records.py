@@ -7,11 +7,11 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from aeorsync.cli.output.text import format_count
 from aeorsync.cli.sync.records import release_in_record
 from aeorsync.cli.sync.release_withheld import release_withheld_in
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, BusyError, CorruptError, StartupError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger

@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Group
 from rich.text import Text
 
-from aeorsync.cli.output.text import format_count, format_time, make_table
+from aeorsync.cli.output.text import format_time, make_table
 from aeorsync.core.globs import Glob
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 

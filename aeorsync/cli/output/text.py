@@ -123,11 +123,6 @@ def format_size(count: int) -> str:
     return decimal(count)
 
 
-def format_count(number: int, noun: str, plural: str | None = None) -> str:
-    """Return a number with its noun, like ``1 file`` or ``2 files``."""
-    return f"{number:,} {noun if number == 1 else plural or noun + 's'}"
-
-
 def join_printable(texts: Iterable[str]) -> str:
     """Return untrusted texts, escaped and joined on one line."""
     return ", ".join(map(escape_unprintable, texts))

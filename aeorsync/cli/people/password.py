@@ -12,7 +12,7 @@ from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.devices.revocation import describe_ending
 from aeorsync.cli.node_requests import error_text
 from aeorsync.cli.output.confirm import ask_yes_no
-from aeorsync.cli.output.text import format_count, print_lines
+from aeorsync.cli.output.text import print_lines
 from aeorsync.cli.people.requests import fetch_person, send_person_request
 from aeorsync.cli.secret_input import read_secret_line
 from aeorsync.cli.server_options import RequestOptions
@@ -20,6 +20,7 @@ from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import is_loopback
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import UnauthorizedError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.invitations import MAX_DEVICE_KEYS

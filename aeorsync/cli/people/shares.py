@@ -14,19 +14,14 @@ from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.commands import flag, option
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
 from aeorsync.cli.node_requests import JsonResponse
-from aeorsync.cli.output.text import (
-    aligned_lines,
-    format_count,
-    join_printable,
-    local_datetime,
-    print_lines,
-)
+from aeorsync.cli.output.text import aligned_lines, join_printable, local_datetime, print_lines
 from aeorsync.cli.people.reach import render_access
 from aeorsync.cli.people.requests import OlderNodeError, send_person_request
 from aeorsync.cli.private.checks import PrivateCheck
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime.clock import SystemClock
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.output.text import format_count, print_json, print_lines
+from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.passphrases import ask_passphrase
 from aeorsync.cli.private.operations import print_wrapped
 from aeorsync.cli.server_options import RequestOptions
@@ -28,6 +28,7 @@ from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.plurals import format_count
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import AeorError, NotFoundError, PreconditionError

@@ -12,7 +12,6 @@ from aeorsync.cli.files.transfer_report import progress_bar
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
-    format_count,
     format_size,
     join_printable,
     print_json,
@@ -31,6 +30,7 @@ from aeorsync.client.private.vault import StoredSlot
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import path_to_literal_glob
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.redact import escape_unprintable

@@ -8,6 +8,7 @@ from rich.text import Text
 
 from aeorsync.cli import node_requests
 from aeorsync.cli.output import text as words
+from aeorsync.core import plurals
 
 
 @pytest.mark.parametrize("text", ["\x1b[31mred", "a\nb", "\u202egnp.exe", "\x07", "\udc80"])
@@ -36,9 +37,9 @@ def test_brackets_are_not_interpreted_as_markup(capsys: pytest.CaptureFixture[st
 
 
 def test_counts_times_and_sizes_are_human_readable() -> None:
-    assert words.format_count(1, "file") == "1 file"
-    assert words.format_count(2_000, "file") == "2,000 files"
-    assert words.format_count(0, "path", "paths there") == "0 paths there"
+    assert plurals.format_count(1, "file") == "1 file"
+    assert plurals.format_count(2_000, "file") == "2,000 files"
+    assert plurals.format_count(0, "path", "paths there") == "0 paths there"
     assert words.format_time(0) == ""
     assert len(words.format_time(1_700_000_000_000)) == 19
     assert words.format_size(30_000_000) == "30.0 MB"
