@@ -27,7 +27,7 @@ def test_a_new_key_replaces_only_an_invalid_login(
 
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr(logins, "send_request", ask)
-    monkeypatch.setattr(folder_setup.runner, "run", lambda *_: Exit.OK)
+    monkeypatch.setattr(folder_setup.running, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     Profiles.for_current_user().save(Profile(DEFAULT_PROFILE, URL, "old"))
     folders.add(folders.find_config_file(None), SyncFolder(notes, RemoteLocation(URL, path)))
@@ -42,7 +42,7 @@ def test_the_id_file_is_not_counted_among_the_files_of_a_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(folder_setup.runner, "run", lambda *_: Exit.OK)
+    monkeypatch.setattr(folder_setup.running, "run", lambda *_: Exit.OK)
     notes = tmp_path / "notes"
     notes.mkdir()
     for name in ("a.txt", ".hidden", ID_FILE):
@@ -61,7 +61,7 @@ def test_a_listed_folder_that_stays_pull_only_is_reported(
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr(logins, "send_request", lambda *_: [])
-    monkeypatch.setattr(folder_setup.runner, "run", lambda *_: Exit.OK)
+    monkeypatch.setattr(folder_setup.running, "run", lambda *_: Exit.OK)
     notes, path = tmp_path / "notes", parse("/notes")
     for key, may_write in (("reads", False), ("writes", True)):
         assert not capsys.readouterr().err
