@@ -39,7 +39,8 @@ JsonResponse = Mapping[str, object]
 Reply = TypeVar("Reply", bound=JsonResponse)
 """The result of a request, whose type the caller declares: ``reply: JsonOf[StatusReply] = ...``.
 
-mypy requires the annotation, and then checks the field names (see `remote.admin.JsonOf`).
+mypy requires the annotation, and then checks the field names (see `remote.admin.JsonOf`). Assign
+each result to a new variable: after a reassignment, its fields are unchecked in that branch.
 """
 Shown = TypeVar("Shown", bound=JsonResponse)
 """The type of the JSON object that a command prints."""

@@ -103,9 +103,8 @@ def map_port(switch: SwitchArgument = None, *, caller: RequestOptions) -> None:
     This needs a root key, and a node that runs with --tls auto. The node uses PCP, NAT-PMP or
     UPnP. If it gets no port, the exit code is 1 and the node keeps trying.
     """
-    status: JsonOf[PortMappingStatus]
     if switch is None:
-        status = _request(caller, "GET", MAPPING_ROUTE)
+        status: JsonOf[PortMappingStatus] = _request(caller, "GET", MAPPING_ROUTE)
     else:
         body = {"enabled": switch is Switch.ON}
         status = _request(caller, "PUT", MAPPING_ROUTE, body, deadline_s=MAPPING_DEADLINE_S)

@@ -103,10 +103,9 @@ def restore(
     if snapshot == PRE_RESTORE_PREFIX:
         known = _fetch_snapshots(caller)["items"]
         snapshot = latest_pre_restore_snapshot([one["name"] for one in known])
-    reply: JsonOf[RestoredTreeReply] | JsonOf[RestoredPathReply]
     if path is None:
         # In this field the server looks for an id first, and then for a name.
-        reply = caller.request(
+        reply: JsonOf[RestoredTreeReply] | JsonOf[RestoredPathReply] = caller.request(
             "POST", "/versions/restore", {"name": snapshot}, deadline_s=_RESTORE_TIMEOUT_S
         )
     else:

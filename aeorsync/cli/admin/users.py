@@ -105,11 +105,11 @@ def add(
     body = {"username": name, **_request_fields(notes, rules.to_api_rules())}
     body |= rules.follow_field(caller.node)
     user: JsonOf[UserReply] = caller.request("POST", "/system/users", body)
-    key = None
+    key: JsonOf[KeyMade] | None = None
     if with_key is not None:
         key_request = {"label": with_key, "user_id": user["user_id"]}
         try:
-            key: JsonOf[KeyMade] = caller.request("POST", "/auth/keys", key_request)
+            key = caller.request("POST", "/auth/keys", key_request)
         except CommandError as error:
             text = f"user {name} was created, but without a key: {error.message}. To create one:"
             raise CommandError(
@@ -162,7 +162,7 @@ def change(  # noqa: PLR0913  # its options
     if body:
         reply = patch_user(node, url_path, body)
     else:
-        reply: JsonOf[UserReply] = caller.request("GET", url_path)
+        reply = caller.request("GET", url_path)
     lines = [] if admin is None else [_set_administrator(node, reply["username"], is_admin=admin)]
     if sso_subject is not None:
         link = {"user_id": reply["user_id"], "subject": sso_subject or None}
