@@ -12,8 +12,9 @@ from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
+from aeorsync.core.plurals import format_count
 from aeorsync.desktop import instance
-from aeorsync.desktop.summary import active_folders, format_count
+from aeorsync.desktop.summary import active_folders
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import PauseReason
 from aeorsync.folder.model.events import ProblemReason

@@ -11,6 +11,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from aeorsync.core.plurals import format_count
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
 from aeorsync.runtime.redact import escape_unprintable
@@ -82,11 +83,6 @@ def _label_folders(paths: Sequence[Path]) -> Iterator[tuple[str, Path]]:
     for path in dict.fromkeys(paths):
         label = path.name if path.name and counts[path.name] == 1 else str(path)
         yield escape_unprintable(label).translate(_FULLWIDTH_FORMS), path
-
-
-def format_count(number: int, noun: str) -> str:
-    """Return a number with its noun, like ``1 file`` or ``2 files``."""
-    return f"{number:,} {noun}{'s' * (number != 1)}"
 
 
 def _describe_problems(
