@@ -44,9 +44,10 @@ OWN = {
     "folder.ledger.user_pauses:Pauses._read": "a file beside our own ledger",
     "service.mounts:MountPoint.states": "a file that we wrote in a private directory",
     "service.moved_paths:_load_origin": "a file that we wrote in a private directory",
+    "service.mount_point:parse_real_path": "a command-line argument",
     "config.folders:parse_limit": "a command-line argument or a setting of this user",
     "remote.proxies:_parse": "an environment variable",
-    "api.cluster.diff:_parse_position": "checked by `_check_hex` first; calls fuzzed parsers",
+    "api.sync.diff:_parse_position": "checked by `_check_hex` first; calls fuzzed parsers",
     "config.folders:_write_table": "a file that was just loaded, and what we made of it",
     "config.settings:_parse_shared_location": "a startup setting",
     "config.settings:parse_shared": "a startup setting",
@@ -78,7 +79,7 @@ OWN = {
 }
 # Folders and modules that read only what this node or this machine wrote.
 TRUSTED = {
-    "api.operations.jobs", "api.cluster.chunks", "api.operations.tasks", "api.cluster.diff",
+    "api.operations.jobs", "api.sync.chunks", "api.operations.tasks", "api.sync.diff",
     "api.request.revision", "storage.store.embedded", "adapters.aeordb.state_store",
     "storage.transfer.exporting", "storage.data_folder", "storage.content.files",
     "storage.chunk_access", "storage.store.packs", "storage.store.compaction",

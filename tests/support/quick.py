@@ -60,6 +60,8 @@ INCLUDED: Final = (
     "search/test_ranking.py",
     "server/test_http1.py",
     "server/test_response.py",
+    "service/test_reporter.py",
+    "service/test_status_writer.py",
     "storage",
     "thumbnails",
     "wire",
