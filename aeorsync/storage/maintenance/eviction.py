@@ -26,6 +26,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from aeorsync.core.plurals import format_count
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.runtime import randomness
 from aeorsync.runtime.log import get_logger
@@ -257,7 +258,7 @@ def describe_evictions(repository: Repository, now_ms: int) -> str | None:
     if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
         sentences.append(
             "The disk is too full for some uploads. It keeps the last good version of "
-            f"{_format_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
+            f"{format_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
             "files were damaged, restore them first: aeorsync history FOLDER. If they are "
             "rewritten on purpose, as backups are, discard their old versions: aeorsync "
             'policies set FOLDER --keep-versions 0. For other options, see "The disk is '
@@ -266,12 +267,8 @@ def describe_evictions(repository: Repository, now_ms: int) -> str | None:
     if report.evicted and now_ms - report.evicted_at < _REPORT_MS:
         day = datetime.fromtimestamp(report.evicted_at / 1000, UTC).date()
         sentences.append(
-            f"To free space, this node evicted {_format_count(report.evicted, 'old version')} "
+            f"To free space, this node evicted {format_count(report.evicted, 'old version')} "
             f"({format_size(report.evicted_bytes)}), most recently on {day}. Only a node that "
             "still has an evicted version can restore it."
         )
     return " ".join(sentences) or None
-
-
-def _format_count(number: int, noun: str) -> str:
-    return f"{number:,} {noun}{'' if number == 1 else 's'}"
