@@ -852,7 +852,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             PACK({"error": "x"}),
         ],
         (
-            "remote.peer:PeerClient._parse",
+            "remote.peer:parse_response",
             "remote.framed:error_from_frame",
             "remote.messages:_read_error_body",
         ),
@@ -875,7 +875,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             b'{"status":"healthy"}',
             b'{"chunks":[{"hash":"%b","data":"eA=="}]}' % HEX.encode(),
         ],
-        ("adapters.aeordb.remote:AeordbRemote._parse", "adapters.aeordb.cycle:_parse_path"),
+        ("remote.peer:parse_response", "adapters.aeordb.cycle:_parse_path"),
     ),
     Parser(
         "dates",
