@@ -327,10 +327,7 @@ def squeeze_seed(plain: bytes) -> bytes:
 
 # Bodies
 
-REMOTE: Final = peer.PeerClient.__new__(peer.PeerClient)
-REMOTE.address = "http://peer"
-FOREIGN: Final = remote_foreign.AeordbRemote.__new__(remote_foreign.AeordbRemote)
-FOREIGN.address = "http://peer"
+PEER_ADDRESS: Final = "http://peer"
 
 
 def page(data: bytes) -> object:
@@ -428,11 +425,11 @@ ANSWERS: Final[tuple[type, ...]] = (
 def answers(data: bytes) -> object:
     """An answer of a peer, as every shape that it may have."""
     remote_asking._read_error_body(data)
-    error_from_frame(REMOTE.address, data)
+    error_from_frame(PEER_ADDRESS, data)
     found = 0
     for shape in ANSWERS:
         try:
-            REMOTE._parse(data, shape)
+            peer.parse_response(PEER_ADDRESS, data, shape)
             found += 1
         except AeorError:
             pass
@@ -460,7 +457,7 @@ def foreign_answers(data: bytes) -> object:
         remote_foreign._ChunksReply,
     ):
         try:
-            value = FOREIGN._parse(data, shape)
+            value = peer.parse_response(PEER_ADDRESS, data, shape)
         except AeorError:
             continue
         found += 1
@@ -1061,7 +1058,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "hex of a root",
         spelled(diff._validate_since_hash),
         [HEX.encode()],
-        ("api.cluster.diff:_validate_since_hash",),
+        ("api.sync.diff:_validate_since_hash",),
     ),
     # who asks
     Parser(
