@@ -164,28 +164,37 @@ async def fetch_chunks(
 
     See `Server.chunks` for ``checked`` and for ``bases``, which must be on the disk.
     """
-    on_disk, bases = on_disk or {}, bases or {}
+    on_disk = on_disk or {}
+    bases = bases or {}
     wanted = [name for name in dict.fromkeys(ids) if name not in on_disk]
     inline = context.inline_chunks
     chunks = [
-        Chunk(one, Codec.RAW, len(inline[one]), inline[one]) for one in wanted if one in inline
+        Chunk(name, Codec.RAW, len(inline[name]), inline[name])
+        for name in wanted
+        if name in inline
     ]
     wanted = [name for name in wanted if name not in inline]
     if not wanted:
         return chunks
     known = {name: bases[name] for name in wanted if name in bases}
     began = context.request_sizer.start_time()
-    received = [one async for one in context.server.chunks(wanted, known, checked=checked)]
-    size = sum(len(one.stored) for one in received)
+    received = [item async for item in context.server.chunks(wanted, known, checked=checked)]
+    size = sum(len(item.stored) for item in received)
     context.request_sizer.record_request(size, began)
     context.stats.bytes_received += size
-    chunks += [one for one in received if isinstance(one, Chunk)]
-    if deltas := [one for one in received if isinstance(one, Delta) and one.id in known]:
-        rebuilt = await blocking.run(_apply_deltas, context.root, deltas, known, on_disk)
-        chunks += rebuilt + await fetch_chunks(
-            context, {one.id for one in deltas} - {one.id for one in rebuilt}
-        )
+    chunks += [item for item in received if isinstance(item, Chunk)]
+    if deltas := [item for item in received if isinstance(item, Delta) and item.id in known]:
+        chunks += await _rebuild_or_refetch(context, deltas, known, on_disk)
     return chunks
+
+
+async def _rebuild_or_refetch(
+    context: PassContext, deltas: Sequence[Delta], bases: DeltaBases, on_disk: ChunkLocations
+) -> list[Chunk]:
+    """Rebuild chunks from deltas, and fetch those in full for which that fails."""
+    rebuilt = await blocking.run(_apply_deltas, context.root, deltas, bases, on_disk)
+    failed = {delta.id for delta in deltas} - {chunk.id for chunk in rebuilt}
+    return rebuilt + await fetch_chunks(context, failed)
 
 
 def _apply_deltas(

@@ -185,23 +185,16 @@ async def adopt_outdated_files(
     if not local_changes:
         return remaining, {}
     remote_states = {path: remote.decode(row) for path, row in remote_changes}
-    new = {
-        path
-        for path, found in local_changes.items()
-        if found.synced is None and not remote_states.get(path)
-    }
-    copies = {path for path in new if looks_like_copy(local.name(path))}
-    if not is_rolled_back:
-        # Other files that the server has deleted are left to `plan.stale_copies`.
-        is_first = bool(copies) and await blocking.run(context.ledger.is_empty)
-        new = copies if is_first else set()
+    new, copies = await _find_local_only(
+        context, local_changes, remote_states, is_rolled_back=is_rolled_back
+    )
     if not (new or remote_states):
         return remaining, {}
     files = {
-        path: found
-        for path, found in local_changes.items()
-        if _is_file(found)
-        and (path in new or _may_be_outdated(found, remote_states, is_rolled_back=is_rolled_back))
+        path: change
+        for path, change in local_changes.items()
+        if _is_file(change)
+        and (path in new or _may_be_outdated(change, remote_states, is_rolled_back=is_rolled_back))
     }
     if files and not is_rolled_back:
         files = _without_renamed(files, local_changes, remote_states)
@@ -216,10 +209,33 @@ async def adopt_outdated_files(
     )
     differing = {path: contents[path] for path in contents.keys() - matching}
     older = (matching & copies) | await _find_in_history(context, differing, original_paths)
-    for path, one in contents.items():
-        remaining[path] = replace(files[path], content=one, is_unread=False)
+    for path, content in contents.items():
+        remaining[path] = replace(files[path], content=content, is_unread=False)
     deletions = await record_as_outdated(context, remaining, older, remote_states)
     return remaining, deletions
+
+
+async def _find_local_only(
+    context: PassContext,
+    local_changes: Mapping[str, LocalChange],
+    remote_states: Mapping[str, remote.RemoteState | None],
+    *,
+    is_rolled_back: bool,
+) -> tuple[set[str], set[str]]:
+    """Of the new local-only paths, return those to check and the likely conflict copies."""
+    new = {
+        path
+        for path, change in local_changes.items()
+        if change.synced is None and not remote_states.get(path)
+    }
+    copies = {path for path in new if looks_like_copy(local.name(path))}
+    if is_rolled_back:
+        return new, copies
+    # Other files that the server has deleted are left to `plan.stale_copies`.
+    is_first_sync = bool(copies) and await blocking.run(context.ledger.is_empty)
+    if is_first_sync:
+        return copies, copies
+    return set(), copies
 
 
 def _without_renamed(

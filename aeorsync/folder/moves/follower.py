@@ -218,16 +218,10 @@ class Follower:
         renamed_files = dict(
             detection.find_moved_files(self._context, self._changes, self._items.targets)
         )
-        renames, targets = list[Rename](), PathMap(self._items.targets)
+        renames: list[Rename] = []
+        targets = PathMap(self._items.targets)
         carried = {path for path, to in self._items.targets.items() if targets.carries(path, to)}
-        by_user = PathMap({path: to for path, to in moved.items() if to is not None})
-        # The server's paths of the directories whose renames by the user are still to be sent.
-        unsent_renames = moved.keys() - self._items.identities.keys()
-        unsent_renames |= {
-            self._items.targets[path]
-            for path in carried & moved.keys()
-            if not by_user.carries(path, moved[path])
-        }
+        unsent_renames = self._find_unsent_renames(moved, carried)
         for rename in self._undo_cycles(moved, unsent_renames - self._items.identities.keys()):
             renames.append(rename)
             unsent_renames.remove(rename.synced_path)
@@ -258,6 +252,17 @@ class Follower:
             if path not in carried:
                 renames.append(Rename(path, disk_path, deselected[path]))
         return renames + self._find_staying(renames)
+
+    def _find_unsent_renames(self, moved: Mapping[str, str | None], carried: set[str]) -> set[str]:
+        """Return the server's paths of the directories whose local renames are not yet sent."""
+        by_user = PathMap({path: to for path, to in moved.items() if to is not None})
+        unsent_renames = moved.keys() - self._items.identities.keys()
+        unsent_renames |= {
+            self._items.targets[path]
+            for path in carried & moved.keys()
+            if not by_user.carries(path, moved[path])
+        }
+        return unsent_renames
 
     def _undo_cycles(
         self, moved: Mapping[str, str | None], unsent_renames: set[str]

@@ -157,37 +157,13 @@ class _RecordMover:
     def write(
         self, identities: Mapping[str, int], unseen: set[str], hidden: set[str]
     ) -> list[str]:
-        ledger, rows = self._ledger, self._rows
+        ledger = self._ledger
+        rows = self._rows
         targets = {path: self._targets[path] for path in rows}
         known = ledger.items.at({*rows, *targets.values()})
         vacated = rows.keys() - targets.values()
         gone = [path for path in vacated if not self._pending.get(path)]
-        lost = {path for path in unseen - hidden if self._pending.get(targets[path])}
-        with_hidden = local.ancestor_folders(hidden)
-        conflicted = ledger.conflicted_paths()
-        states: dict[str, SyncedState] = {}
-        settled, pending = list[str](), dict[str, bytes]()
-        for path, row in rows.items():
-            target = targets[path]
-            if (state := self._matches.get(path)) is not None:
-                states[target] = replace(row, base=state.base, version=state.version)
-                if path not in conflicted and _has_synced_metadata(row, state):
-                    settled.append(target)
-                    continue
-            elif row.kind is Kind.DIRECTORY:
-                is_on_server = known.get(target, Identities()).reported is not None
-                if is_on_server or path not in with_hidden:
-                    states[target] = row
-                if is_on_server or path in with_hidden:
-                    continue
-            elif path in lost and not row.fingerprint.is_online:
-                # As a new file, it could pass for an old version that the server has replaced.
-                states[target] = SyncedState(row.fingerprint._replace(ctime_ns=0), is_racy=True)
-            elif path in unseen or row.fingerprint.is_online:
-                continue
-            else:
-                states[target] = replace(row, base="", version="")
-            pending[target] = self._pending.get(target, b"")
+        states, settled, pending = self._plan_records(known, unseen, hidden)
         moved_identities = {
             targets[path]: Identities(
                 identities.get(path, known.get(path, Identities()).created),
@@ -216,6 +192,43 @@ class _RecordMover:
             journal.moved_from = None
         self._context.stats.synced_paths.update(gone, settled)
         return [p for p, row in rows.items() if p != targets[p] and row.kind is not Kind.DIRECTORY]
+
+    def _plan_records(
+        self, known: Mapping[str, Identities], unseen: set[str], hidden: set[str]
+    ) -> tuple[dict[str, SyncedState], list[str], dict[str, bytes]]:
+        """Apply the table at the top of this module.
+
+        Returns:
+            By new path: the synced states, the files that are in sync, and the pending changes.
+        """
+        lost = {path for path in unseen - hidden if self._pending.get(self._targets[path])}
+        with_hidden = local.ancestor_folders(hidden)
+        conflicted = self._ledger.conflicted_paths()
+        states: dict[str, SyncedState] = {}
+        settled: list[str] = []
+        pending: dict[str, bytes] = {}
+        for path, row in self._rows.items():
+            target = self._targets[path]
+            if (state := self._matches.get(path)) is not None:
+                states[target] = replace(row, base=state.base, version=state.version)
+                if path not in conflicted and _has_synced_metadata(row, state):
+                    settled.append(target)
+                    continue
+            elif row.kind is Kind.DIRECTORY:
+                is_on_server = known.get(target, Identities()).reported is not None
+                if is_on_server or path not in with_hidden:
+                    states[target] = row
+                if is_on_server or path in with_hidden:
+                    continue
+            elif path in lost and not row.fingerprint.is_online:
+                # As a new file, it could pass for an old version that the server has replaced.
+                states[target] = SyncedState(row.fingerprint._replace(ctime_ns=0), is_racy=True)
+            elif path in unseen or row.fingerprint.is_online:
+                continue
+            else:
+                states[target] = replace(row, base="", version="")
+            pending[target] = self._pending.get(target, b"")
+        return states, settled, pending
 
     def _move_other_records(self, vacated: set[str]) -> None:
         ledger, paths = self._ledger, self._paths

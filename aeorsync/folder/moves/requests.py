@@ -190,18 +190,12 @@ def _possible_renames(
 ) -> Iterator[_Rename]:
     """Yield the renames that can be sent, at once or after another of them."""
     ledger = context.ledger
-    renames = {source: target for source, target in moved.items() if target is not None}
-    carried = PathMap(renames)
-    # What is in a renamed directory gets its turn when that directory's records have moved.
-    outermost = {
-        source: target
-        for source, target in renames.items()
-        if carried.get(local.parent(source)) is None and (source, target) not in attempted
-    }
+    outermost = _outermost_renames(moved, attempted)
     parents = local.ancestor_folders(outermost.values())
     known = ledger.items.at({"", *outermost, *outermost.values(), *parents})
     displaced = {path for path, both in known.items() if both.created != both.reported}
-    private, is_withheld = remote_private_folders(ledger, parents), withheld_predicate(ledger)
+    private = remote_private_folders(ledger, parents)
+    is_withheld = withheld_predicate(ledger)
     for source, target in outermost.items():
         above = {*local.path_and_ancestors(target)}
         after = next((path for path in above if path in outermost), None)
@@ -209,14 +203,31 @@ def _possible_renames(
         is_taken = known.get(target, Identities()).reported is not None and not is_vacated
         # The server must not put it into the directory that used to have a parent's name.
         is_parent_other = not is_vacated and any(path in moved for path in above)
-        created, pending = known.get(source, Identities()).created, ledger.pending_at(source)
+        created = known.get(source, Identities()).created
+        pending = ledger.pending_at(source)
         is_directory = remote.is_folder(ledger.synced_state(source))
         if pending and remote.is_folder(remote.decode(pending)) != is_directory:
             continue  # the identity is that of another kind of item, which has this name there
-        is_blocked = is_taken or is_parent_other or not above.isdisjoint(private)
-        is_blocked = is_blocked or is_withheld(target, is_directory)
-        if created is not None and not is_blocked and displaced.isdisjoint({"", source, *above}):
+        if is_taken or is_parent_other:
+            continue
+        if not above.isdisjoint(private) or is_withheld(target, is_directory):
+            continue
+        if created is not None and displaced.isdisjoint({"", source, *above}):
             yield _Rename(source, created, target, after)
+
+
+def _outermost_renames(
+    moved: Mapping[str, str | None], attempted: Container[tuple[str, str]]
+) -> dict[str, str]:
+    """Return the renames that are not yet attempted, and not inside a renamed directory."""
+    renames = {source: target for source, target in moved.items() if target is not None}
+    carried = PathMap(renames)
+    # What is in a renamed directory gets its turn when that directory's records have moved.
+    return {
+        source: target
+        for source, target in renames.items()
+        if carried.get(local.parent(source)) is None and (source, target) not in attempted
+    }
 
 
 def _new_restricted_parents(

@@ -30,7 +30,7 @@ altogether. The journal records that doubt, and if the server has never seen the
 the user decides (`plan.deletion_guard`).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -277,39 +277,23 @@ class RemoteChangeReader:
         from a different server. ``resumes`` means that an interrupted pass can resume after this
         page.
         """
-        found = remote.read_page(page, self._context.scope)
-        new_changes: dict[str, bytes] = {}
-        unchanged: list[str] = []
-        new_paths: dict[str, RemoteState] = {}
+        states = remote.read_page(page, self._context.scope)
         # A power failure that undoes this also undoes the cursor, so the page is read again.
         with self._ledger.transaction(durable=False):
             # Only a pending deletion can be reverted (`_is_recreated`).
             has_pending = self._ledger.has_pending()
-            self._journal.unreported_changes.remove(found)
+            self._journal.unreported_changes.remove(states)
             self._record_root_state(page)
             if self._online is not None and page.full:
-                self._online.forget_ignored(found)
+                self._online.forget_ignored(states)
             replaced = self._store_identities(page, is_new=is_new) if page.items else ()
-            for path, state in found.items():
+            for path, state in states.items():
                 self._former_etags.record_new_etag(path, state)
                 self._match_unconfirmed(path, state)
-            synced_states = {} if is_new else self._ledger.synced_states(found)
-            for path, state in found.items():
-                synced = synced_states.get(path)
-                if state is None and synced is None:
-                    # It may have been downloaded, and must then be deleted.
-                    synced = self._unrecorded_downloads.get(path)
-                if synced and state and has_pending and self._is_recreated(path, synced, state):
-                    self._ledger.forget([path])
-                    self._report.recreated.add(path)
-                    synced = None
-                if path not in replaced and self._is_unchanged(path, synced, state):
-                    unchanged.append(path)
-                    self._backfill_permissions(path, synced, state)
-                elif synced is None and state is not None:
-                    new_paths[path] = state
-                else:
-                    new_changes[path] = remote.encode(state)
+            synced_states = {} if is_new else self._ledger.synced_states(states)
+            unchanged, new_paths, new_changes = self._classify_states(
+                states, synced_states, replaced, has_pending=has_pending
+            )
             if page.full and page.items and self._online is None:
                 self._ledger.items.confirm(unchanged)
             new_changes |= self._store_or_encode(new_paths, page)
@@ -323,7 +307,40 @@ class RemoteChangeReader:
                 self._journal.server_in_doubt = True
             if resumes:
                 self._journal.cursor = page.root_hash
-        return list(found), list(new_changes)
+        return list(states), list(new_changes)
+
+    def _classify_states(
+        self,
+        states: Mapping[str, RemoteState | None],
+        synced_states: Mapping[str, SyncedState],
+        replaced: Container[str],
+        *,
+        has_pending: bool,
+    ) -> tuple[list[str], dict[str, RemoteState], dict[str, bytes]]:
+        """Return the unchanged paths, the new paths, and the encoded changes of the others.
+
+        A recreated path loses its synced state, and counts as new.
+        """
+        new_changes: dict[str, bytes] = {}
+        unchanged: list[str] = []
+        new_paths: dict[str, RemoteState] = {}
+        for path, state in states.items():
+            synced = synced_states.get(path)
+            if state is None and synced is None:
+                # It may have been downloaded, and must then be deleted.
+                synced = self._unrecorded_downloads.get(path)
+            if synced and state and has_pending and self._is_recreated(path, synced, state):
+                self._ledger.forget([path])
+                self._report.recreated.add(path)
+                synced = None
+            if path not in replaced and self._is_unchanged(path, synced, state):
+                unchanged.append(path)
+                self._backfill_permissions(path, synced, state)
+            elif synced is None and state is not None:
+                new_paths[path] = state
+            else:
+                new_changes[path] = remote.encode(state)
+        return unchanged, new_paths, new_changes
 
     def _store_identities(self, page: DiffReply, *, is_new: bool) -> set[str]:
         """Store the identities of a page. Return the directories that others have replaced."""

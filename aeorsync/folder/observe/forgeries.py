@@ -147,16 +147,16 @@ def _find_forged(
 ) -> dict[str, str]:
     """Return the reason for each forged path. Blocking."""
     forged = {}
-    copies: dict[str, list[str]] = {}
-    for copy in ledger.conflict_copies().values():
-        copies.setdefault(copy.path, []).append(copy.version)
-    is_new, tombstones = ledger.is_empty(), ledger.journal.tombstones
+    copies = _conflict_copy_versions(ledger)
+    is_new = ledger.is_empty()
+    tombstones = ledger.journal.tombstones
     has_tombstones = bool(tombstones)
     for path, state in remote_states.items():
-        marks, losers = _marked_versions(state), state.losers if state else ()
+        marks = _marked_versions(state)
         if flaw := next((mark.invalid_reason for mark in marks if mark.invalid_reason), ""):
             forged[path] = flaw
-        if flaw or path in exempt:
+            continue
+        if path in exempt:
             continue
         synced = None if is_new else ledger.synced_state(path)
         held = [synced.version if synced else "", *copies.get(path, ())]
@@ -165,16 +165,23 @@ def _find_forged(
         gone = deleted.get(path, {})
         if not covers(merge_histories((remote_history, gone)), local_history):
             forged[path] = _ROLLED_BACK_MESSAGE if remote_history else _DROPPED_MESSAGE
-        elif (
-            remote_history
-            and not covers(local_history, remote_history)
-            and not any(one.deleted for one in losers)
-        ):
+            continue
+        has_new_versions = remote_history and not covers(local_history, remote_history)
+        losers = state.losers if state else ()
+        if has_new_versions and not any(loser.deleted for loser in losers):
             if has_tombstones and (tombstone := tombstones.get(path)):
                 gone = merge_histories((gone, MarkedId.parse(tombstone.version).history))
             if covers(gone, remote_history):
                 forged[path] = REPLAYED
     return forged
+
+
+def _conflict_copy_versions(ledger: Ledger) -> dict[str, list[str]]:
+    """Return the versions that conflict copies hold, by the path of the original. Blocking."""
+    copies: dict[str, list[str]] = {}
+    for copy in ledger.conflict_copies().values():
+        copies.setdefault(copy.path, []).append(copy.version)
+    return copies
 
 
 async def _recheck_with_server(

@@ -98,21 +98,20 @@ async def query_version_status(
     """
     unreported_edits = report.unreported_edits
     rows = {**dict.fromkeys(unreported_edits, b""), **dict(remote_changes)}
-    versions, resurrected = (
-        await blocking.run(_versions_at_risk, context, rows, report) if rows else ({}, {})
-    )
-    tombstoned_directories = (
-        await blocking.run(_tombstoned_directories, context.ledger, rows, resurrected)
-        if rows
-        else set[str]()
+    if not rows:
+        return VersionStatus()
+    versions, resurrected = await blocking.run(_versions_at_risk, context, rows, report)
+    tombstoned_directories = await blocking.run(
+        _tombstoned_directories, context.ledger, rows, resurrected
     )
     versions |= dict.fromkeys(tombstoned_directories, ClientVersion("", "", deleted=True))
     if not versions:
         return VersionStatus()
-    absolute, relative = context.scope.absolute, context.scope.relative
+    absolute = context.scope.absolute
+    relative = context.scope.relative
     try:
         reply = await context.server.version_status(
-            {absolute(path): one for path, one in versions.items()}
+            {absolute(path): query for path, query in versions.items()}
         )
     except NotFoundError as error:
         text = "the server cannot say which versions it has seen: it is too old"
@@ -124,11 +123,11 @@ async def query_version_status(
     hidden = versions.keys() & set(map(relative, reply.hidden)) - tombstoned_directories
     if hidden:
         await blocking.run(_record_hidden, context.ledger, hidden)
-        versions = {path: one for path, one in versions.items() if path not in hidden}
-        resurrected = {path: one for path, one in resurrected.items() if path not in hidden}
+        versions = {path: query for path, query in versions.items() if path not in hidden}
+        resurrected = {path: synced for path, synced in resurrected.items() if path not in hidden}
     late = versions.keys() & set(map(relative, reply.late))
     # Directories have no versions. A missing one was deleted, unless the node lags behind.
-    folders = {path for path, one in versions.items() if not one.version}
+    folders = {path for path, query in versions.items() if not query.version}
     not_seen = versions.keys() - current - set(map(relative, reply.past)) - (folders - late)
     await blocking.run(
         context.ledger.journal.unreported_changes.remove, unreported_edits - not_seen
@@ -142,19 +141,16 @@ async def query_version_status(
         context.ledger.add_pending, dict.fromkeys(superseded, b"")
     )  # known to be deleted
     context.remaining.retry_paths |= superseded
-    resurrected = {path: one for path, one in resurrected.items() if path in not_seen}
-    emptied = _resurrected_directories(rows, resurrected)
-    emptied |= {
-        path
-        for path in tombstoned_directories
-        if not emptied.isdisjoint(local.path_and_ancestors(path))
-    }
+    resurrected = {path: synced for path, synced in resurrected.items() if path in not_seen}
+    emptied = _resurrected_directories(rows, resurrected, tombstoned_directories)
     if needed := late & tombstoned_directories:
         # A download creates its parent directories, so these cannot wait. Without their synced
         # state, a scan would not detect that they were deleted again.
         left_out = not_seen | superseded | hidden | emptied | tombstoned_directories
         needed &= local.ancestor_folders(at for at in rows.keys() - left_out if rows[at])
-        late, not_seen, emptied = late - needed, not_seen - needed, emptied - needed
+        late -= needed
+        not_seen -= needed
+        emptied -= needed
     lagging = [Wait(waits.SERVER_LAGS, path, _LAGGING_MESSAGE) for path in sorted(late)]
     resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER_FINGERPRINT))
     above_late = emptied & local.ancestor_folders(late)
@@ -177,8 +173,13 @@ def _is_superseded(row: bytes, version: str) -> bool:
     )
 
 
-def _resurrected_directories(rows: Mapping[str, bytes], resurrected: Collection[str]) -> set[str]:
-    """Return the remote directories that contain only paths deleted on both sides."""
+def _resurrected_directories(
+    rows: Mapping[str, bytes], resurrected: Collection[str], tombstoned: set[str]
+) -> set[str]:
+    """Return the remote directories that contain only paths deleted on both sides.
+
+    These include the ``tombstoned`` directories inside them.
+    """
     if not resurrected:
         return set()
     listed = {path: remote.decode(row) for path, row in rows.items() if row}
@@ -189,7 +190,10 @@ def _resurrected_directories(rows: Mapping[str, bytes], resurrected: Collection[
         for ancestor in local.path_and_ancestors(path)
     }
     gone = {ancestor for path in resurrected for ancestor in local.path_and_ancestors(path)}
-    return (folders & gone) - left
+    emptied = (folders & gone) - left
+    return emptied | {
+        path for path in tombstoned if not emptied.isdisjoint(local.path_and_ancestors(path))
+    }
 
 
 def _tombstoned_directories(

@@ -20,6 +20,7 @@ from aeorsync.core import modes
 from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.on_demand.state import (
@@ -34,17 +35,16 @@ from aeorsync.runtime.system import files
 
 
 def correct_changes(
-    context: PassContext, found: Mapping[str, LocalChange], scanned: Collection[str] | None
+    context: PassContext, detected: Mapping[str, LocalChange], scanned: Collection[str] | None
 ) -> dict[str, LocalChange]:
     """Return the true changes among the ``scanned`` paths, or in the whole folder. Blocking."""
-    ledger, root, changes = context.ledger, context.root, dict[str, LocalChange]()
+    ledger = context.ledger
+    root = context.root
+    changes: dict[str, LocalChange] = {}
+    tops = [""] if scanned is None else scanned
     with ledger.transaction(durable=False):
-        unlinked = {
-            path
-            for top in ([""] if scanned is None else scanned)
-            for path in ledger.online.unlinked_below(top)
-        }
-        for path, change in found.items():
+        unlinked = {path for top in tops for path in ledger.online.unlinked_below(top)}
+        for path, change in detected.items():
             synced = ledger.synced_state(path)
             if change.fingerprint is None:
                 if ledger.online.is_unlinked(path):
@@ -58,16 +58,29 @@ def correct_changes(
             else:
                 changes[path] = change
         existing = {path for path in unlinked if root.exists(path)}
-        states = {path: ledger.synced_state(path) for path in unlinked - existing}
-        for path, synced in states.items():
-            if is_online(synced):
-                changes[path] = LocalChange(path, None, synced, was_looked_up=True)
-        ledger.online.remove_unlinked(existing)
-        if not ledger.journal.unconfirmed_commits:  # such a commit may yet add a synced state
-            settled = {path for path, synced in states.items() if synced is None}
-            ledger.online.remove_unlinked(settled - ledger.conflict_copies().keys())
+        changes |= _resolve_unlinked(ledger, unlinked, existing)
         _request_required_files(context, scanned)
-    return {path: one for path, one in changes.items() if one.fingerprint or path not in existing}
+    return {
+        path: change
+        for path, change in changes.items()
+        if change.fingerprint or path not in existing
+    }
+
+
+def _resolve_unlinked(
+    ledger: Ledger, unlinked: set[str], existing: set[str]
+) -> dict[str, LocalChange]:
+    """Return the deletions of online-only files, and drop the obsolete records of unlinking."""
+    deletions = {}
+    states = {path: ledger.synced_state(path) for path in unlinked - existing}
+    for path, synced in states.items():
+        if is_online(synced):
+            deletions[path] = LocalChange(path, None, synced, was_looked_up=True)
+    ledger.online.remove_unlinked(existing)
+    if not ledger.journal.unconfirmed_commits:  # such a commit may yet add a synced state
+        settled = {path for path, synced in states.items() if synced is None}
+        ledger.online.remove_unlinked(settled - ledger.conflict_copies().keys())
+    return deletions
 
 
 def _recover(context: PassContext, change: LocalChange, synced: SyncedState | None) -> None:

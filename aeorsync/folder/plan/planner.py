@@ -115,47 +115,74 @@ class Planner:
         state: None if the path does not exist, or `UNCHANGED` for the synced state. ``is_unseen``
         means that the server has never seen the synced version.
         """
-        if (
-            isinstance(reported, RemoteState)
-            and reported.losers
-            and program_files.is_git_bookkeeping(path)
-        ):
-            reported = self._discard_losing_versions(path, reported)
-        before = None if synced is None else synced.state
-        local_state = before if change is None else _changed_state(change, before)
         known = None if isinstance(reported, _Unchanged) else reported
-        remote_state = known.state if known else before if reported is UNCHANGED else None
-        if not self._has_execute_bits and remote_state is not None:
-            remote_state = remote_state._replace(executable=False)
-        if is_unseen:
-            # Without a version of its own, another client's lost one would replace this file.
-            is_moved_back = local_state == remote_state and _is_other_file(synced, change)
-            if is_moved_back and self._policy.direction is not Direction.PULL:
-                remote_state = None
-            decision = reconcile_after_rollback(local_state, remote_state, self._policy)
-        else:
-            decision = reconcile(before, local_state, remote_state, self._policy)
-        if decision.verb in _EQUAL_SIDES and local_state is not None:
-            decision = decide_mode(synced, change, known, self._policy.direction) or decision
-        if decision.verb is Action.DELETE_REMOTE and not _was_deleted(synced, change, known):
-            decision = reconcile_unseen(remote_state if known else None, self._policy)
-        is_deleted = decision.verb is Action.DOWNLOAD and self._was_copy_deleted(path, known)
-        if is_deleted:
-            # The copy of this version was deleted locally, and the other version remotely.
-            known, decision = None, reconcile(before, local_state, None, self._policy)
-        if decision.reason is KeepReason.REMOTE_CHANGE and remote_state is None:
-            self._kept_remote_deletions.add(path)
+        if known is not None and known.losers and program_files.is_git_bookkeeping(path):
+            known = self._discard_losing_versions(path, known)
+        is_reported = reported is not UNCHANGED
+        states = _PathStates(synced, change, known)
+        decision, is_copy_deleted = self._decide(
+            path, states, is_reported=is_reported, is_unseen=is_unseen
+        )
+        if is_copy_deleted:
+            states = _PathStates(synced, change, None)
         if decision.is_conflict and program_files.is_git_bookkeeping(path):
-            self._git_bookkeeping[path] = _PathStates(synced, change, known)
+            self._git_bookkeeping[path] = states
             return
-        self._add_step(path, decision, _PathStates(synced, change, known))
+        self._add_step(path, decision, states)
+        if is_copy_deleted or not is_reported:
+            return
+
         if decision.verb is Action.DOWNLOAD and known is not None:
             known = self._discard_deleted_version(path, synced, change, known)
         is_conflicted = path in self._conflicted or (known is not None and bool(known.losers))
         # After an upload the server has more to report. A skipped change stays pending.
-        is_done = is_conflicted and decision.verb not in {Action.UPLOAD, Action.KEEP}
-        if is_done and not (is_deleted or reported is UNCHANGED):
+        if is_conflicted and decision.verb not in {Action.UPLOAD, Action.KEEP}:
             self._plan.conflict_updates[path] = known
+
+    def _decide(
+        self, path: str, states: "_PathStates", *, is_reported: bool, is_unseen: bool
+    ) -> tuple[Decision, bool]:
+        """Return the decision for a path, and whether its remote version counts as deleted.
+
+        A remote deletion that is not applied is remembered for `finish`.
+        """
+        synced = states.synced
+        change = states.change
+        known = states.reported
+        before = None if synced is None else synced.state
+        local_state = before if change is None else _changed_state(change, before)
+        remote_state = before
+        if is_reported:
+            remote_state = None if known is None else known.state
+        if not self._has_execute_bits and remote_state is not None:
+            remote_state = remote_state._replace(executable=False)
+
+        if is_unseen:
+            if local_state == remote_state and self._needs_own_version(states):
+                remote_state = None
+            decision = reconcile_after_rollback(local_state, remote_state, self._policy)
+        else:
+            decision = reconcile(before, local_state, remote_state, self._policy)
+
+        if decision.verb in _EQUAL_SIDES and local_state is not None:
+            decision = decide_mode(synced, change, known, self._policy.direction) or decision
+        if decision.verb is Action.DELETE_REMOTE and not _was_deleted(synced, change, known):
+            decision = reconcile_unseen(remote_state if known else None, self._policy)
+        is_copy_deleted = decision.verb is Action.DOWNLOAD and self._was_copy_deleted(path, known)
+        if is_copy_deleted:
+            # The copy of this version was deleted locally, and the other version remotely.
+            decision = reconcile(before, local_state, None, self._policy)
+        if decision.reason is KeepReason.REMOTE_CHANGE and remote_state is None:
+            self._kept_remote_deletions.add(path)
+        return decision, is_copy_deleted
+
+    def _needs_own_version(self, states: "_PathStates") -> bool:
+        """Whether a file that equals the restored server's was moved back, and must be uploaded.
+
+        Without a version of its own, another client's lost one would replace this file.
+        """
+        is_moved_back = _is_other_file(states.synced, states.change)
+        return is_moved_back and self._policy.direction is not Direction.PULL
 
     def _was_copy_deleted(self, path: str, reported: RemoteState | None) -> bool:
         """Whether the server shows a version whose conflict copy was deleted here."""

@@ -36,30 +36,30 @@ async def follow_moves(
     ``read_remote`` stores the server's latest changes in the ledger. For ``attempted``, see
     `requests.send_renames`.
     """
-    options, local_changes = pair.options, changes.local.changes
+    local_changes = changes.local.changes
     again = replace(scan_scope, remote=True, all_pending=True, announced=())
     if await blocking.run(waiting.forget_withdrawn_work, context):
         return again
     moved = await blocking.run(detection.find_moved_directories, context, local_changes)
-    may_send = pair.may_upload and options.delete_remote and not options.dry_run
-    may_send = may_send and options.restore is None
-    sent, count = set[str](), len(attempted)
+    may_send = _may_send_renames(pair)
+    sent: set[str] = set()
+    count = len(attempted)
     if may_send:
         sent = await _send_renames(context, changes, moved, read_remote, attempted)
-    items = DisplacedItems(context, options.exclude, local_changes)
+    items = DisplacedItems(context, pair.options.exclude, local_changes)
     if not await items.locate():
         await blocking.run(pair.ledger.journal.exposing_moves.clear)
         await blocking.run(pair.ledger.journal.moves_in_use.clear)
         return again if len(attempted) > count else changes
     if await synced_path.follow(pair, context, items.locations.get("")):
         return replace(again, paths=None)
-    wanted, scanned = items.paths_to_scan, scan_scope.paths
+    wanted = items.paths_to_scan
+    scanned = scan_scope.paths
     moved = await blocking.run(detection.find_moved_directories, context, {}, wanted) | moved
     if scanned is not None:
         needs_all = "" in wanted or items.has_unscanned_renames(moved)
-        if needs_all or any(
-            scanned.isdisjoint(local.path_and_ancestors(p)) for p in wanted - sent
-        ):
+        is_unscanned = (scanned.isdisjoint(local.path_and_ancestors(p)) for p in wanted - sent)
+        if needs_all or any(is_unscanned):
             return replace(again, paths=None if needs_all else scanned | wanted)
     follower = Follower(pair, context, items, changes.rules, local_changes)
     changed = await follower.follow(moved, sent)
@@ -69,7 +69,15 @@ async def follow_moves(
         changed = await stranded.give_up(pair, context, items, local_changes, moved)
     if not changed and len(attempted) == count:
         return replace(changes, waits=tuple(follower.waits))
-    return replace(again, paths=None if scanned is None or "" in changed else scanned | changed)
+    next_paths = None if scanned is None or "" in changed else scanned | changed
+    return replace(again, paths=next_paths)
+
+
+def _may_send_renames(pair: SyncPair) -> bool:
+    """Whether this pass may move items on the server, which also removes their old paths."""
+    options = pair.options
+    may_move = pair.may_upload and options.delete_remote
+    return may_move and not options.dry_run and options.restore is None
 
 
 async def _send_renames(

@@ -151,33 +151,24 @@ class _PlanBuilder:
         own_data: Mapping[str, str],
     ) -> set[str]:
         """Plan the changed conflict copies and remote changes. Return the skipped paths."""
-        context, report = self._context, self._changes.remote
+        report = self._changes.remote
         selection = PathFilter(self._pair.root, self._changes.rules)
         placeholder_files = placeholders.PlaceholderDetector(self._pair.root)
         is_first_sync = self._ledger.is_empty()
         blocked = waiting_paths(status.waits, Step.REMOTE_CHANGE) | status.hidden
         pending = [(path, row) for path, row in self._verified.pending if path not in blocked]
-        postponed = self._postpone_recovered_paths(local_changes)
-        postponed |= status.current
-        if pending:
-            postponed |= read_files_changed_remotely(context, local_changes, pending)
-            postponed |= deleted_directories.paths_in_moved_private_stores(
-                local_changes, (path for path, _ in pending)
-            )
-        copies = {path: change.copy for path, change in local_changes.items() if change.copy}
-        for path, copy in copies.items():
-            planner.add_changed_copy(local_changes.pop(path), copy)
-        self._add_deleted_copies(planner, pending, copies)
+        left_out = self._postpone_unready_paths(local_changes, pending) | status.current
+        left_out |= self._add_changed_copies(planner, local_changes, pending)
         # Local edits that the server has never seen count as if it had deleted the paths.
-        lost = (report.unreported_edits & status.never_seen).difference(
-            path for path, _ in pending
-        )
+        lost = (report.unreported_edits & status.never_seen).difference(dict(pending))
+        pending += [(path, b"") for path in sorted(lost)]
         skipped: set[str] = set()
-        for path, row in (*pending, *((path, b"") for path in sorted(lost))):
-            if path in postponed or path in copies:
+        for path, row in pending:
+            if path in left_out:
                 continue
             change = local_changes.pop(path, None)
-            change = None if path in report.recreated else change
+            if path in report.recreated:
+                change = None
             synced = None if is_first_sync else self._synced_state(path, change)
             synced = synced or status.resurrected.get(path)
             state = remote.decode(row)
@@ -189,10 +180,35 @@ class _PlanBuilder:
             # An unchanged online-only file cannot be uploaded again, so the server's state wins.
             is_local = change is not None or synced is None or not synced.fingerprint.is_online
             is_unseen = is_local and path in status.never_seen
-            if is_unseen and synced is not None:
-                change = change or reread_for_upload(context, path, synced, status)
+            if is_unseen and synced is not None and change is None:
+                change = reread_for_upload(self._context, path, synced, status)
             planner.add_path(path, synced, change, state, is_unseen=is_unseen)
         return skipped
+
+    def _postpone_unready_paths(
+        self, local_changes: dict[str, LocalChange], pending: list[tuple[str, bytes]]
+    ) -> frozenset[str]:
+        """Read the files that changed on both sides. Return the paths left to a later pass."""
+        postponed = self._postpone_recovered_paths(local_changes)
+        if pending:
+            postponed |= read_files_changed_remotely(self._context, local_changes, pending)
+            postponed |= deleted_directories.paths_in_moved_private_stores(
+                local_changes, (path for path, _ in pending)
+            )
+        return postponed
+
+    def _add_changed_copies(
+        self,
+        planner: Planner,
+        local_changes: dict[str, LocalChange],
+        pending: list[tuple[str, bytes]],
+    ) -> set[str]:
+        """Plan the changed conflict copies. Return those taken out of ``local_changes``."""
+        copies = {path: change.copy for path, change in local_changes.items() if change.copy}
+        for path, copy in copies.items():
+            planner.add_changed_copy(local_changes.pop(path), copy)
+        self._add_deleted_copies(planner, pending, copies)
+        return set(copies)
 
     def _synced_state(self, path: str, change: LocalChange | None) -> SyncedState | None:
         return self._ledger.synced_state(path) if change is None else change.synced

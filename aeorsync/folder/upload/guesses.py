@@ -91,8 +91,14 @@ def _guess_moves(
         if change.fingerprint is None and path not in explained
         if change.synced is not None and change.synced.kind is Kind.FILE
     ]
-    if not vanished:
-        return
+    if vanished:
+        yield from _guess_by_name(vanished, uploads)
+
+
+def _guess_by_name(
+    vanished: list[str], uploads: Mapping[str, Upload]
+) -> Iterator[tuple[str, str]]:
+    """Yield each vanished file with the new files whose paths resemble its own."""
     by_trait: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)
     for path, upload in uploads.items():
         if upload.synced is None and upload.fingerprint.kind is Kind.FILE:

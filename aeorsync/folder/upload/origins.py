@@ -131,6 +131,29 @@ def _correct_for_lost_moves(
 
     An ETag also covers the earlier files at its path, so the server would move one of those.
     """
+    repeated, copies = _clear_outdated_sources(ledger, plan, sources, moved)
+    bases = {upload.path: upload.base for upload in plan.uploads}
+    bases |= {delete.path: delete.base for delete in plan.remote_deletes}
+    used = {source.path for source in sources.values() if source}
+    lost = SyncedState(local.UNKNOWN_FINGERPRINT)
+    for path, source_path in (repeated | copies).items():
+        if source_path != path and source_path not in used:
+            used.add(source_path)
+            is_guess = path in copies or (path in moved and moved[path].match is not Match.CERTAIN)
+            if is_guess:
+                sources[path] = MoveSource(source_path, lost, None, Match.LIKELY)
+            else:
+                sources[path] = MoveSource(source_path, lost, bases.get(source_path))
+
+
+def _clear_outdated_sources(
+    ledger: Ledger, plan: Plan, sources: dict[str, MoveSource | None], moved: dict[str, MoveSource]
+) -> tuple[dict[str, str], dict[str, str]]:
+    """Clear the ``sources`` whose items the server does not have at those paths.
+
+    Returns:
+        By new path, the server's paths for the moves to repeat, and for those that become copies.
+    """
     known = ledger.items.at(source.path for source in moved.values())
     doubtful = {path for path, both in known.items() if both.reported not in {None, both.created}}
     on_server = ledger.items.find_server_paths(known) if ledger.items.has_displaced() else {}
@@ -148,18 +171,7 @@ def _correct_for_lost_moves(
         elif source.path in doubtful and sources[path] is not None:
             sources[path] = None
             copies[path] = source.path
-    bases = {upload.path: upload.base for upload in plan.uploads}
-    bases |= {delete.path: delete.base for delete in plan.remote_deletes}
-    used = {source.path for source in sources.values() if source}
-    lost = SyncedState(local.UNKNOWN_FINGERPRINT)
-    for path, source_path in (repeated | copies).items():
-        if source_path != path and source_path not in used:
-            used.add(source_path)
-            is_guess = path in copies or (path in moved and moved[path].match is not Match.CERTAIN)
-            if is_guess:
-                sources[path] = MoveSource(source_path, lost, None, Match.LIKELY)
-            else:
-                sources[path] = MoveSource(source_path, lost, bases.get(source_path))
+    return repeated, copies
 
 
 def _moved_files(root: SafeRoot, plan: Plan, non_folders: list[Upload]) -> dict[str, MoveSource]:

@@ -304,17 +304,7 @@ class _Push:
         files = [upload for upload in batch.uploads if upload.content is not None]
         if not files:
             return _PreparedBatch(batch)
-        on_server = self._large.completed.keys() | batch.moves.keys()
-        new = [upload for upload in files if upload.path not in on_server]
-        if batch.size > MAX_UNCHECKED_BYTES:
-            wanted = await find_missing_chunks(self._context, new)
-        else:
-            wanted = {
-                name
-                for upload in new
-                if upload.content
-                for name in chunk_ids(upload.content.chunks)
-            }
+        wanted = await self._choose_chunks(batch, files)
         async with read_lock:
             chunks, failed = await blocking.run(
                 read_wanted_chunks, self._context.root, files, wanted, results
@@ -325,6 +315,16 @@ class _Push:
         if sends_ahead and batch.size > MAX_UNCHECKED_BYTES and await self._send_ahead(chunks):
             return _PreparedBatch(batch, sent_ahead=chunks)
         return _PreparedBatch(batch, chunks)
+
+    async def _choose_chunks(self, batch: CommitBatch, files: list[Upload]) -> set[bytes]:
+        """Return the IDs of the chunks to send. Only a large batch asks which are missing."""
+        on_server = self._large.completed.keys() | batch.moves.keys()
+        new = [upload for upload in files if upload.path not in on_server]
+        if batch.size > MAX_UNCHECKED_BYTES:
+            return await find_missing_chunks(self._context, new)
+        return {
+            name for upload in new if upload.content for name in chunk_ids(upload.content.chunks)
+        }
 
     async def _send_ahead(self, chunks: list[Chunk]) -> bool:
         """Send chunks before their commit. Return False if the commit must carry them."""

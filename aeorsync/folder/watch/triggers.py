@@ -220,28 +220,16 @@ class PassTriggers:
         Recent changes come first, then the paths that earlier passes deferred.
         ``has_finished_transfer`` means that a large transfer has finished.
         """
-        due = [path for path, at in self._recheck_times.items() if at <= now]
-        for path in due:
-            del self._recheck_times[path]
-        self._queue_first(due)
-        for path in [path for path, at in self._in_use_times.items() if at <= now]:
-            del self._in_use_times[path]
-            self._queue_first([path])
-            self._has_remote_changes = True  # it may be a download that is waiting
+        self._queue_due_paths(now)
         is_early = now < self._read_own_changes_at
         has_remote_changes = self.has_remote_changes and not is_early
         is_retry = self._has_failed
-        if not (
-            is_retry
-            or self._is_full
-            or self._paths
-            or has_remote_changes
-            or self._deferred
-            or has_finished_transfer
-        ):
+        has_local_work = self._is_full or self._paths or self._deferred
+        if not (is_retry or has_local_work or has_remote_changes or has_finished_transfer):
             if self._problem_retry_at is None or now < self._problem_retry_at:
                 return None
-            is_retry, self._is_full = True, self._is_server_lagging
+            is_retry = True
+            self._is_full = self._is_server_lagging
             self._queue_first(self._problem_paths)
         self._has_failed = False
         self.urgent_changes.reset()
@@ -255,10 +243,7 @@ class PassTriggers:
             self._paths.popitem()[0] for _ in range(min(len(self._paths), MAX_PATHS_PER_PASS))
         )
         if is_retry or has_remote_changes or (paths and not is_early):
-            reason = "retry" if is_retry else "local" if paths else "remote"
-            announced = tuple(self._announced)
-            is_remote = self._consume_remote_changes()
-            return ScanScope(reason, paths, is_remote, is_retry, announced if is_remote else ())
+            return self._scope_with_remote_changes(paths, is_retry=is_retry)
         if paths:
             self._read_own_changes_at = min(
                 now + _OWN_CHANGES_DELAY_S, self._read_own_changes_deadline
@@ -267,6 +252,29 @@ class PassTriggers:
             count = min(len(self._deferred), MAX_PATHS_PER_PASS)
             paths = frozenset(self._deferred.popleft() for _ in range(count))
         return ScanScope("local", paths, remote=False)
+
+    def _queue_due_paths(self, now: float) -> None:
+        """Queue the paths whose time for another check has come."""
+        due = [path for path, at in self._recheck_times.items() if at <= now]
+        for path in due:
+            del self._recheck_times[path]
+        self._queue_first(due)
+        for path in [path for path, at in self._in_use_times.items() if at <= now]:
+            del self._in_use_times[path]
+            self._queue_first([path])
+            self._has_remote_changes = True  # it may be a download that is waiting
+
+    def _scope_with_remote_changes(self, paths: frozenset[str], *, is_retry: bool) -> ScanScope:
+        """Return the scope of a partial pass that also consumes any remote changes."""
+        if is_retry:
+            reason = "retry"
+        elif paths:
+            reason = "local"
+        else:
+            reason = "remote"
+        announced = tuple(self._announced)
+        is_remote = self._consume_remote_changes()
+        return ScanScope(reason, paths, is_remote, is_retry, announced if is_remote else ())
 
     def next_due_time(self) -> float | None:
         """Return when the next pass is due without new triggers, or None for never."""
