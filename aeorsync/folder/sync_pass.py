@@ -38,13 +38,13 @@ from aeorsync.folder.download.renamed import reassign_partials
 from aeorsync.folder.download.respelling import apply_case_renames, find_unblocked_twins
 from aeorsync.folder.ledger import deselected
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import ProblemReason, Report
+from aeorsync.folder.model.events import Planned, PlannedAction, ProblemReason, Report
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Until, Wait
 from aeorsync.folder.pair import ScanScope, SyncPair
 from aeorsync.folder.plan import deleted_directories, stale_copies
 from aeorsync.folder.plan.deletion_guard import DeletionGuard
-from aeorsync.folder.plan.dry_run import report_plan
+from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.scan import same_file
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.stages import planning
@@ -158,7 +158,7 @@ class SyncPass:
         if self._options.dry_run:
             if not is_partial:
                 await self._plan_deleted_directories(plan, changes.rules)
-                report_plan(context, plan, guard.error)
+                _report_plan(context, plan, guard.error)
             return is_partial
         if not await guard.enforce():
             return is_partial
@@ -348,3 +348,24 @@ class SyncPass:
         staged = [path for path in temps if temp_names.parse(local.name(path)) == ours]
         if staged:
             clean_temp_files(pair.root, ledger, staged, pair.clock)
+
+
+def _report_plan(context: PassContext, plan: Plan, stop: MassDeletionError | None) -> None:
+    """Report and count the steps of a plan, and the reason why a real run would ``stop``."""
+    stats = context.stats
+    if stop is not None:
+        context.report_problem("", ProblemReason.HELD, stop.message)
+    context.report_problems(plan.problems)
+    for download in plan.downloads:
+        context.report(Planned(download.path, PlannedAction.DOWNLOAD, download.remote.size))
+    for upload in plan.uploads:
+        action = PlannedAction.CONFLICT if upload.is_conflict else PlannedAction.UPLOAD
+        context.report(Planned(upload.path, action, upload.fingerprint.size))
+    for step in plan.local_deletes:
+        context.report(Planned(step.path, PlannedAction.DELETE_LOCAL))
+    for delete in plan.remote_deletes:
+        context.report(Planned(delete.path, PlannedAction.DELETE_REMOTE))
+    stats.downloaded += len(plan.downloads)
+    stats.uploaded += len(plan.uploads)
+    stats.deleted_local += len(plan.local_deletes)
+    stats.deleted_remote += len(plan.remote_deletes)
