@@ -1,8 +1,11 @@
 """The points at which a pass calls this package."""
 
-from collections.abc import Collection, Container, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
+from contextlib import suppress
 
+from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChange
 from aeorsync.folder.model.options import Options
@@ -10,10 +13,11 @@ from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.observe.unseen import VersionStatus
 from aeorsync.folder.on_demand import chunk_ids, download_space, lost, missing, steps
-from aeorsync.folder.on_demand.directory_times import touch_directories
 from aeorsync.folder.on_demand.listing import OnlineListing
 from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.runtime import blocking
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.system import files
 
 _SAVE_RECHECK_S = 5.0
 
@@ -70,7 +74,7 @@ class PassHooks:
         ]
 
     async def apply_online_steps(self, context: PassContext, plan: Plan) -> None:
-        """See `steps.apply_online_steps`, `directory_times` and `download_space`."""
+        """Apply the steps for online-only files, and drop the downloads that do not fit."""
         bridge = self._on_demand
         bridge.last_pass = context
         planned = {step.path for step in plan.downloads}
@@ -79,7 +83,7 @@ class PassHooks:
             context.report(event)
         bridge.changed_directories.update(map(local.parent, planned & context.stats.synced_paths))
         if bridge.changed_directories:
-            await blocking.run(touch_directories, context.root, bridge.changed_directories)
+            await blocking.run(_touch_directories, context.root, bridge.changed_directories)
             bridge.changed_directories = set()
         if plan.downloads and (make_room := bridge.make_room) is not None:
             new = await blocking.run(download_space.find_new_downloads, context, plan)
@@ -99,3 +103,14 @@ class PassHooks:
         bridge = self._on_demand
         folders = context.ledger.online.directories() if is_full else bridge.filled_directories
         bridge.filled_directories = missing.create_implicit_directories(context, folders)
+
+
+def _touch_directories(root: SafeRoot, paths: Iterable[str]) -> None:
+    """Set the modification times of those directories that exist to now. Blocking.
+
+    The disk cannot do that when an online-only file arrives or goes, and programs such as Git do
+    not list a directory again while its time is unchanged.
+    """
+    for path in paths:
+        with suppress(AeorError, OSError), root.open_directory(path) as folder:
+            files.set_times(folder.handle, SystemClock().now_ns())
