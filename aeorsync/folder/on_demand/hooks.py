@@ -39,19 +39,19 @@ class PassHooks:
         found: Mapping[str, LocalChange],
         scanned: Collection[str] | None,
     ) -> dict[str, LocalChange]:
-        """See `missing.correct_changes`. Blocking."""
+        """Return the true changes among those that a scan has found. Blocking."""
         return missing.correct_changes(context, found, scanned)
 
     async def add_chunk_ids(
         self, context: PassContext, pending: list[tuple[str, bytes]], changed: Container[str]
     ) -> list[tuple[str, bytes]]:
-        """See `chunk_ids.add_chunk_ids`."""
+        """Return the pending changes, with chunk ids wherever the pass may download."""
         return await chunk_ids.add_chunk_ids(context, self._on_demand, pending, changed)
 
     async def correct_status(
         self, context: PassContext, status: VersionStatus, unreported_edits: Collection[str]
     ) -> VersionStatus:
-        """See `lost.correct_status`."""
+        """Return the status to plan with, corrected for online-only files."""
         return await blocking.run(
             lost.correct_status, context, status, unreported_edits, self._on_demand.read_cached
         )

@@ -166,7 +166,7 @@ class LargeUpload:
         """Send chunks, and make them durable once `MAX_UNSYNCED_BYTES` have accumulated.
 
         A piece without chunks also waits for its turn, so that reading a file that the server
-        already has gives way to small files. See `client.SyncCalls.send_chunks` for ``coming``.
+        already has gives way to small files. See `SyncCalls.send_chunks` for ``coming``.
         """
         size = sum(len(chunk.stored) for chunk in chunks)
         # A durable upload is part of a pass, so it does not wait for background transfers.
