@@ -159,10 +159,7 @@ def change(  # noqa: PLR0913  # its options
     if not body and admin is None and sso_subject is None:
         raise CommandError("no changes were specified; see --help", Exit.USAGE)
     url_path = f"/system/users/{find_user_id(node, user)}"
-    if body:
-        reply = patch_user(node, url_path, body)
-    else:
-        reply = caller.request("GET", url_path)
+    reply = patch_user(node, url_path, body) if body else caller.request("GET", url_path)
     lines = [] if admin is None else [_set_administrator(node, reply["username"], is_admin=admin)]
     if sso_subject is not None:
         link = {"user_id": reply["user_id"], "subject": sso_subject or None}
