@@ -43,6 +43,7 @@ def test_invite_and_accept_sync_a_folder_between_two_fresh_machines(machine: Mak
     assert set(made) == {
         "code",
         "command",
+        "is_new",
         "outside_command",
         "path",
         "url",
