@@ -160,6 +160,7 @@ def test_an_administrator_links_an_account_by_its_subject(
     signed_out.goto(f"{node.url}/console/?sso")
     allow(signed_out, "f-17")
     expect(signed_out.locator("#account")).to_contain_text("Flo")
+    signed_out.goto(f"{node.url}/console/icon.svg")  # the promotion ends this session
     command[-2:] = ["--admin"]
     promoted = subprocess.run(
         command, env=os.environ | environment, check=True, capture_output=True
