@@ -115,6 +115,12 @@ def _is_new_and_empty(version: Version) -> bool:
     return is_empty and not (version.vector or version.base)
 
 
+def was_emptied(version: Version) -> bool:
+    """Whether a version is a file that a writer has emptied."""
+    is_empty = version.kind == Kind.FILE and not (version.deleted or version.content.size)
+    return is_empty and not _is_new_and_empty(version)
+
+
 def discarded_versions(before: Entry, after: Entry) -> list[Version]:
     """Return the conflicting versions that a change discarded.
 

@@ -404,3 +404,15 @@ class TestRestoredNode:
         sync(a, b)
         assert a.texts == b.texts
         assert set(a.all_contents) == {f"flyer{inner}", f"pay{inner}", f"menu{inner}"}
+
+
+@pytest.mark.parametrize("renamed", ["d", "d/log"])
+def test_an_emptied_file_conflicts_with_an_edit_that_follows_its_move(a, b, renamed):
+    create_and_sync(a, b, "d/log")
+    a.write("d/log", "")
+    a.sync()
+    a.move(renamed, "new")
+    a.sync()
+    b.write("d/log", "by b")
+    sync(b, a, b)
+    assert a.all_contents == b.all_contents == ["", "by b"]

@@ -16,7 +16,7 @@ from aeorsync.core import modes
 from aeorsync.core.ancestors import is_content_base
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
 from aeorsync.core.deletion_series import series_start
-from aeorsync.core.merge import VisibleVersions, visible_versions
+from aeorsync.core.merge import VisibleVersions, visible_versions, was_emptied
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
 from aeorsync.core.versions import (
     EMPTY_CONTENT_HASH,
@@ -80,6 +80,7 @@ class FileState(msgspec.Struct, frozen=True, gc=False):
     has_exact_mode: bool = False  # whether it may also restore permissions (`core.modes`)
     is_merge: bool = False  # whether the client made it by merging the versions of a conflict
     edited_from: bytes = b""  # the hash of the edited content, if a move has voided its ETag
+    is_emptied: bool = False  # whether it was emptied at the path from which it has moved
 
     def stored_type(self, previous: Version | None) -> str:
         """Return the media type to store, with the permissions inherited from a version."""
@@ -177,6 +178,7 @@ def create_file(
         executable=bool(file.executable),
         mtime=now * 1_000_000 if file.mtime is None else file.mtime,
         created=now if file.created is None else file.created,
+        base=EMPTY_CONTENT_HASH if file.is_emptied else b"",
     )
     return draft.write_first_version(key, state, base or ())
 
@@ -558,10 +560,12 @@ def _move_entry(draft: Draft, move: Move, seen: Vector | None = None) -> None:
     for version in sorted(sides, key=lambda version: version.rank):
         is_same = version.created == move.source_created
         created = move.target_created if is_same else version.created
-        # Without a base, an emptied version would count as a new file and drop out of the
-        # conflict.
-        is_emptied = bool(visible.losers) and version.content.hash == EMPTY_CONTENT_HASH
-        base = EMPTY_CONTENT_HASH if is_emptied else b""
+        # Without a base, an emptied version would count as a new file and drop out of a
+        # conflict, also of one with an edit that follows this move.
+        base = b""
+        is_empty = version.content.hash == EMPTY_CONTENT_HASH
+        if is_empty and (visible.losers or (not context and was_emptied(version))):
+            base = EMPTY_CONTENT_HASH
         if visible.losers and context:
             base = recreated_side_base(version)
         elif has_shared_base and is_content_base(version.base):

@@ -15,7 +15,7 @@ from dataclasses import replace
 import msgspec
 
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.merge import visible_versions
+from aeorsync.core.merge import visible_versions, was_emptied
 from aeorsync.core.paths import TreePath, ancestors, name, parent, to_key
 from aeorsync.core.versions import Kind, Vector, covers
 from aeorsync.storage.changes import file_identity, private_moves
@@ -56,6 +56,7 @@ def apply_batch_with_origins(
     of_directories = [origin for origin in origins if origin.path not in puts]
     file_moves = list(_file_moves(draft, of_files, puts, access))
     moved = [*_directory_moves(draft, of_directories, file_moves, changes), *file_moves]
+    emptied = set(_find_emptied(draft, file_moves, puts))
     copied = list(_copies(draft, origins, moved, access))
     created = dict(expected)
     created |= {origin.path: file_identity.new_identity(draft, origin.path) for origin in of_files}
@@ -74,7 +75,7 @@ def apply_batch_with_origins(
         if _replaces_duplicate(draft, puts[origin.path], access):
             file_identity.set_identity(draft, origin.path, created[origin.path])
     outcome = private_moves.apply_batch_moving_stores(
-        draft, replace(changes, puts=list(_with_identities(changes, created)))
+        draft, replace(changes, puts=list(_with_identities(changes, created, emptied)))
     )
     for path, identity in directories.items():  # those that the batch has created
         file_identity.set_identity(draft, path, identity)
@@ -179,12 +180,27 @@ def _replaces_duplicate(draft: Draft, put: PutChange, access: Access) -> bool:
     return put.state.matches_version(visible.winner) and covers(put.base or (), visible.winner.dot)
 
 
-def _with_identities(changes: Batch, created: Mapping[TreePath, int]) -> Iterator[PutChange]:
+def _find_emptied(
+    draft: Draft, moves: Sequence[Move], puts: Mapping[TreePath, PutChange]
+) -> Iterator[TreePath]:
+    """Yield the new paths of the moved files that are empty, but were not created so."""
+    for move in moves:
+        if not puts[move.target].state.content.size and (source := draft.live(move.source)):
+            had_content = source.winner.content.size or was_emptied(source.winner)
+            if had_content:
+                yield move.target
+
+
+def _with_identities(
+    changes: Batch, created: Mapping[TreePath, int], emptied: set[TreePath]
+) -> Iterator[PutChange]:
     """Yield the puts with their identities. A second put of a path is another client's version."""
     left = dict(created)
     for put in changes.puts:
         if put.path in left:
             state = msgspec.structs.replace(put.state, created=left.pop(put.path))
+            if put.path in emptied and isinstance(state, FileState):
+                state = msgspec.structs.replace(state, is_emptied=True)
             yield PutChange(put.path, state, put.base)
         else:
             yield put

@@ -218,3 +218,14 @@ def test_a_change_does_not_link_to_a_later_file_with_the_same_name(call: NodeCli
     call.here.wait(HOUR_MS)
     write(call, "/a", "second")
     assert [one["files"][0]["current_path"] for one in details(call)] == ["/a", "/b", None]
+
+
+def test_the_rename_of_an_emptied_file_stays_a_rename(call: NodeClient, people: list[str]) -> None:
+    ada, bob, _ = people
+    write(call, "/a.txt", key=ada)
+    call.here.wait(HOUR_MS)
+    call.json("PUT", "/files/a.txt", content=b"", token=ada)
+    move(call, "/a.txt", "/b.txt", bob)
+    assert who_did_what(call) == ["bob renamed", "ada changed", "ada added"]
+    write(call, "/b.txt", key=ada)
+    assert who_did_what(call) == ["ada changed", "bob renamed", "ada changed", "ada added"]
