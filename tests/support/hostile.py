@@ -122,6 +122,9 @@ class HostileServer:
         """Claim that every version was replaced."""
         return VersionStatusReply([], [*versions])
 
+    async def announce_copies(self, copies: Sequence[object]) -> None:
+        """Ignore the copies."""
+
     async def deletion_times(
         self, versions: Mapping[str, ClientVersion], *, confirm: bool = False
     ) -> dict[str, int]:
