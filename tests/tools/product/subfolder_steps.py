@@ -66,7 +66,9 @@ def free_space(world: World, laptop: Laptop) -> None:
     """Preview "Free space", and then confirm it."""
     if not laptop.deselected or laptop.is_locked_out or laptop.is_asleep:
         return
-    time.sleep(2 * TIMESTAMP_RESOLUTION_NS / 1e9)  # a file that was just written is kept
+    # A file that was just written is kept, and each merge dates its file one second later.
+    newest = max((path.lstat().st_mtime for path in laptop.folder.rglob("*.txt")), default=0)
+    time.sleep(max(0, newest - time.time()) + 2 * TIMESTAMP_RESOLUTION_NS / 1e9)
     server = world.trees[laptop.node]
     disk = laptop.tree(server)
     try:
