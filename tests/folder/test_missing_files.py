@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+import time
 from collections.abc import Callable
 from pathlib import Path
 from unittest.mock import patch
@@ -15,6 +16,7 @@ from aeorsync.core.paths import parse
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.local_checks import state_reset
 from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.model.local import TIMESTAMP_RESOLUTION_NS
 from aeorsync.folder.model.options import Options
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.linux import files as linux_files
@@ -392,6 +394,7 @@ def test_deleting_a_conflict_copy_while_it_is_not_synced_discards_no_version(
 # Incomplete directory listings
 def sync_with_partial_listing(who: Person, listed: set[str]) -> None:
     """Sync on a disk that lists only some names. Expect a disk problem and no deletions."""
+    time.sleep(2 * TIMESTAMP_RESOLUTION_NS / 1e9)  # a newer file may have come after the listing
     real = files.list_entries
     with patch.object(
         files, "list_entries", lambda it: (one for one in real(it) if one.name in listed)
