@@ -17,7 +17,7 @@ from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.text import aligned_lines, join_printable, local_datetime, print_lines
 from aeorsync.cli.people.reach import render_access
 from aeorsync.cli.people.requests import OlderNodeError, send_person_request
-from aeorsync.cli.private.checks import PrivateCheck
+from aeorsync.cli.private.opening import private_root_of
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
@@ -26,7 +26,6 @@ from aeorsync.runtime.clock import SystemClock
 
 if TYPE_CHECKING:
     from aeorsync.api.accounts.shares import ShareEnded, ShareItem, SharesReply
-    from aeorsync.client.base import BaseClient
     from aeorsync.remote.admin import JsonOf
 
 _SHOW_TIME_WITHIN_MS: Final = 86_400_000  # an expiry this close is shown with its time
@@ -58,7 +57,7 @@ def share_with_people(
             raise CommandError("--stop takes only PATH and --with", Exit.USAGE)
         end_shares(target.node, target.path, names, caller)
         return
-    private_root = run_with_client(target.node, partial(_find_private_root, target))
+    private_root = run_with_client(target.node, partial(private_root_of, target))
     if private_root not in {None, target.path}:
         raise CommandError(f"{private_root} is private, so it can only be shared as a whole")
     terms: dict[str, object] = {
@@ -77,13 +76,6 @@ def share_with_people(
     if private_root:
         text = "The folder is private, so they also need its passphrase."
         print_lines(Text(text, "yellow"), err=True)
-
-
-async def _find_private_root(target: ServerPath, client: "BaseClient") -> str | None:
-    from aeorsync.cli.private.routing import find_private_root  # noqa: PLC0415  # loads HTTP
-    from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
-
-    return await find_private_root(PrivateRootFinder(client), target, PrivateCheck.MARKER)
 
 
 def end_shares(node: TargetNode, path: str, names: list[str], caller: RequestOptions) -> None:

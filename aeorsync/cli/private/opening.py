@@ -55,16 +55,21 @@ def run_on_paths(
         return run_with_client(first.node, routed, consistency)
 
 
+async def private_root_of(where: ServerPath, client: "BaseClient") -> str | None:
+    """Return the private folder at or above a path, if there is one."""
+    from aeorsync.cli.private.routing import find_private_root  # noqa: PLC0415  # loads HTTP
+    from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
+
+    return await find_private_root(PrivateRootFinder(client), where, PrivateCheck.MARKER)
+
+
 def run_unless_private(
     where: ServerPath, work: "Callable[[BaseClient], Awaitable[T]]", reason: str
 ) -> T:
     """Run an operation that private folders do not support. In one, fail with ``reason``."""
 
     async def checked(client: "BaseClient") -> T:
-        from aeorsync.cli.private.routing import find_private_root  # noqa: PLC0415  # loads HTTP
-        from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
-
-        if root := await find_private_root(PrivateRootFinder(client), where, PrivateCheck.MARKER):
+        if root := await private_root_of(where, client):
             raise CommandError(f"{root} is private: {reason}")
         return await work(client)
 
