@@ -16,7 +16,7 @@ from uuid import UUID
 import msgspec
 from starlette.requests import Request
 
-from aeorsync.api.accounts.key_visibility import own_keys
+from aeorsync.api.accounts.key_visibility import manager_of
 from aeorsync.api.accounts.keys import issue_key
 from aeorsync.api.accounts.public_links import (
     PublicLinkRequest,
@@ -181,7 +181,7 @@ def _active_links(node: Node, caller: Caller, path: TreePath | None) -> list[Key
     now = node.wall.now_ms()
     return [
         record
-        for record in own_keys(node, caller)
+        for record in manager_of(node, caller).own_keys
         if record.public_link is not None
         and record.is_usable(now)
         and path in {None, record.public_link.path}

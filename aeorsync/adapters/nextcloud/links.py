@@ -26,7 +26,7 @@ from aeorsync.adapters.nextcloud.calls import (
 )
 from aeorsync.adapters.nextcloud.file_ids import FileIds
 from aeorsync.adapters.nextcloud.listings import media_type_of
-from aeorsync.api.accounts.key_visibility import own_keys
+from aeorsync.api.accounts.key_visibility import manager_of
 from aeorsync.api.accounts.keys import commit_revocation, issue_key
 from aeorsync.api.accounts.public_links import PublicLinkRequest, link_base_url, link_item
 from aeorsync.api.accounts.replies import KeyRequest
@@ -187,7 +187,7 @@ def _share_id(key_id: UUID) -> int:
 
 def _visible_links(call: Call) -> Iterator[tuple[KeyRecord, PublicLink]]:
     """Yield the caller's links that have not expired and were not revoked. Blocking."""
-    for record in own_keys(call.node, call.caller):
+    for record in manager_of(call.node, call.caller).own_keys:
         if record.public_link is not None and record.is_usable(call.node.wall.now_ms()):
             yield record, record.public_link
 

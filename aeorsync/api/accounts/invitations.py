@@ -21,7 +21,7 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.accounts.bound_paths import bind_rules
-from aeorsync.api.accounts.key_visibility import may_write, own_keys
+from aeorsync.api.accounts.key_visibility import manager_of, may_write
 from aeorsync.api.accounts.keys import new_key_owner, parent_key_id
 from aeorsync.api.accounts.new_devices import (
     Machine,
@@ -472,7 +472,7 @@ def _keys_visible_to_inviter(node: Node, terms: InvitationTerms) -> list[KeyReco
             )
         if inviter.user_id != ROOT or inviter.is_limited:
             caller = Caller(inviter.user_id, key_id=terms.inviter_key_id)
-            known = own_keys(node, caller)
+            known = manager_of(node, caller).own_keys
     return [one for one in known if one.is_usable(now)]
 
 

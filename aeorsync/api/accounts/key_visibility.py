@@ -39,12 +39,6 @@ def manager_of(node: Node, caller: Caller) -> Manager:
     )
 
 
-def own_keys(node: Node, caller: Caller) -> list[KeyRecord]:
-    """Return a caller's own keys, links and devices."""
-    manager = manager_of(node, caller)
-    return [key for key in manager.records if key.key_id in manager.own_ids and not key.is_grant]
-
-
 def visible_device_keys(manager: Manager) -> dict[UUID, KeyRecord]:
     """Return the devices that a caller may see by id, including those that have ended."""
     return {

@@ -23,7 +23,7 @@ import msgspec
 from msgspec import UNSET
 
 from aeorsync.api.accounts.bound_paths import followed_paths, read_bound_rules
-from aeorsync.api.accounts.key_visibility import manager_of, own_keys, usernames, visible_folders
+from aeorsync.api.accounts.key_visibility import manager_of, usernames, visible_folders
 from aeorsync.api.accounts.link_warnings import link_warnings
 from aeorsync.api.accounts.public_links import (
     PublicLinkMade,
@@ -521,7 +521,7 @@ def _device_rules(node: Node, caller: Caller, key_id: UUID) -> tuple[KeyRule, ..
 
 def _list_visible_keys(node: Node, caller: Caller, base: str) -> list[KeyItem]:
     manager = manager_of(node, caller)
-    records = own_keys(node, caller)
+    records = manager.own_keys
     items = key_items(node, base, records, caller, shows_bounds=not manager.is_limited)
     ids = {record.key_id for record in records}
     if not caller.is_root:
@@ -554,5 +554,5 @@ def _require_revocable_key(node: Node, caller: Caller, key_id: UUID) -> None:
 def _require_own_key(node: Node, caller: Caller, key_id: UUID) -> None:
     if caller.is_root:
         return
-    if all(record.key_id != key_id for record in own_keys(node, caller)):
+    if all(record.key_id != key_id for record in manager_of(node, caller).own_keys):
         raise key_not_found_error()

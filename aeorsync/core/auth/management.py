@@ -88,6 +88,11 @@ class Manager:
             return devices.made_ids(self.records, self.key_id) | {self.key_id}
         return {key.key_id for key in self.records if key.user_id == self.user_id}
 
+    @property
+    def own_keys(self) -> list[KeyRecord]:
+        """The keys, links and devices among `own_ids`."""
+        return [key for key in self.records if key.key_id in self.own_ids and not key.is_grant]
+
     def _is(self, relation: _Relation, record: KeyRecord) -> bool:
         match relation:
             case "keeper":
