@@ -13,7 +13,7 @@ from typing import Final
 from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.former_paths import access_at
 from aeorsync.core.hlc import MAX_STAMP
-from aeorsync.core.paths import TreePath, from_key, parent, to_key
+from aeorsync.core.paths import ROOT, TreePath, from_key, parent, to_key
 from aeorsync.core.versions import Entry, Version
 from aeorsync.storage.tree import items, move_records
 from aeorsync.storage.tree.directory_moves import DirectoryMoves
@@ -119,8 +119,8 @@ class Whereabouts:
         move = move_records.moved_from(self, path, created, before)
         if move is not None or not move_records.has_arrival_since(self, path, before):
             return move
-        # The record was overwritten, as when logs are rotated. Search the likely sources instead.
-        for folder in (parent(path), *self.directories.sources(path)):
+        # The record was overwritten, as when logs are rotated. Its source is usually nearby.
+        for folder in (parent(path), ROOT):
             records = from_key((RESOLVED + to_key(folder)).rstrip(b"\0"))
             for key, data in self.view.tombstones(records, system=True):
                 move = move_records.parse_forwarding(key, data) if path.encode() in data else None

@@ -126,15 +126,16 @@ def test_the_versions_of_a_recreated_file_move_with_its_folder(call):
     assert (versions(call, "/b/x"), trash(call)) == (["first"], [])
 
 
-def test_a_rotated_file_keeps_its_past(call):
-    put(call, "/logs/now", text="first")
+@pytest.mark.parametrize("current", ["/logs/now", "/elsewhere/now"])
+def test_a_rotated_file_keeps_its_past(call, current):
+    put(call, current, text="first")
     then = now(call)
-    save(call, "/logs/now", "second")
-    move(call, "/logs/now", "/logs/old")
+    save(call, current, "second")
+    move(call, current, "/logs/old")
     now(call)
-    save(call, "/logs/now", "other")
+    save(call, current, "other")
     move(call, "/logs/old", "/logs/older")
-    move(call, "/logs/now", "/logs/old")
+    move(call, current, "/logs/old")
     assert versions(call, "/logs/older") == ["first"]
     call.json("POST", "/versions/restore/logs/older", json={"at": then})
     assert read(call, "/logs/older") == "first"
