@@ -10,12 +10,13 @@ from pathlib import Path
 from aeorsync.cli.admin.maintenance_work import show_progress
 from aeorsync.cli.devices.data_location import reject_whole_disk, switch_data_link
 from aeorsync.cli.devices.local_node import start_service, store_login
-from aeorsync.cli.devices.service_command import ServiceName, apply_to_installed
+from aeorsync.cli.devices.service_command import ServiceName, start_installed, stop_installed
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_time, print_json
 from aeorsync.cli.printing import print_notice, print_warning
 from aeorsync.config.settings import Exit, load
 from aeorsync.config.target import stored_key
+from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import CorruptError, StartupError
 from aeorsync.runtime import command_lines, log
@@ -77,14 +78,13 @@ def restore(
                     "changes are not copied. To only test the backup, run aeorsync verify with "
                     "the backup as -D."
                 )
-            confirm(f"Restore it into {new}?", assume_yes=yes)
+            consequence = ", and disable the original node" if originals else ""
+            confirm(f"Restore it into {new}{consequence}?", assume_yes=yes)
             if is_own:
                 make_folders(app_directory("XDG_DATA_HOME").parent)
             is_intact = not origin.is_damaged if new == backup else _copy(backup, staged)
-            if not is_intact:
-                print_warning("Some content may be missing. To list it, run aeorsync verify.")
-                if originals:  # which may still have that content
-                    confirm("Replace the original node with this damaged copy?", assume_yes=yes)
+            if originals and not is_intact:  # they may still have the missing content
+                confirm("The backup is damaged. Replace the original node anyway?", assume_yes=yes)
             for path in originals:
                 retire(path, new)
         if is_occupied:
@@ -98,13 +98,16 @@ def restore(
     destination = "DEST" if new == backup else command_lines.quote(str(backup))
     print_warning(f"To resume automatic backups, run: aeorsync backup init {destination}")
     is_started = bool(url and is_own and has_service and start_service(url))
-    _report(backup, new, is_started=is_started, as_json=as_json)
+    _report(backup, new, is_started=is_started, as_json=as_json and is_intact)
+    if not is_intact:
+        text = "the node was restored, but the backup is damaged. Run aeorsync verify for details"
+        raise StartupError(text, Exit.DAMAGED)
 
 
 def move(data: str | None, new: Path, *, as_json: bool) -> None:
     """Move a node. Its service is stopped only while the last changes are copied."""
     old, default = _find_folders(data)
-    with explain_errors(new), ExitStack() as cleanup:
+    with explain_errors(new), ExitStack() as on_failure:
         is_retired = is_retired_for(old, new)
         if not is_retired:
             DataFolder(old).check_initialized()
@@ -119,9 +122,9 @@ def move(data: str | None, new: Path, *, as_json: bool) -> None:
                 FolderLock(old).release()
             except LockedError:
                 _copy(old, new)  # while the node still runs
-        is_service = old == default and _control_service("stop")
+        is_service = old == default and stop_installed(ServiceName.NODE)
         if is_service:
-            cleanup.callback(_control_service, "start")  # also if the node stays where it was
+            on_failure.callback(_restart_after_failure)
         if not is_retired:
             _hand_over(old, new)
         if DataFolder(new).is_backup:
@@ -129,6 +132,10 @@ def move(data: str | None, new: Path, *, as_json: bool) -> None:
         DataFolder(new).check_initialized()  # its disk may be gone when a move is resumed
         if old == default:
             _make_default(new)
+        on_failure.pop_all()
+    if is_service:
+        print_notice(f"Starting the node in {new}")
+        start_installed(ServiceName.NODE)
     print_notice("The old folder can no longer start. You can remove it.")
     _report(old, new, is_started=is_service, as_json=as_json)
 
@@ -179,11 +186,12 @@ def _hand_over(old: Path, new: Path) -> None:
         retire(old, new)
 
 
-def _control_service(verb: str) -> bool:
-    """Start or stop the node's service, and return whether it is installed."""
-    return apply_to_installed(
-        verb, ServiceName.NODE, lambda manager, service: getattr(manager, verb)(service)
-    )
+def _restart_after_failure() -> None:
+    """Start the node where it was, without hiding why it was not moved."""
+    try:
+        start_installed(ServiceName.NODE)
+    except CommandError as error:
+        print_warning(str(error))
 
 
 def _set_aside(folder: Path) -> None:

@@ -103,12 +103,8 @@ def start(name: NameArgument = ServiceName.SYNC, *, as_json: JsonOption = False)
         if not folders.load_if_exists(file):
             text = f"{file} lists no folder, so the service would have nothing to sync"
             raise CommandError(f"{text}. Add one with aeorsync invite or accept", Exit.CONFIG)
-    if managers := find_managers(definition):
-        start_service = _start_node if name is ServiceName.NODE else _start_with_any
-        try:
-            start_service(managers, definition)
-        except ServiceError as error:
-            raise _failure("start", name, str(error)) from error
+    if find_managers(definition):
+        start_installed(name)
     elif name is ServiceName.NODE:
         text = "the node service is not installed. aeorsync invite installs it"
         raise CommandError(text, Exit.NOT_FOUND)
@@ -131,7 +127,7 @@ def stop(name: NameArgument = ServiceName.SYNC, *, as_json: JsonOption = False) 
     It finishes its current writes first. Changes made in the meantime are synced when it starts
     again.
     """
-    was_installed = apply_to_installed("stop", name, lambda manager, one: manager.stop(one))
+    was_installed = stop_installed(name)
     if as_json or not was_installed:
         _print_state(name, as_json=as_json)
     else:
@@ -147,7 +143,7 @@ def remove(name: NameArgument = ServiceName.SYNC, *, as_json: JsonOption = False
 
     Your files, logins, folder list and the node's data are kept.
     """
-    was_installed = apply_to_installed("remove", name, lambda manager, one: manager.remove(one))
+    was_installed = _apply_to_installed("remove", name, lambda manager, one: manager.remove(one))
     if as_json or not was_installed:
         _print_state(name, as_json=as_json)
     else:
@@ -174,6 +170,21 @@ def _describe(name: ServiceName) -> dict[str, Any]:
         "manager": manager.kind.value,
         "log": manager.log_location(definition),
     }
+
+
+def stop_installed(name: ServiceName) -> bool:
+    """Stop a service, and return whether it is installed."""
+    return _apply_to_installed("stop", name, lambda manager, definition: manager.stop(definition))
+
+
+def start_installed(name: ServiceName) -> None:
+    """Start an installed service. For the node, wait until it is ready."""
+    definition = name.definition()
+    start_service = _start_node if name is ServiceName.NODE else _start_with_any
+    try:
+        start_service(find_managers(definition), definition)
+    except ServiceError as error:
+        raise _failure("start", name, str(error)) from error
 
 
 def _start_node(managers: list[ServiceManager], definition: ServiceDefinition) -> None:
@@ -212,7 +223,7 @@ def _start_with_any(
     return first
 
 
-def apply_to_installed(
+def _apply_to_installed(
     verb: str, name: ServiceName, action: Callable[[ServiceManager, ServiceDefinition], None]
 ) -> bool:
     """Apply an action wherever a service is installed, and return whether it is anywhere."""

@@ -2,11 +2,13 @@
 
 from contextlib import closing, suppress
 from functools import partial
+from unittest.mock import Mock
 
 import pytest
 
 from aeorsync.cli.admin import backup_work, relocation
 from aeorsync.config.target import stored_key
+from aeorsync.config.values import CommandError
 from aeorsync.core.auth.people import PasswordRecord
 from aeorsync.core.dots import author_mark_of_key
 from aeorsync.core.hashing import chunk_id
@@ -31,6 +33,12 @@ move = partial(relocation.move, as_json=False)
 def opened(path):
     DataFolder(path).check_initialized()
     return closing(open_repository(DataFolder(path), 1))
+
+
+def restore_damaged(backup):
+    with pytest.raises(StartupError, match="restored, but") as raised:
+        restore(backup, None)
+    assert raised.value.exit_code == 20
 
 
 def startable(root):
@@ -105,7 +113,7 @@ def test_a_damaged_key_record_is_left_for_a_peer_to_repair(data, tmp_path, capsy
     back_up(data, tmp_path / "second")
     flip_bit(pack_files(tmp_path / "second")[-1], -1)
     old_login = stored_key(URL)
-    restore(tmp_path / "second", None)
+    restore_damaged(tmp_path / "second")
     assert "records are damaged" in capsys.readouterr().err
     assert stored_key(URL) != old_login
     with opened(data) as repository:
@@ -126,7 +134,7 @@ def test_access_can_be_managed_after_restoring_a_damaged_key_record(data, tmp_pa
     back_up(data, tmp_path / "usb")
     with closing(open_repository(DataFolder(tmp_path / "usb"), 1)) as repository:
         lose_chunks(repository.store, [chunk_id(damaged.to_json())])
-    restore(tmp_path / "usb", None)
+    restore_damaged(tmp_path / "usb")
     with opened(data) as repository:
         accounts = Accounts(repository)
         assert accounts.all() == [intact, accounts.find(stored_key(URL) or "")]
@@ -200,5 +208,13 @@ def test_a_damaged_backup_replaces_the_original_only_after_a_second_question(
         restore(tmp_path / "usb", None, yes=False)
     assert startable(tmp_path) == {"aeorsync"}
     assert read_files(data)["/a"] == b"intact"
-    restore(tmp_path / "usb", None)
+    restore_damaged(tmp_path / "usb")
     assert any(tmp_path.glob("aeorsync.old-*"))
+
+
+def test_a_move_fails_if_its_service_does_not_become_ready(tmp_path, monkeypatch):
+    manager = Mock(**{"has_failed.return_value": True, "read_log_tail.return_value": "port taken"})
+    monkeypatch.setattr("aeorsync.cli.devices.service_command.find_managers", lambda _: [manager])
+    with pytest.raises(CommandError, match=r"not ready.*port taken"):
+        move(None, tmp_path / "new")
+    assert startable(tmp_path) == {"new"}
