@@ -19,7 +19,7 @@ Every content is written only once, so the test knows which version a user saw. 
 deletion or rename is a version that has seen only the version that was in that folder. A history
 is *explained* if, once everything is idle, exactly those versions are visible that no other
 version has seen. A missing version was lost. An extra version was resurrected or is a false
-conflict.
+conflict. A version that a renamer had not seen may move with the file.
 
 A version that a server no longer shows was replaced, deleted or discarded. All such versions are
 less than an hour old, so they must be readable on every server. The clock then advances by several
@@ -78,6 +78,7 @@ class Explanation:
         unsure: Versions that were written twice. The two copies may end independently.
         contested: Versions at paths where one of several versions was discarded.
         known: All contents.
+        renames: The content, old path and new path of each rename.
     """
 
     alive: set[Place] = field(default_factory=set)
@@ -85,6 +86,20 @@ class Explanation:
     unsure: set[Place] = field(default_factory=set)
     contested: set[Place] = field(default_factory=set)
     known: set[str] = field(default_factory=set)
+    renames: list[tuple[str, str, str]] = field(default_factory=list)
+
+    def follow(self, place: Place) -> None:
+        """Expect a version at this place only, if a rename of another one can have carried it."""
+        if place in self.alive or place in self.ended:
+            return
+        content, path = place
+        sources = {path}
+        for renamed, source, target in reversed(self.renames):
+            if renamed != content and target in sources:
+                sources.add(source)
+                if (content, source) in self.alive:
+                    self.alive ^= {(content, source), place}
+                    return
 
     def born(self, place: Place) -> None:
         """A version was made."""
@@ -95,6 +110,7 @@ class Explanation:
 
     def end(self, place: Place, *, is_deleted: bool = True) -> None:
         """Somebody who saw it deleted it, or replaced it by another one."""
+        self.follow(place)
         self.alive.discard(place)
         self.ended.add(place)
         here = {(content, path) for content, path in self.alive if path == place[1]}
@@ -105,6 +121,8 @@ class Explanation:
         """What is shown and cannot be explained, or is not shown though it must be."""
         shown = {(leaf.content, original_of(path)) for path, leaf in seen.tree.items()}
         shown |= {(content, path) for path, some in seen.copies.items() for content in some}
+        for place in sorted(shown):
+            self.follow(place)
         lost = self.alive - shown - self.unsure
         back = set() if may_return else shown - self.alive - self.unsure - self.contested
         return [
@@ -226,6 +244,7 @@ class Folder:
                 self._end_all(self._take(name), path)
         elif path != target and (came := self._take(path)) is not None:
             self._end_all(came, path)
+            self.world.truth.renames.append((digest(came.read_bytes()), path, target))
             self._put(came, target)
 
     def _new(self) -> Path:
