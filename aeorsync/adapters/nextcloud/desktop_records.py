@@ -14,7 +14,7 @@ protection therefore ends after a run, other than the first, that has read nothi
 
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 import msgspec
@@ -24,6 +24,7 @@ from aeorsync.api.dav.resources import resource_at
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.paths import TreePath, are_nested, is_inside
+from aeorsync.errors import UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.storage.store.local_records import LocalRecordMap, msgpack_encoding
 from aeorsync.storage.store.startup_checks import COPY_MARK
@@ -45,6 +46,7 @@ class _State(msgspec.Struct, frozen=True):
     resumed: frozenset[TreePath] = frozenset()  # protected in the current run
     pending: dict[TreePath, set[TreePath]] = {}  # by synced folder: to resume in its next run
     shares: frozenset[bytes] = frozenset()  # at the last run: the origin and id of each grant
+    started_ms: int = 0  # when the last run began
 
 
 _STATES: Final = LocalRecordMap("access periods of apps", msgpack_encoding(_State))
@@ -127,6 +129,8 @@ class DesktopRecord:
         resumed = frozenset(pending.get(folder, released))
         pending[folder] = released
         self.update(held=held, resumed=resumed, pending=pending, shares=frozenset(shares))
+        with suppress(UnavailableError):  # downloads must work on a full disk
+            self.update(started_ms=self._now_ms)
 
     def resumed_around(self, path: TreePath) -> set[TreePath]:
         """Return the resumed paths at or above a path."""

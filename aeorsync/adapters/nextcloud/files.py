@@ -10,7 +10,7 @@ from typing import Final
 from msgspec.structs import replace
 from starlette.responses import Response
 
-from aeorsync.adapters.nextcloud import home_listings
+from aeorsync.adapters.nextcloud import home_listings, reused_names
 from aeorsync.adapters.nextcloud.calls import (
     FILES_PREFIX,
     as_dav_call,
@@ -239,6 +239,7 @@ def _present_dav_routes() -> Iterator[Endpoint]:
         "PUT": put,
         "DELETE": _delete,
         "MKCOL": _make_folder,
+        "MOVE": reused_names.move,
         "PROPPATCH": patch_properties,
         "GET": _download,
         "OPTIONS": _list_methods,

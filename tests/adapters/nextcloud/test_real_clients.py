@@ -174,6 +174,49 @@ def home(tmp_path, node, home_password, program):
     return computer
 
 
+TAXES = {"a.txt": b"a", "b.txt": b"b", "receipts/c.txt": b"c"}
+
+
+@pytest.fixture
+def read_as_guest(node, home):
+    """Shares Ada's synced folder ``taxes``, and returns the status of a read by its guest."""
+    for name, content in TAXES.items():
+        home.write(f"taxes/{name}", content)
+    assert home.sync() == 0
+    key = accept(node, None, person="cy", sign_in=True).key
+    node.post("/auth/shares", path="/ada/taxes", person="cy")
+    return lambda path: node.request("GET", f"/files/ada/{path}", key).status_code
+
+
+@pytest.mark.parametrize("archive", ["2025", "taxes 2025", "old/taxes"])
+def test_a_folder_that_takes_the_name_of_a_shared_one_is_not_shared(
+    node, home, read_as_guest, archive
+):
+    os.renames(home.folder / "taxes", home.folder / archive)
+    home.write("taxes/receipts/next.txt", b"not for Cy")
+    expected = home.files
+    for _ in range(2):
+        assert (home.sync(), home.files) == (0, expected)
+        assert read_as_guest("taxes/receipts/next.txt") == 404
+    assert {name: node.read(f"/ada/{archive}/{name}") for name in TAXES} == TAXES
+    suspensions = node.request_json("GET", "/auth/suspensions")["suspensions"]
+    assert [suspension["path"] for suspension in suspensions] == ["/ada/taxes"]
+
+
+@pytest.mark.parametrize(
+    ("names", "target", "is_synced"),
+    [(["a.txt"], "new", False), (TAXES, "taxes/done", False), (TAXES, "done", True)],
+)
+def test_tidying_a_shared_folder_keeps_it_shared(home, read_as_guest, names, target, is_synced):
+    if is_synced:
+        (home.folder / target).mkdir()
+        assert home.sync() == 0
+    home.write("taxes/next.txt", b"for Cy")
+    for name in names:
+        os.renames(home.folder / "taxes" / name, home.folder / target / name)
+    assert (home.sync(), read_as_guest("taxes/next.txt")) == (0, 200)
+
+
 def back_up(node):
     backup = node.data.with_name("backup")
     node.stop()
