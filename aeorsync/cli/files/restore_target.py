@@ -87,7 +87,7 @@ class RestoreTarget:
             and any(is_inside(TreePath(path), TreePath(folder)) for folder in folders)
         }
 
-    def upload_local_changes(self, unversioned: Sequence[str] = ()) -> None:
+    def upload_local_changes(self, unversioned: Sequence[str]) -> None:
         """Upload local changes, before the server is restored.
 
         Those in the ``unversioned`` folders stay on the disk only. There an upload would destroy

@@ -15,8 +15,9 @@ from aeorsync.cli.private.opening import run_on_paths
 from aeorsync.cli.suggested_commands import path_command
 from aeorsync.client.base import BaseClient
 from aeorsync.client.model import RestoreResult
-from aeorsync.errors import NotFoundError
-from aeorsync.runtime.clock import format_exact_time
+from aeorsync.core.times import DAY_MS, MINUTE_MS
+from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.runtime.clock import SystemClock, format_exact_time
 
 _MAX_VERSIONS: Final = 100_000
 
@@ -41,14 +42,18 @@ def restore_version(
             return await client.restore(where.path, snapshot=snapshot, version=version), existed
 
     target = RestoreTarget(where)
+    unversioned: list[str] = []
     if target.folder is not None:  # a mistyped name must not upload anything
         run_on_paths(
             [where],
             lambda client: _require_version_exists(client, where.path, snapshot, version),
             PrivateCheck.MARKER,
         )
+        unversioned = run_on_paths(
+            [where], lambda client: _unversioned_folders(client, where.path), PrivateCheck.MARKER
+        )
     with target.locked():
-        target.upload_local_changes()
+        target.upload_local_changes(unversioned)
         done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
         failures = RestoreFailures(private=done.private)
         undo = _undo_lines(where, done) if existed else []
@@ -77,6 +82,18 @@ async def _require_version_exists(
         known = () if version is None else (await client.history(path, _MAX_VERSIONS)).versions
         if all(one.id != version for one in known):
             raise
+
+
+async def _unversioned_folders(client: BaseClient, path: str) -> list[str]:
+    """Return the folders at or below a path in which a replaced version may not be kept.
+
+    Only a preview tells every key. It needs a past time, and this clock may be ahead.
+    """
+    for lead_ms in (0, MINUTE_MS, DAY_MS):
+        with suppress(BadRequestError, NotFoundError):
+            preview = await client.restore(path, at=SystemClock().now_ms() - lead_ms, dry_run=True)
+            return preview.unversioned
+    return [path]
 
 
 def _format_summary(target: RestoreTarget, done: RestoreResult, failures: RestoreFailures) -> Text:

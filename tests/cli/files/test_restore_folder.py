@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterable
 from datetime import datetime
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -393,13 +394,16 @@ def test_restore_without_a_time_brings_back_a_deleted_or_emptied_directory(
     assert "aeorsync history" in ada.run("restore", ".", code=Exit.FAILED).err
 
 
+@pytest.mark.parametrize("clock_lead_s", [0, 3600])
 def test_restore_of_a_version_or_snapshot_reaches_the_disk_and_keeps_local_edits(
-    laptop: Make,
+    laptop: Make, clock_lead_s: int, monkeypatch
 ) -> None:
-    ada = laptop(files=FILES)
-    ada.run("snapshots", "create", "good")
+    clock = SimpleNamespace(now_ms=lambda: int(1000 * (time.time() + clock_lead_s)))
+    monkeypatch.setattr("aeorsync.cli.files.restore_version.SystemClock", lambda: clock)
+    ada, snapshot = laptop(files=FILES), f"good-{clock_lead_s}"
+    ada.run("snapshots", "create", snapshot)
     version = json.loads(ada.run("stat", f"{ada.url}/f0.txt", "--json").out)["version"]
-    for words in (("./f0.txt", "--version", version), (".", "--snapshot", "good")):
+    for words in (("./f0.txt", "--version", version), (".", "--snapshot", snapshot)):
         ada.write({"f0.txt": f"unsynced before {words[1]}"})
         before = ada.files()
         ada.run("restore", *words[:2], "1-1", code=Exit.NOT_FOUND)
@@ -442,6 +446,26 @@ def test_restore_leaves_local_changes_alone_where_the_server_keeps_no_versions(
     assert (ada.files(), laptop().files()) == (FILES | changes, FILES)
     ada.delete("tax")
     ada.run("restore", ".", "--at", good)
+    assert ada.files() == FILES
+
+
+@also_private
+@pytest.mark.parametrize("path", [".", "tax/f1.txt"])
+def test_restore_of_a_snapshot_keeps_a_local_edit_where_the_server_keeps_no_versions(
+    laptop: Make, path: str
+) -> None:
+    ada = laptop(files=FILES)
+    name = ada.url.rpartition("/")[2]
+    ada.run("policies", "set", f"/{name}", "--keep-versions", "0")
+    ada.run("snapshots", "create", name)
+    ada.write({"tax/f1.txt": "bad"})
+    ada.sync()
+    edit = {"tax/f1.txt": "the only copy"}
+    ada.write(edit)
+    ada.run("restore", path, "--snapshot", name, code=Exit.FAILED)
+    assert (ada.files(), laptop().files()) == (FILES | edit, FILES)
+    ada.delete("tax/f1.txt")
+    ada.run("restore", path, "--snapshot", name)
     assert ada.files() == FILES
 
 
