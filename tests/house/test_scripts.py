@@ -127,6 +127,12 @@ def test_the_default_install_can_search_pdfs_and_has_no_desktop_packages() -> No
 
 
 def test_ci_runs_the_checks_and_both_test_suites() -> None:
-    commands = {"./scripts/check", "./scripts/test", "./scripts/test --windows"}
+    commands = {
+        "./scripts/check",
+        "./scripts/test --windows",
+        # The last command runs every test that the one before it omits.
+        'TEST_WORKERS=$(nproc) nice ./scripts/test "${in_process[@]}" || exit_code=$?',
+        './scripts/test "${in_process[@]/#/--ignore=}"',
+    }
     lines = (ROOT / ".ci/run").read_text().splitlines()
     assert commands <= {line.partition(" > ")[0] for line in lines}
