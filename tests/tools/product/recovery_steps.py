@@ -65,7 +65,8 @@ def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
     if bool(done.returncode) != bool(left_out or reply["private"] or is_inconclusive):
         raise InvariantError("truth", "the exit code of a restore is wrong", str(reply))
     if laptop.is_limited:
-        left_out |= untouched_backups(mark.tree, changed)
+        restored = changed_paths(server, world.site.tree(laptop.node))
+        left_out |= untouched_backups(mark.tree, restored)
     _require_as_it_was(world, laptop, path, mark, left_out)
     _record_roll_back(world, laptop, path, server)
 
