@@ -89,11 +89,12 @@ class _ReaderAcrossMoves:
             changes = list(dict.fromkeys(changes))
         if self._whereabouts.access.is_unrestricted:
             return changes
-        return [
-            change
-            for change in changes
-            if self._whereabouts.could_read(from_key(change.key), change.when, change.created)
-        ]
+        return list(filter(self._is_readable, changes))
+
+    def _is_readable(self, change: FileChange) -> bool:
+        # An arrival begins a state, so the files that came with a renamed share belong to it.
+        until_ms = change.when + 1 if change.action in {"added", "restored"} else change.when
+        return self._whereabouts.could_read(from_key(change.key), until_ms, change.created)
 
     def _latest(self) -> ChangeReader:
         unread = (reader for reader, start in self._starts.items() if reader.horizon >= start)

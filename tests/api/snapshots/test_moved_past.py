@@ -208,6 +208,20 @@ def test_the_timeline_of_a_folder_continues_before_its_rename(call):
     assert [sum(entry[action] for entry in entries) for action in actions] == [1, 1, 1, 0]
 
 
+@pytest.mark.parametrize("names", ["b", "bc", "ba"])
+def test_a_guest_sees_the_rename_of_a_share_as_no_deletion(call, names):
+    put(call, "/a/x", "/a/y")
+    now(call)
+    guest = {"headers": Holder(call, {"/a": WRITE}, ["/a"]).headers}
+    for source, target in zip(f"a{names}", names, strict=False):
+        now(call)
+        move(call, f"/{source}", f"/{target}")
+    for folder in (names[-1], ""):
+        entries = call.json("GET", f"/versions/timeline/{folder}", **guest)["entries"]
+        actions = ("added", "changed", "renamed", "deleted")
+        assert {action for entry in entries for action in actions if entry[action]} == {"renamed"}
+
+
 def test_the_trash_skips_the_files_of_a_large_move(call, monkeypatch):
     put_many(call.repository, [f"/cy/photos/{number}" for number in range(3000)])
     put(call, "/cy/tax")
