@@ -19,7 +19,7 @@ from aeorsync.api.dav.resources import parse_address, parse_dav_path, to_tree_pa
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import decode_winner
-from aeorsync.core.paths import TreePath, are_nested, name, parent, to_key
+from aeorsync.core.paths import TreePath, ancestors, are_nested, to_key
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import file_identity
 from aeorsync.storage.commit.draft import Draft
@@ -42,10 +42,9 @@ def _renamed_folders(call: Call) -> Iterator[tuple[TreePath, TreePath]]:
     """Yield each shared or denied folder that has lost half of its files to a new one."""
     access, started_ms = call.caller.access, DesktopRecord(call).state.started_ms
     with call.node.tree.view() as view:
-        old = to_tree_path(view, parse_dav_path(call.raw_path), access)
-        new = to_tree_path(view, parse_address(call.request.headers["destination"]), access)
-        while name(old) == name(new):
-            old, new = parent(old), parent(new)
+        source = to_tree_path(view, parse_dav_path(call.raw_path), access)
+        target = to_tree_path(view, parse_address(call.request.headers["destination"]), access)
+        for old, new in zip(ancestors(source), ancestors(target), strict=False):
             may_rename = access.may(old, Op.CREATE) and not Layout(call.caller).is_fixed(old)
             if are_nested(old, new) or not may_rename:
                 return

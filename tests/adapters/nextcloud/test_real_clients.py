@@ -203,6 +203,14 @@ def test_a_folder_that_takes_the_name_of_a_shared_one_is_not_shared(
     assert [suspension["path"] for suspension in suspensions] == ["/ada/taxes"]
 
 
+def test_a_reused_name_is_not_shared_if_the_archived_files_were_renamed_too(home, read_as_guest):
+    archive = (home.folder / "taxes").rename(home.folder / "old")
+    for entry in list(archive.iterdir()):
+        entry.rename(archive / f"2025 {entry.name}")
+    home.write("taxes/next.txt", b"not for Cy")
+    assert (home.sync(), read_as_guest("taxes/next.txt")) == (0, 404)
+
+
 @pytest.mark.parametrize(
     ("names", "target", "is_synced"),
     [(["a.txt"], "new", False), (TAXES, "taxes/done", False), (TAXES, "done", True)],
