@@ -98,3 +98,10 @@ def test_mutants_are_applied_to_a_copy_and_survivors_are_reported(
     assert smaller["caught_by"] == "tests/sums/test_sums.py::test_it"
     assert smaller["was_named"]
     assert (tmp_path / "aeorsync/sums.py").read_text() == SUMS
+
+
+def test_running_out_of_time_is_an_error_and_not_a_catch(tmp_path, monkeypatch):
+    (tmp_path / "test_slow.py").write_text("import time\ndef test_it():\n    time.sleep(60)\n")
+    monkeypatch.setattr(mutants, "_RUN_S", 0)
+    with pytest.raises(mutants.DriftError, match="did not finish"):
+        mutants.first_failure(tmp_path, ["test_slow.py"])

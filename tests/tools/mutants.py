@@ -53,7 +53,7 @@ _RUNNING: set[int] = set()
 """The process groups of the running tests."""
 _LAST = re.compile(r"^Last result: .*", re.MULTILINE)
 _TEST_S = 90
-_RUN_S = 600
+_RUN_S = 1800
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,8 +216,8 @@ def first_failure(root: Path, tests: Sequence[str]) -> str | None:
     _RUNNING.add(process.pid)
     try:
         code = process.wait(_RUN_S)
-    except subprocess.TimeoutExpired:
-        return f"{' '.join(tests)} (never ended)"
+    except subprocess.TimeoutExpired as error:
+        raise DriftError(f"{' '.join(tests)} did not finish in {_RUN_S} s") from error
     finally:
         _kill_group(process.pid)
         process.wait()
@@ -295,8 +295,7 @@ def run_mutants(
             raise
     # A test that also fails on the original source proves nothing.
     caught = {verdict.caught_by for verdict in verdicts if verdict.caught_by is not None}
-    again = sorted(test for test in caught if not test.endswith(")"))
-    failed = first_failure(original, again) if again else None
+    failed = first_failure(original, sorted(caught)) if caught else None
     if failed is not None:
         errors.append(f"{failed} fails without any defect")
     if errors:
