@@ -267,6 +267,16 @@ async def test_a_watcher_follows_a_later_confirmation_without_waiting_for_a_resc
     assert b.all_contents == NOTES
 
 
+async def test_a_watcher_reports_held_deletions_that_include_an_ignore_file(a, b) -> None:
+    await asyncio.to_thread(create_and_sync, a, b, *PHOTOS, *NOTES, "photos/.aeorsyncignore")
+    before = b.all_contents
+    await asyncio.to_thread(delete_on_server, a, "photos")
+    async with watching_all(b):
+        await idle(b)
+        assert has_problems(b)
+    assert b.all_contents == before
+
+
 async def test_a_watcher_follows_a_confirmation_of_some_files_and_holds_the_others(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:

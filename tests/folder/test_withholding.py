@@ -4,12 +4,14 @@ import asyncio
 import errno
 import os
 import shutil
+from contextlib import ExitStack
 from unittest.mock import patch
 
 import pytest
 
+from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import ProblemReason, Uploaded, Waiting
+from aeorsync.folder.model.events import PassStarted, ProblemReason, Uploaded, Waiting
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan import growing_directories, withheld
@@ -218,6 +220,23 @@ async def test_a_watcher_withholds_ignored_files_and_uploads_them_once_released(
         await idle(a, b)
         assert a.read("shop/.env") == "secret"
         assert not b.folder.status().problems
+
+
+async def test_a_watcher_waits_for_an_ignore_file_that_it_cannot_write(a: Person, b: Person):
+    a.write(RULES, ".env")
+    await asyncio.to_thread(a.sync)
+    b.write("shop/.env", "secret")
+    full_disk = patch.object(SafeRoot, "has_free_space", return_value=False)
+    with ExitStack() as fault:
+        fault.enter_context(full_disk)
+        async with watching_all(b):
+            await asyncio.sleep(2)  # long enough for dozens of passes
+            assert sum(isinstance(event, PassStarted) for event in b.events) <= 4
+            fault.close()
+            b.create_files("shop/later")
+            await idle(b)
+    await asyncio.to_thread(a.sync)
+    assert a.texts.keys() == {RULES, "shop/later"}
 
 
 @pytest.mark.parametrize("is_made_before", [False, True], ids=["new", "empty"])

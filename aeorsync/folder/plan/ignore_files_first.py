@@ -5,6 +5,7 @@ changed locally     Everything is compared again (`has_new_rules`). Neither the 
 changed remotely    Ignore files are downloaded before any other step in their directory
                     (`wait_for_ignore_files`), so a new machine does not upload the ignored
                     files.
+deleted remotely    Everything is compared again once it is gone (`has_deleted_rules`).
 in conflict         A path is ignored if any version ignores it (`Ignore.copies`).
 """
 
@@ -55,7 +56,7 @@ def has_new_rules(
 
 
 def wait_for_ignore_files(plan: Plan, ledger: Ledger) -> list[Wait]:
-    """If the plan changes ignore files, request a listing and return the wait of other steps."""
+    """If the plan writes ignore files, request a listing and return the wait of other steps."""
     incoming = [download.path for download in plan.downloads]
     incoming += [upload.path for upload in plan.uploads if upload.is_conflict]
     incoming += [
@@ -64,7 +65,7 @@ def wait_for_ignore_files(plan: Plan, ledger: Ledger) -> list[Wait]:
         if _lacks_copies(ledger, path, remote_state)
     ]
     folders = {local.parent(path) for path in incoming if _is_ignore_file(path)}
-    if not (folders or any(_is_ignore_file(step.path) for step in plan.local_deletes)):
+    if not folders:
         return []
     ancestors = {ancestor for folder in folders for ancestor in local.path_and_ancestors(folder)}
 
@@ -75,6 +76,13 @@ def wait_for_ignore_files(plan: Plan, ledger: Ledger) -> list[Wait]:
     ledger.journal.request_listing()
     paths = plan.paths().union(plan.conflict_updates, (edit.path for edit in plan.copy_edits))
     return [Wait(waits.OUTDATED_PLAN, covers=list(filter(is_affected, paths)))]
+
+
+def has_deleted_rules(plan: Plan, synced_paths: AbstractSet[str]) -> bool:
+    """Whether an executed plan has deleted an ignore file. A deletion may be held, or fail."""
+    return any(
+        _is_ignore_file(step.path) and step.path in synced_paths for step in plan.local_deletes
+    )
 
 
 def _lacks_copies(ledger: Ledger, path: str, state: RemoteState | None) -> bool:
