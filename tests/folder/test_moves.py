@@ -271,6 +271,18 @@ def test_a_denied_item_stays_denied_however_a_client_renames_it(a, b, c, how):
     assert set(c.all_contents) <= {"pub/flyer"}
 
 
+def test_a_denial_covers_a_file_that_both_sides_renamed_below_two_renamed_directories(a, b, c):
+    create_and_sync(a, b, "top/hr/pay", "top/hr/flyer")
+    deny(c, "top/hr/pay")
+    a.move("top/hr/pay", "top/hr/wage")
+    a.sync()
+    for path, to in (("top", "new"), ("new/hr", "new/staff"), ("new/staff/pay", "mine")):
+        b.move(path, to)
+    sync(b, c)
+    assert "top/hr/pay" in b.all_contents
+    assert c.texts == {"new/staff/flyer": "top/hr/flyer"}
+
+
 @pytest.mark.parametrize("denied", ["first", "first/pay"])
 def test_a_denial_covers_a_second_offline_rename_of_a_deleted_directory(a, b, c, denied):
     create_and_sync(a, b, "hr/pay", "flyer")

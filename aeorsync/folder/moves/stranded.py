@@ -6,6 +6,7 @@ Their unsent work stays covered by their denials, and is withheld from a shared 
 from collections.abc import Mapping
 from contextlib import suppress
 
+from aeorsync.core.dicts import group_pairs
 from aeorsync.errors import InvalidFieldError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
@@ -124,7 +125,12 @@ def _find_copies(
     originals = {path: path for path in items.identities}
     originals |= {path: copy.path for path, copy in context.ledger.conflict_copies().items()}
     with_unsent_work = local.ancestor_folders(filter(None, present))
-    copies = []
+    # A record that moved with its directory may have a path that its item never had on the server.
+    former_paths = group_pairs(
+        ((local.name(move.source), move.created), move.source)
+        for move in context.ledger.items.remembered_moves()
+    )
+    copies: list[ItemCopy] = []
     for path, original in originals.items():
         new = by_user.get(path)
         if new is None and path in items.targets and path in with_unsent_work:
@@ -133,7 +139,10 @@ def _find_copies(
             continue
         if new and original in items.identities:
             created = items.identities[original][0]
-            copies.append(ItemCopy(absolute(original), created, absolute(new)))
+            sources = [original]
+            if original not in items.targets:
+                sources += former_paths.get((local.name(original), created), ())
+            copies += (ItemCopy(absolute(source), created, absolute(new)) for source in sources)
     return copies
 
 
