@@ -189,11 +189,12 @@ def parse_url(given: RawValue) -> str:
         raise given.error("is not a URL") from error
     if parts.scheme not in {"http", "https"} or not host:
         raise given.error("is not a URL like http://host:6830 or https://host")
-    if not re.fullmatch(r"[\w.:%\[\]-]+", parts.netloc) or not _is_printable_word(given.text):
+    authority = parts.netloc.lower()
+    if not re.fullmatch(r"[\w.:%\[\]-]+", authority) or not _is_printable_word(given.text):
         raise given.error("is a URL with an invalid character")
     if parts.query or parts.fragment:
         raise given.error("must end with its path, without ? or #")
-    return f"{parts.scheme}://{parts.netloc.lower()}{parts.path.rstrip('/')}"
+    return f"{parts.scheme}://{authority}{parts.path.rstrip('/')}"
 
 
 def parse_optional_url(given: RawValue) -> str | None:

@@ -339,7 +339,7 @@ def test_a_url_has_one_normal_form(text: str, url: str) -> None:
     [
         *("a:6830", "localhost", "ftp://a", "file:///x", "http://", "http:///x", "http://:80"),
         *("http://a:99999", "http://a:x", "http://[::1", "http://a b", "http://a/b c"),
-        *("http://a\n.example", "http://a?x=1", "http://a#x", "http://a<b"),
+        *("http://a\n.example", "http://a?x=1", "http://a#x", "http://a<b", "http://İ"),
     ],
 )
 def test_invalid_node_url_is_rejected(text: str) -> None:

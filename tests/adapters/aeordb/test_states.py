@@ -64,6 +64,10 @@ def test_other_text_is_not_a_token(text: str) -> None:
     assert parse_token(text) is None
 
 
+def test_a_token_with_spaces_in_its_numbers_is_not_a_token() -> None:
+    assert parse_token(format_token(0xABCD, 1, Cursor(1, 2)).replace("abcd", "ab  ")) is None
+
+
 @pytest.mark.parametrize(
     "sizes",
     [
