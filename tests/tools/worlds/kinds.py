@@ -22,6 +22,7 @@ from tests.support.synced_folders import tree
 from tests.tools.worlds import disks
 from tests.tools.worlds.disks import copy_into
 from tests.tools.worlds.people import TOP, Person
+from tests.tools.worlds.servers import CLUSTER
 from tests.tools.worlds.world import World
 
 Happening: TypeAlias = Callable[[World, Person], Iterator[None]]
@@ -165,10 +166,17 @@ def out_of_sight_for_a_while(world: World, me: Person) -> Iterator[None]:
     world.sync(me)
 
 
+def _share_film(world: World, me: Person) -> None:
+    """Give everybody a film. The others would never get it through another cluster."""
+    if me.node == CLUSTER:
+        me.node = 0
+    world.share(me, "films/long.mp4")
+
+
 @kind
 def no_deletions_for_a_while(world: World, me: Person) -> Iterator[None]:
     """Somebody makes room with `--no-delete-remote`, and later syncs without it."""
-    world.share(me, "films/long.mp4")
+    _share_film(world, me)
     me.flags = ("--no-delete-remote",)
     world.log.append(f"{me.name} makes room: films/long.mp4 goes from this disk only")
     me.lose("films/long.mp4")
@@ -181,7 +189,7 @@ def no_deletions_for_a_while(world: World, me: Person) -> Iterator[None]:
 @kind
 def only_reading_for_a_while(world: World, me: Person) -> Iterator[None]:
     """Somebody only pulls, and makes room meanwhile; later changes travel both ways again."""
-    world.share(me, "films/long.mp4")
+    _share_film(world, me)
     me.flags = ("--direction", "pull")
     world.log.append(f"{me.name} makes room: films/long.mp4 goes from this disk only")
     me.lose("films/long.mp4")
@@ -194,7 +202,7 @@ def only_reading_for_a_while(world: World, me: Person) -> Iterator[None]:
 @kind
 def left_out_for_a_while(world: World, me: Person) -> Iterator[None]:
     """Somebody leaves films out by a pattern, removes them here, and takes them in again."""
-    world.share(me, "films/long.mp4")
+    _share_film(world, me)
     me.flags = ("--exclude", "films/")
     world.sync(me)
     _forget_unsent_changes(world, me, "films/")
@@ -529,7 +537,7 @@ def placeholders(world: World, me: Person) -> Iterator[None]:
     world.sync(me)
     yield
     for path, stand_in in names.items():
-        if me.at(stand_in).exists():
+        if me.at(stand_in).exists() and me.read(stand_in) == " ":  # else it is a file by now
             me.lose(stand_in)
             (world.base / stand_in.rpartition("/")[2]).rename(me.at(path))
     world.sync(me)  # who deletes one before a pass has seen it deletes no more than its stand-in
