@@ -69,9 +69,7 @@ CLOSE_TIMEOUT_S: Final = 60.0
 """How long another process may take to close the folder."""
 LEFT_OUT_REASON: Final = "it is deselected or ignored, so it is not synced on this computer"
 _POLL_S: Final = 0.1
-_NOT_SYNCED_REASONS: Final = frozenset(
-    {ProblemReason.WITHHELD, ProblemReason.SPECIAL, ProblemReason.NOT_EMPTY}
-)
+_NOT_SYNCED_REASONS: Final = frozenset({ProblemReason.SPECIAL, ProblemReason.NOT_EMPTY})
 """Problem reasons for files that are not synced, and therefore not restored."""
 
 
@@ -257,9 +255,9 @@ class LocalFolder:
         found = self.compare()
         kept = {path for path, one in self._problems.items() if one.why is ProblemReason.NOT_EMPTY}
         problems = {
-            path: one.message
-            for path, one in (found.problems | self._problems).items()
-            if one.why not in _NOT_SYNCED_REASONS
+            path: problem.message
+            for path, problem in (found.problems | self._problems).items()
+            if problem.why not in _NOT_SYNCED_REASONS
             and (path in found.problems or path in found.planned)
         }
         planned = {
@@ -388,10 +386,13 @@ class LocalFolder:
         skipped = {*ledger.journal.exclusions.all(), *own_there} - {
             *local.path_and_ancestors(self._restored_path)
         }
+        # Unlike these, work that is withheld after a move differs from the restored state.
+        once_ignored = ledger.journal.withheld.all().keys() - ledger.journal.left_behind.all()
         return {
             self._scope.absolute(one.path): one
             for one in problems
             if one.why not in _NOT_SYNCED_REASONS
+            and not (one.why is ProblemReason.WITHHELD and one.path in once_ignored)
             and not (one.why in EXPECTED_REASONS and one.path in skipped)
             and (self.restored.covers(one.path) or local.is_inside(self._restored_path, one.path))
         }

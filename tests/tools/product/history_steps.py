@@ -16,7 +16,7 @@ from tests.tools.product.model import (
     versions_in,
 )
 from tests.tools.product.routes import Route
-from tests.tools.product.scripts import TOP, VAULT, is_within
+from tests.tools.product.scripts import TEMPORARY_ENDINGS, TOP, VAULT, is_within
 from tests.tools.product.site import PASSPHRASE
 from tests.tools.product.world import RestorePoint, World, changed_paths
 
@@ -52,7 +52,7 @@ def restore(world: World, route: Route, path: str, age: str = "0") -> None:
     world.cover(route.name, (), "restore")
     left_out = [one.removeprefix(f"{TOP}/") for one in reported]
     if route.is_limited:
-        left_out += untouched_backups(then, changed_paths(before, after))
+        left_out += untouched_temporaries(then, changed_paths(before, after))
     old, new, due = (visible_to(route, versions_in(seen, path)) for seen in (before, after, then))
     require_versions(
         world,
@@ -63,9 +63,9 @@ def restore(world: World, route: Route, path: str, age: str = "0") -> None:
     record_restore(world, path, old, new)
 
 
-def untouched_backups(past: Seen, changed: set[str]) -> set[str]:
-    """Return the editors' backups that a restore left alone. A denial hides their history."""
-    return {path for path in past.tree if path.endswith("~")} - changed
+def untouched_temporaries(past: Seen, changed: set[str]) -> set[str]:
+    """Return the temporary files that a restore left alone. A denial hides their history."""
+    return {path for path in past.tree if path.endswith(TEMPORARY_ENDINGS)} - changed
 
 
 def recoverable(world: World, versions: set[Placed], left_out: Iterable[str] = ()) -> set[Placed]:

@@ -12,7 +12,7 @@ from aeorsync.core.versions import Kind
 from tests.tools.folders.trees import Seen, digest, look, original_of
 from tests.tools.product import syncing
 from tests.tools.product.checks import require_versions
-from tests.tools.product.history_steps import record_restore, recoverable, untouched_backups
+from tests.tools.product.history_steps import record_restore, recoverable, untouched_temporaries
 from tests.tools.product.laptop import PRIVATE_NAME, Laptop
 from tests.tools.product.laptop_steps import diary_laptop
 from tests.tools.product.model import InvariantError, Placed, hashes_of, kind_at, versions_in
@@ -53,7 +53,8 @@ def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
     reply = json.loads(done.stdout)
     if "error" in reply:
         raise InvariantError("truth", "a restore is refused", str(reply))
-    left_out, changed = _paths(reply["not_restored"]), _changed(world, laptop, disk, server)
+    left_out = _paths(laptop, reply["not_restored"])
+    changed = _changed(world, laptop, disk, server)
     protected = {one for content, one in versions_in(disk) if _is_protected(world, content)}
     others = changed_paths(disk, laptop.tree()) & protected
     if others := others | {one for one in changed if not touches(one, path)}:
@@ -66,7 +67,7 @@ def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
         raise InvariantError("truth", "the exit code of a restore is wrong", str(reply))
     if laptop.is_limited:
         restored = changed_paths(server, world.site.tree(laptop.node))
-        left_out |= untouched_backups(mark.tree, restored)
+        left_out |= untouched_temporaries(mark.tree, restored)
     _require_as_it_was(world, laptop, path, mark, left_out)
     _record_roll_back(world, laptop, path, server)
 
@@ -83,9 +84,9 @@ def _require_exact(
     trees: Iterable[Seen],
 ) -> None:
     """Require that a preview has listed exactly the files that then changed, or were left out."""
-    announced = {one for one in _paths(plan["changes"]) if _is_file_in(one, *trees)}
+    announced = {one for one in _paths(laptop, plan["changes"]) if _is_file_in(one, *trees)}
     is_wrong = any(map(laptop.is_meant_to_sync, announced ^ set(map(original_of, changed))))
-    if is_wrong or _paths(plan["not_restored"]) != left_out:
+    if is_wrong or _paths(laptop, plan["not_restored"]) != left_out:
         detail = f"announced {sorted(announced)}, changed {sorted(changed)}"
         raise InvariantError("truth", "the preview of a restore is not exact", detail)
     for one in plan["changes"]:
@@ -110,8 +111,13 @@ def _is_file_in(path: str, *trees: Seen) -> bool:
     return any(kind_at(one, path) in {"file", "link"} or path in one.copies for one in trees)
 
 
-def _paths(rows: list[dict[str, Any]]) -> set[str]:
-    return {original_of(one["path"].removeprefix(f"{TOP}/")) for one in rows}
+def _paths(laptop: Laptop, rows: list[dict[str, Any]]) -> set[str]:
+    """Return the relative paths of rows. On the disk, only withheld work may stay unrestored."""
+    paths = set()
+    for row in rows:
+        top = laptop.folder if "--withheld" in row.get("reason", "") else TOP
+        paths.add(original_of(row["path"].removeprefix(f"{top}/")))
+    return paths
 
 
 def _require_as_it_was(
