@@ -304,6 +304,32 @@ def test_a_write_that_crosses_the_rename_of_a_folder_is_denied_with_it(tmp_path,
             assert node.request("GET", "/files/docs/menu", key).status_code == 200
 
 
+@pytest.mark.parametrize("inside", [[], ["plan/inside"]])
+def test_a_file_that_meets_a_directory_from_another_node_is_reported_as_a_clash(tmp_path, inside):
+    with pair(tmp_path) as (here, there):
+        a = Person(tmp_path / "ada", here, "/docs", NO_DELETE_LIMIT)
+        b = Person(tmp_path / "bob", there, "/docs", NO_DELETE_LIMIT)
+        here.put("/docs/menu", b"menu")
+        await_idle(here, there)
+        pause(here, there, is_paused=True)
+        a.create_files("plan")
+        (b.path / "plan").mkdir()
+        b.create_files(*inside)
+        sync(a, b)
+        pause(here, there, is_paused=False)
+        await_idle(here, there)
+        for _ in range(2):
+            reasons = {problem.path: problem.why.value for problem in a.sync().problems}
+            assert reasons.get("plan") == "clash"
+        a.move("plan", "my plan")
+        assert not a.sync().problems
+        here.post("/sync/resolve/docs/plan", pick="winner")
+        await_idle(here, there)
+        sync(a, b)
+        expected = {"menu": "menu", "my plan": "plan"} | {path: path for path in inside}
+        assert (a.texts, b.texts, (a.path / "plan").is_dir()) == (expected, expected, True)
+
+
 def test_a_link_follows_an_empty_directory(a: Person) -> None:
     (a.path / "inbox").mkdir()
     a.sync()

@@ -62,6 +62,10 @@ _LAGGING_MESSAGE: Final = (
     "this server has not yet received the synced version from its cluster; both sides stay "
     "as they are, and it will be checked again"
 )
+_CLASH_MESSAGE: Final = (
+    "the server has a folder of this name too; both were kept. Rename the file, and then keep the "
+    "folder in the conflict that aeorsync conflicts lists"
+)
 _MAX_LISTED_HIDDEN: Final = 10
 _HIDDEN_MESSAGE: Final = (
     "you no longer have access to this on the server; the local copy is kept, and is not uploaded"
@@ -156,13 +160,19 @@ async def query_version_status(
         not_seen -= needed
         emptied -= needed
     lagging = [Wait(waits.SERVER_LAGS, path, _LAGGING_MESSAGE) for path in sorted(late)]
+    # The report of a directory does not list the file that is in conflict with it.
+    clashes = [
+        Wait(waits.COLLIDING_NAME, path, _CLASH_MESSAGE)
+        for path in sorted(current)
+        if remote.is_folder(remote.decode(rows[path]))
+    ]
     resurrected |= dict.fromkeys(emptied, SyncedState(FOLDER_FINGERPRINT))
     above_late = emptied & local.ancestor_folders(late)
     unseen = (not_seen | emptied) - late - above_late
     return VersionStatus(
         frozenset(current | superseded),
         frozenset(unseen),
-        (*lagging, Wait(waits.SERVER_LAGS, covers=above_late)),
+        (*lagging, *clashes, Wait(waits.SERVER_LAGS, covers=above_late)),
         resurrected,
         frozenset(hidden),
         frozenset(versions.keys() & set(map(relative, reply.confirmed))),
