@@ -63,8 +63,8 @@ _LAGGING_MESSAGE: Final = (
     "as they are, and it will be checked again"
 )
 _CLASH_MESSAGE: Final = (
-    "the server has a folder of this name too; both were kept. Rename the file, and then keep the "
-    "folder in the conflict that aeorsync conflicts lists"
+    "the server has a folder of this name too; both were kept. Rename the file, and then resolve "
+    "the conflict by keeping the folder. To see it, run `aeorsync conflicts`"
 )
 _MAX_LISTED_HIDDEN: Final = 10
 _HIDDEN_MESSAGE: Final = (
