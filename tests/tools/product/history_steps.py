@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from tests.support.nodes import wait_until
-from tests.tools.folders.trees import Seen, look
+from tests.tools.folders.trees import look
 from tests.tools.product.checks import attempt, require_versions, visible_to
 from tests.tools.product.laptop import PROBLEMS
 from tests.tools.product.model import (
@@ -16,9 +16,9 @@ from tests.tools.product.model import (
     versions_in,
 )
 from tests.tools.product.routes import Route
-from tests.tools.product.scripts import TEMPORARY_ENDINGS, TOP, VAULT, is_within
+from tests.tools.product.scripts import TOP, VAULT, is_within
 from tests.tools.product.site import PASSPHRASE
-from tests.tools.product.world import RestorePoint, World, changed_paths
+from tests.tools.product.world import RestorePoint, World
 
 
 def mark(world: World) -> None:
@@ -51,8 +51,6 @@ def restore(world: World, route: Route, path: str, age: str = "0") -> None:
     world.log.append(f"  reported as not restored: {reported}")
     world.cover(route.name, (), "restore")
     left_out = [one.removeprefix(f"{TOP}/") for one in reported]
-    if route.is_limited:
-        left_out += untouched_temporaries(then, changed_paths(before, after))
     old, new, due = (visible_to(route, versions_in(seen, path)) for seen in (before, after, then))
     require_versions(
         world,
@@ -61,11 +59,6 @@ def restore(world: World, route: Route, path: str, age: str = "0") -> None:
         recoverable(world, due, left_out),
     )
     record_restore(world, path, old, new)
-
-
-def untouched_temporaries(past: Seen, changed: set[str]) -> set[str]:
-    """Return the temporary files that a restore left alone. A denial hides their history."""
-    return {path for path in past.tree if path.endswith(TEMPORARY_ENDINGS)} - changed
 
 
 def recoverable(world: World, versions: set[Placed], left_out: Iterable[str] = ()) -> set[Placed]:

@@ -12,7 +12,7 @@ from aeorsync.core.versions import Kind
 from tests.tools.folders.trees import Seen, digest, look, original_of
 from tests.tools.product import syncing
 from tests.tools.product.checks import require_versions
-from tests.tools.product.history_steps import record_restore, recoverable, untouched_temporaries
+from tests.tools.product.history_steps import record_restore, recoverable
 from tests.tools.product.laptop import PRIVATE_NAME, Laptop
 from tests.tools.product.laptop_steps import diary_laptop
 from tests.tools.product.model import InvariantError, Placed, hashes_of, kind_at, versions_in
@@ -65,9 +65,6 @@ def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
     is_inconclusive = reply["not_compared"] and not (reply["changed"] or reply["changed_here"])
     if bool(done.returncode) != bool(left_out or reply["private"] or is_inconclusive):
         raise InvariantError("truth", "the exit code of a restore is wrong", str(reply))
-    if laptop.is_limited:
-        restored = changed_paths(server, world.site.tree(laptop.node))
-        left_out |= untouched_temporaries(mark.tree, restored)
     _require_as_it_was(world, laptop, path, mark, left_out)
     _record_roll_back(world, laptop, path, server)
 

@@ -19,7 +19,6 @@ from tests.tools.histories.steps import shorten
 
 Step: TypeAlias = list[str]
 
-TEMPORARY_ENDINGS: Final = ("~", ".tmp")
 TOP: Final = "/docs"
 """The server directory that all laptops sync."""
 DENIED: Final = "a/Bu\u0308ro"

@@ -23,7 +23,7 @@ from tests.tools.product.model import (
     kind_at,
     versions_in,
 )
-from tests.tools.product.scripts import DENIED, TEMPORARY_ENDINGS, TOP, is_within, touches
+from tests.tools.product.scripts import DENIED, TOP, is_within, touches
 from tests.tools.product.world import World, changed_paths
 
 _WATCH_TIMEOUT_S: Final = 60
@@ -236,16 +236,12 @@ def _announced_uploads(world: World, laptop: Laptop, created: set[Placed]) -> se
 
     The manual states both cases ("Starting afresh"): purged files, which the server cannot
     recognize, and ``--direction push`` into a server that has lost most files. It also states that
-    a file returns silently if no reachable node has its bytes, or if it is a temporary file and
-    the key has a denial.
+    a file returns silently if no reachable node has its bytes.
     """
     output = laptop.output() if laptop.is_afresh else ""
     lacks_bytes = laptop.is_afresh and world.site.is_placed and world.site.is_cut
     if _REFILLING not in output and not lacks_bytes:
-        temporary = {file for file in created if file[1].endswith(TEMPORARY_ENDINGS)}
         created = created - recoverable(world, created) if _PURGED in output else set()
-        if laptop.is_afresh and laptop.is_limited:
-            created |= temporary
     world.model.uploaded_again(laptop.syncable(created))
     return hashes_of(created)
 
