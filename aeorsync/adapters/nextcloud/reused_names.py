@@ -14,8 +14,9 @@ from starlette.responses import Response
 from aeorsync.adapters.nextcloud.calls import is_sync_client
 from aeorsync.adapters.nextcloud.desktop_records import DesktopRecord
 from aeorsync.adapters.nextcloud.layout import Layout
+from aeorsync.adapters.nextcloud.property_changes import requested_path
 from aeorsync.api.dav import moving
-from aeorsync.api.dav.resources import parse_address, parse_dav_path, to_tree_path
+from aeorsync.api.dav.resources import parse_address, to_tree_path
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import decode_winner
@@ -42,7 +43,7 @@ def _renamed_folders(call: Call) -> Iterator[tuple[TreePath, TreePath]]:
     """Yield each shared or denied folder that has lost half of its files to a new one."""
     access, started_ms = call.caller.access, DesktopRecord(call).state.started_ms
     with call.node.tree.view() as view:
-        source = to_tree_path(view, parse_dav_path(call.raw_path), access)
+        source = requested_path(call, view)
         target = to_tree_path(view, parse_address(call.request.headers["destination"]), access)
         for old, new in zip(ancestors(source), ancestors(target), strict=False):
             may_rename = access.may(old, Op.CREATE) and not Layout(call.caller).is_fixed(old)

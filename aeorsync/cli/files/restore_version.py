@@ -41,17 +41,15 @@ def restore_version(
         async with explain_refusal(f"restore {where.path}", is_readable):
             return await client.restore(where.path, snapshot=snapshot, version=version), existed
 
+    async def prepare_upload(client: BaseClient) -> list[str]:
+        # A mistyped name must not upload anything.
+        await _require_version_exists(client, where.path, snapshot, version)
+        return await _unversioned_folders(client, where.path)
+
     target = RestoreTarget(where)
     unversioned: list[str] = []
-    if target.folder is not None:  # a mistyped name must not upload anything
-        run_on_paths(
-            [where],
-            lambda client: _require_version_exists(client, where.path, snapshot, version),
-            PrivateCheck.MARKER,
-        )
-        unversioned = run_on_paths(
-            [where], lambda client: _unversioned_folders(client, where.path), PrivateCheck.MARKER
-        )
+    if target.folder is not None:
+        unversioned = run_on_paths([where], prepare_upload, PrivateCheck.MARKER)
     with target.locked():
         target.upload_local_changes(unversioned)
         done, existed = run_on_paths([where], restore, PrivateCheck.MARKER)
@@ -87,7 +85,7 @@ async def _require_version_exists(
 async def _unversioned_folders(client: BaseClient, path: str) -> list[str]:
     """Return the folders at or below a path in which a replaced version may not be kept.
 
-    Only a preview tells every key. It needs a past time, and this clock may be ahead.
+    A restore preview lists them. It needs a past time, and this clock may be ahead.
     """
     for lead_ms in (0, MINUTE_MS, DAY_MS):
         with suppress(BadRequestError, NotFoundError):
