@@ -1,12 +1,13 @@
 """Recognizes a folder that was renamed on a desktop, and whose name was reused before a sync.
 
 The desktop client then moves no folder. In one run, it creates the new name and moves the contents
-there. A person may have done the same by hand, so the shares are suspended instead of moved.
+there, or exchanges the contents of two swapped folders. A person may have done the same by hand,
+so the shares are suspended instead of moved.
 """
 
 from collections.abc import Iterator
 from functools import partial
-from itertools import islice
+from itertools import islice, permutations
 from typing import Final
 
 from starlette.responses import Response
@@ -20,11 +21,12 @@ from aeorsync.api.dav.resources import parse_address, to_tree_path
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import decode_winner
-from aeorsync.core.paths import TreePath, ancestors, are_nested, to_key
+from aeorsync.core.paths import TreePath, ancestors, are_nested, from_key, is_inside, to_key
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import file_identity
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.tree.items import identity_at
+from aeorsync.storage.tree.items import Reference, identity_at
+from aeorsync.storage.tree.move_records import moved_from
 from aeorsync.storage.tree.views import View
 
 _MAX_COUNTED: Final = 100
@@ -40,26 +42,64 @@ async def move(call: Call) -> Response:
 
 
 def _renamed_folders(call: Call) -> Iterator[tuple[TreePath, TreePath]]:
-    """Yield each shared or denied folder that has lost half of its files to a new one."""
+    """Yield each shared or denied folder that this run has renamed, with its new path."""
     access, started_ms = call.caller.access, DesktopRecord(call).state.started_ms
+    is_bound = call.node.accounts.bindings.depends_on
     with call.node.tree.view() as view:
         source = requested_path(call, view)
         target = to_tree_path(view, parse_address(call.request.headers["destination"]), access)
-        for old, new in zip(ancestors(source), ancestors(target), strict=False):
-            may_rename = access.may(old, Op.CREATE) and not Layout(call.caller).is_fixed(old)
-            if are_nested(old, new) or not may_rename:
+        for left, entered in zip(ancestors(source), ancestors(target), strict=False):
+            if are_nested(left, entered) or not _may_rename(call, left):
                 return
-            is_new = (identity_at(view, old) or 0) < started_ms <= (identity_at(view, new) or 0)
-            if is_new and call.node.accounts.bindings.depends_on(to_key(old)):
-                moved_count = _count_older_files(view, new, started_ms, _MAX_COUNTED)
-                if _count_older_files(view, old, started_ms, moved_count + 1) <= moved_count:
+            if is_bound(to_key(left)) and _is_archived(view, left, entered, started_ms):
+                yield left, entered
+                continue
+            for old, new in permutations((left, entered)):  # either can lose the last file
+                is_affected = is_bound(to_key(old)) and _may_rename(call, entered)
+                if is_affected and _is_swapped(view, old, new, started_ms):
                     yield old, new
 
 
+def _may_rename(call: Call, folder: TreePath) -> bool:
+    return call.caller.access.may(folder, Op.CREATE) and not Layout(call.caller).is_fixed(folder)
+
+
+def _is_archived(view: View, old: TreePath, new: TreePath, started_ms: int) -> bool:
+    """Whether a folder has lost half of its files to one that this run created."""
+    if not (identity_at(view, old) or 0) < started_ms <= (identity_at(view, new) or 0):
+        return False
+    moved_count = _count_older_files(view, new, started_ms, _MAX_COUNTED)
+    return _count_older_files(view, old, started_ms, moved_count + 1) <= moved_count
+
+
+def _is_swapped(view: View, old: TreePath, new: TreePath, started_ms: int) -> bool:
+    """Whether this run has filled two folders from each other, and not yet replaced ``old``."""
+    return (
+        (identity_at(view, old) or 0) < started_ms
+        and _is_filled_from(view, old, new, started_ms)
+        and _is_filled_from(view, new, old, started_ms)
+    )
+
+
+def _is_filled_from(view: View, folder: TreePath, source: TreePath, started_ms: int) -> bool:
+    """Whether this run has brought at least half of a folder's files from another folder."""
+    files = list(islice(_older_files(view, folder, started_ms), _MAX_COUNTED))
+    arrivals = filter(None, (moved_from(view, *file) for file in files))
+    moved_count = sum(
+        arrival.when_ms >= started_ms and is_inside(arrival.source, source) for arrival in arrivals
+    )
+    return 0 < len(files) <= 2 * moved_count
+
+
+def _older_files(view: View, folder: TreePath, before_ms: int) -> Iterator[Reference]:
+    for key, data in view.walk(folder):
+        version = decode_winner(data)
+        if version.is_file and version.created < before_ms:
+            yield Reference(from_key(key), version.created)
+
+
 def _count_older_files(view: View, folder: TreePath, before_ms: int, limit: int) -> int:
-    versions = (decode_winner(data) for _, data in view.walk(folder))
-    older = (version for version in versions if version.is_file and version.created < before_ms)
-    return len(list(islice(older, limit)))
+    return len(list(islice(_older_files(view, folder, before_ms), limit)))
 
 
 def _replace(call: Call, old: TreePath, new: TreePath, draft: Draft) -> None:

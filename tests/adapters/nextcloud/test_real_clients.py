@@ -211,6 +211,38 @@ def test_a_reused_name_is_not_shared_if_the_archived_files_were_renamed_too(home
     assert (home.sync(), read_as_guest("taxes/next.txt")) == (0, 404)
 
 
+DIARY = {"may.txt": b"rain", "june.txt": b"sun", "receipts/ring.txt": b"not for Cy"}
+
+
+def sync_diary(home, folder):
+    for name, content in DIARY.items():
+        home.write(f"{folder}/{name}", content)
+    assert home.sync() == 0
+
+
+def swap(first, second):
+    aside = first.rename(first.with_name("aside"))
+    second.rename(first)
+    aside.rename(second)
+
+
+@pytest.mark.parametrize("other", ["diary", "years", "old/diary"])
+def test_a_folder_that_is_swapped_with_a_shared_one_is_not_shared(home, read_as_guest, other):
+    sync_diary(home, other)
+    swap(home.folder / "taxes", home.folder / other)
+    expected = home.files
+    for _ in range(2):
+        assert (home.sync(), home.files) == (0, expected)
+        assert {read_as_guest(f"taxes/{name}") for name in DIARY} == {404}
+
+
+def test_moving_one_file_in_and_one_out_keeps_a_folder_shared(home, read_as_guest):
+    sync_diary(home, "diary")
+    os.renames(home.folder / "taxes/a.txt", home.folder / "diary/a.txt")
+    os.renames(home.folder / "diary/may.txt", home.folder / "taxes/may.txt")
+    assert (home.sync(), read_as_guest("taxes/may.txt")) == (0, 200)
+
+
 @pytest.mark.parametrize(
     ("names", "target", "is_synced"),
     [(["a.txt"], "new", False), (TAXES, "taxes/done", False), (TAXES, "done", True)],
