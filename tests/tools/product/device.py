@@ -1,6 +1,7 @@
 """A laptop's device key: how it gets its folders, and what it is expected to allow."""
 
 import asyncio
+import time
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -43,6 +44,7 @@ class Device:
         spared: Such links that a revocation has kept. A later revocation may end them.
         ended: What has ended with a grant, and the device's earlier keys.
         kept: The files that the disk must have while `TOP` is not granted.
+        regained_ms: When it was last invited to `TOP` again, which is when its history begins.
     """
 
     site: Deployment
@@ -55,6 +57,7 @@ class Device:
     spared: list[PublicLink] = field(default_factory=list)
     ended: list[Delegation] = field(default_factory=list)
     kept: set[Placed] = field(default_factory=set)
+    regained_ms: int = 0
 
     def local_folder(self, path: str) -> Path:
         return self.account.home / path.strip("/")
@@ -68,6 +71,7 @@ class Device:
 
     def regain_top(self) -> None:
         """Redeem an invitation without the command, whose first sync the model would miss."""
+        self.regained_ms = int(time.time() * 1000)
         grant = self.redeem(self._invite(TOP, may_write=True), self.account.home.name, self.key)
         self.key, self.key_id, self.grants[TOP] = grant.key, str(grant.key_id), True
 

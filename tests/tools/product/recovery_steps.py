@@ -35,6 +35,10 @@ def _mark_for(world: World, laptop: Laptop, path: str, age: str) -> RestorePoint
     return mark if is_directory and laptop.is_meant_to_sync(path) else None
 
 
+def _precedes_invitation(mark: RestorePoint, laptop: Laptop) -> bool:
+    return laptop.device is not None and mark.at_ms < laptop.device.regained_ms
+
+
 def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
     """Run ``restore . --at`` in a directory, first as a preview."""
     path = path.strip(".")
@@ -51,6 +55,10 @@ def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
     done = laptop.account.run(*words, "--yes", cwd=laptop.folder / path)
     world.log_command(done)
     reply = json.loads(done.stdout)
+    if _precedes_invitation(mark, laptop):
+        if "error" not in reply or _changed(world, laptop, disk, server):
+            raise InvariantError("secrecy", "a guest restores a time before its invitation", path)
+        return
     if "error" in reply:
         raise InvariantError("truth", "a restore is refused", str(reply))
     left_out = _paths(laptop, reply["not_restored"])
@@ -183,6 +191,10 @@ def list_past(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
         "ls", ".", "--recursive", "--at", mark.text, "--json", cwd=laptop.folder / path
     )
     output = world.log_command(done)
+    if _precedes_invitation(mark, laptop):
+        if "error" not in json.loads(done.stdout):
+            raise InvariantError("secrecy", "a guest lists a time before its invitation", output)
+        return
     omits_private = b"error: private folders that have changed" in done.stderr
     if done.returncode != (Exit.PROBLEMS if omits_private else Exit.OK):
         raise InvariantError("truth", "the exit code of a listing of the past is wrong", output)
