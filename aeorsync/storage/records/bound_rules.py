@@ -476,21 +476,23 @@ def without_suspended(rules: RuleList, view: View) -> RuleList:
     return kept or NO_RIGHTS  # an empty list would allow everything
 
 
-def resume(rules: RuleList, path: TreePath, tree: TreeReader) -> RuleList:
+def resume(rules: RuleList, path: TreePath, draft: Draft) -> RuleList:
     """Bind the rules for a path to the item that is there now.
 
     If there are too many rules, drop the added denials of paths that hold nothing any more.
     """
+    suspended = replaced_grants(rules, draft.view)
 
     def rebound(item: BoundItem) -> BoundItem:
-        new = _item_at(tree, replace(item, created=None))
-        others = items.live_identities(tree.entry(to_key(TreePath(item.path)))) - {new.created}
+        new = _item_at(draft, replace(item, created=None))
+        others = items.live_identities(draft.entry(to_key(TreePath(item.path)))) - {new.created}
         new = replace(new, merged=tuple(sorted(others)))
-        # The history between the two items may be that of a third one.
-        return replace(new, history_since=max(item.history_since, (new.created or 1) - 1))
+        # The owner has approved what is there now, and not what was there during the suspension.
+        since_ms = draft.now_ms if item in suspended else (new.created or 1) - 1
+        return replace(new, history_since=max(item.history_since, since_ms))
 
     def is_unused(item: BoundItem) -> bool:
-        return not item.bound_at and items.identity_at(tree, TreePath(item.path)) is None
+        return not item.bound_at and items.identity_at(draft, TreePath(item.path)) is None
 
     if len(rules) > MAX_FOLLOWED_RULES:
         kept = (rule for rule in rules if not (rule.item and is_unused(rule.item)))

@@ -234,6 +234,21 @@ def test_a_replaced_folder_suspends_its_grant_until_the_owner_resumes_it(call):
     assert (guest.read("/client/novak"), suspensions(call)) == ("/client/novak", [])
 
 
+def test_a_resumed_guest_never_sees_what_the_owner_removed_before_resuming(call):
+    put(call, "/client/miller")
+    guest = Holder(call, {"/client": WRITE}, ["/client"])
+    delete(call, "/client")
+    put(call, "/client/novak", "/client/menu")
+    now(call)
+    delete(call, "/client/novak")
+    call.json("POST", "/auth/suspensions/resume", json={"id": guest.id, "path": "/client"})
+    now(call)
+    delete(call, "/client/menu")
+    for path in ("/client/novak", "/client/menu"):
+        call("POST", "/files/restore", json={"path": path}, headers=guest.headers)
+    assert (guest.read("/client/novak"), guest.read("/client/menu")) == (None, "/client/menu")
+
+
 def test_a_guest_who_recreates_the_shared_folder_keeps_it(call):
     put(call, "/client/miller")
     guest = Holder(call, {"/client": WRITE}, ["/client"])
