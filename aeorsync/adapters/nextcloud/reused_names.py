@@ -27,6 +27,7 @@ from aeorsync.storage.changes import file_identity
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.items import Reference, identity_at
 from aeorsync.storage.tree.move_records import moved_from
+from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
 _MAX_COUNTED: Final = 100
@@ -49,19 +50,16 @@ def _renamed_folders(call: Call) -> Iterator[tuple[TreePath, TreePath]]:
         source = requested_path(call, view)
         target = to_tree_path(view, parse_address(call.request.headers["destination"]), access)
         for left, entered in zip(ancestors(source), ancestors(target), strict=False):
-            if are_nested(left, entered) or not _may_rename(call, left):
+            if are_nested(left, entered) or not all(map(access.may_read, (left, entered))):
                 return
-            if is_bound(to_key(left)) and _is_archived(view, left, entered, started_ms):
+            may_rename = access.may(left, Op.CREATE) and not Layout(call.caller).is_fixed(left)
+            is_candidate = may_rename and is_bound(to_key(left))
+            if is_candidate and _is_archived(view, left, entered, started_ms):
                 yield left, entered
                 continue
             for old, new in permutations((left, entered)):  # either can lose the last file
-                is_affected = is_bound(to_key(old)) and _may_rename(call, entered)
-                if is_affected and _is_swapped(view, old, new, started_ms):
+                if is_bound(to_key(old)) and _is_swapped(view, old, new, started_ms):
                     yield old, new
-
-
-def _may_rename(call: Call, folder: TreePath) -> bool:
-    return call.caller.access.may(folder, Op.CREATE) and not Layout(call.caller).is_fixed(folder)
 
 
 def _is_archived(view: View, old: TreePath, new: TreePath, started_ms: int) -> bool:
@@ -73,29 +71,35 @@ def _is_archived(view: View, old: TreePath, new: TreePath, started_ms: int) -> b
 
 
 def _is_swapped(view: View, old: TreePath, new: TreePath, started_ms: int) -> bool:
-    """Whether this run has filled two folders from each other, and not yet replaced ``old``."""
-    return (
-        (identity_at(view, old) or 0) < started_ms
-        and _is_filled_from(view, old, new, started_ms)
-        and _is_filled_from(view, new, old, started_ms)
-    )
+    """Whether each of two folders has lost half of its files to the other in this run."""
+    if (identity_at(view, old) or 0) >= started_ms:  # it has been replaced already
+        return False
+    moved_in, kept_in_old = _count_arrivals(view, old, new, started_ms)
+    if not moved_in:
+        return False
+    moved_out, kept_in_new = _count_arrivals(view, new, old, started_ms)
+    return moved_out >= max(kept_in_old, 1) and moved_in >= kept_in_new
 
 
-def _is_filled_from(view: View, folder: TreePath, source: TreePath, started_ms: int) -> bool:
-    """Whether this run has brought at least half of a folder's files from another folder."""
+def _count_arrivals(
+    view: View, folder: TreePath, source: TreePath, started_ms: int
+) -> tuple[int, int]:
+    """Count the files that this run has moved into a folder from ``source``, and the others."""
     files = list(islice(_older_files(view, folder, started_ms), _MAX_COUNTED))
     arrivals = filter(None, (moved_from(view, *file) for file in files))
     moved_count = sum(
         arrival.when_ms >= started_ms and is_inside(arrival.source, source) for arrival in arrivals
     )
-    return 0 < len(files) <= 2 * moved_count
+    return moved_count, len(files) - moved_count
 
 
 def _older_files(view: View, folder: TreePath, before_ms: int) -> Iterator[Reference]:
+    """Yield the files from before a time, except private ones, which the app does not see."""
     for key, data in view.walk(folder):
-        version = decode_winner(data)
-        if version.is_file and version.created < before_ms:
-            yield Reference(from_key(key), version.created)
+        path, version = from_key(key), decode_winner(data)
+        is_older_file = version.is_file and version.created < before_ms
+        if is_older_file and not is_private_part(view, path, version):
+            yield Reference(path, version.created)
 
 
 def _count_older_files(view: View, folder: TreePath, before_ms: int, limit: int) -> int:

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from PIL import Image
 
+from aeorsync.core.private.layout import KDF_FILE
 from tests.support.api.apps import DESKTOP, FILES, UPLOADS, approve_app, rows_of
 from tests.support.checkout import ROOT
 from tests.support.commands.machines import accept
@@ -236,9 +237,35 @@ def test_a_folder_that_is_swapped_with_a_shared_one_is_not_shared(home, read_as_
         assert {read_as_guest(f"taxes/{name}") for name in DIARY} == {404}
 
 
-def test_moving_one_file_in_and_one_out_keeps_a_folder_shared(home, read_as_guest):
+def test_a_swap_is_recognized_although_a_private_folder_stays_behind(node, home, read_as_guest):
+    for name in (KDF_FILE, *"ABCDEF"):
+        node.put(f"/ada/diary/locked.private/{name}", b"{}")
     sync_diary(home, "diary")
-    os.renames(home.folder / "taxes/a.txt", home.folder / "diary/a.txt")
+    swap(home.folder / "taxes", home.folder / "diary")
+    assert (home.sync(), read_as_guest("taxes/may.txt")) == (0, 404)
+
+
+def test_a_guest_who_swaps_two_shares_shows_neither_to_the_others_audience(node, home):
+    for name, content in DIARY.items():
+        node.put(f"/bo/diary/{name}", content)
+    key = accept(node, None, person="cy", sign_in=True).key
+    node.post("/auth/shares", path="/bo/trip", person="cy")
+    node.post("/auth/shares", path="/bo/diary", person="ada", role="edit")
+    assert home.sync() == 0
+    contents = {node.read(path) for path in node.paths()}
+    swap(home.folder / "Shared with me/bo/trip", home.folder / "Shared with me/bo/diary")
+    for _ in range(2):
+        home.sync()
+        for name in DIARY:
+            assert node.request("GET", f"/files/bo/trip/{name}", key).status_code == 404
+        assert {node.read(path) for path in node.paths()} == contents
+
+
+@pytest.mark.parametrize("archived", [["a.txt"], TAXES])
+def test_archiving_files_and_fetching_one_keeps_a_folder_shared(home, read_as_guest, archived):
+    sync_diary(home, "diary")
+    for name in archived:
+        os.renames(home.folder / "taxes" / name, home.folder / "diary" / name)
     os.renames(home.folder / "diary/may.txt", home.folder / "taxes/may.txt")
     assert (home.sync(), read_as_guest("taxes/may.txt")) == (0, 200)
 
