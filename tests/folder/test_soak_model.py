@@ -84,3 +84,21 @@ def test_a_conflict_copy_that_became_a_file_may_have_its_own_copies() -> None:
     model.born(A, original_of(copy))
     model.born(B, original_of(copy))
     assert model.wrong(seen((copy, A), copies={copy: {B}})) == []
+
+
+def test_an_edit_may_follow_another_rename_of_its_folder_only_in_the_same_round() -> None:
+    model = Model()
+    model.moved_folder("old", "mine")
+    model.born(A, "mine/x")
+    model.moved_folder("old", "theirs")
+    assert model.wrong(seen(("theirs/x", A))) == []
+    model.moved_folder("old", "later")
+    assert model.wrong(seen(("later/x", A))) == [f"foreign path: {A} at later/x"]
+
+
+def test_only_an_entry_in_the_way_of_a_rename_may_get_a_number() -> None:
+    model = Model()
+    model.born(A, "x")
+    assert model.wrong(seen(("x (2)", A))) == [f"foreign path: {A} at x (2)"]
+    model.moved("y", "x")
+    assert model.wrong(seen(("x (2)", A))) == []

@@ -35,6 +35,7 @@ class Model:
     touched: set[Instance] = field(default_factory=set)
     known: set[str] = field(default_factory=lambda: {EMPTY})
     moves: list[tuple[str, str]] = field(default_factory=list)
+    new_names: dict[str, list[str]] = field(default_factory=dict)  # by folder, in this round
     removals: Counter[Instance] = field(default_factory=Counter)  # the ends that were no moves
     sources: dict[Instance, str] = field(default_factory=dict)
     log: deque[str] = field(default_factory=lambda: deque(maxlen=20_000))
@@ -84,9 +85,19 @@ class Model:
     def moved(self, source: str, target: str) -> None:
         """A file or folder got another name; what arrives in it meanwhile arrives under that."""
         self.moves.append((source, target))
+        self.moves.append((target, f"{target} (2)"))  # an entry that is in its way gets a number
+
+    def moved_folder(self, source: str, target: str) -> None:
+        """Like `moved`. If others rename that folder in the same round, any one name wins."""
+        self.moved(source, target)
+        rivals = self.new_names.setdefault(source, [])
+        for rival in rivals:
+            self.moves += [(rival, target), (target, rival)]
+        rivals.append(target)
 
     def wrong(self, seen: Seen) -> list[str]:
         """What must not be as it is, or is not and must be; in words."""
+        self.new_names.clear()
         places = [
             (leaf.content, original_of(path)) for path, leaf in seen.tree.items() if leaf.content
         ]
