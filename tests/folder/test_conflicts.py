@@ -435,6 +435,20 @@ def test_a_remote_file_named_like_a_copy_is_not_deleted_with_the_conflict(
     assert a.texts == c.texts == {"f.txt": "by b", name: "by a"}
 
 
+def test_a_remote_file_that_waits_for_the_name_of_a_copy_is_reported_as_a_clash(
+    a: Person, b: Person
+) -> None:
+    create_conflict(a, b)
+    (name,) = a.copies
+    a.root_request("PUT", f"/files{a.remote}/{name}", content=b"another file")
+    [problem] = a.sync().problems
+    assert (problem.path, problem.why.value, a.read(name)) == (name, "clash", "by a")
+    assert "Resolve the conflict" in problem.message
+    a.root_request("POST", f"/sync/dismiss{a.remote}/f.txt")
+    assert not a.sync().problems
+    assert a.texts == {"f.txt": "by b", name: "another file"}
+
+
 def test_a_conflict_copy_is_not_uploaded_to_a_second_server_of_the_folder(
     a: Person, b: Person, hosted: PersonFactory
 ) -> None:
