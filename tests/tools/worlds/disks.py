@@ -148,10 +148,10 @@ def _spelled(kind: str, form: str, _folder: Path) -> Iterator[None]:
 class Mounted:
     """A subfolder that is a mount of another disk, or of another part of the same disk."""
 
-    def __init__(self, at: Path, base: Path, *, is_other: bool) -> None:
+    def __init__(self, locate: Callable[[], Path], base: Path, *, is_other: bool) -> None:
         """Say where; entering it moves the files there, and mounts it."""
-        self._at = at
-        self._disk = base / f"disk of {at.name}"
+        self._locate = locate  # a folder above the mount point may be renamed
+        self._disk = base / f"disk of {locate().name}"
         self._is_other = is_other
         self._is_there = False
 
@@ -161,7 +161,7 @@ class Mounted:
             pytest.skip("mounting a disk needs more rights")
         if self._is_other:
             run("mount", "-t", "tmpfs", "-o", "size=1m", "aeorsync-test", self._disk)
-        for one in self._at.iterdir():
+        for one in self._locate().iterdir():
             shutil.move(one, self._disk)
         self.mount()
         return self
@@ -178,13 +178,13 @@ class Mounted:
 
     def mount(self) -> None:
         """Have it there."""
-        run("mount", "--bind", self._disk, self._at)
+        run("mount", "--bind", self._disk, self._locate())
         self._is_there = True
 
     def unmount(self) -> None:
         """Leave only the folder that it was mounted on."""
         if self._is_there:
-            run("umount", "--lazy", self._at)
+            run("umount", "--lazy", self._locate())
             self._is_there = False
 
 

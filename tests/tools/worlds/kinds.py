@@ -242,9 +242,18 @@ def bind_mount_missing(world: World, me: Person) -> Iterator[None]:
     yield from _on_its_own(world, me, is_other=False)
 
 
+def _share_on_first_node(world: World, me: Person, path: str) -> None:
+    """Give everybody a file, even while its writer syncs with another cluster."""
+    node, me.node = me.node, 0
+    world.share(me, path)
+    me.node = node
+
+
 def _on_its_own(world: World, me: Person, *, is_other: bool) -> Iterator[None]:
-    world.share(me, "photos/may.jpg")
-    disk = world.until_the_end(disks.Mounted(me.at("photos"), world.base, is_other=is_other))
+    _share_on_first_node(world, me, "photos/may.jpg")
+    disk = world.until_the_end(
+        disks.Mounted(lambda: me.at("photos"), world.base, is_other=is_other)
+    )
     me.hidden += ("photos/",)
     world.log.append(f"{me.name}'s photos are on a disk of their own")
     world.sync(me)
@@ -261,9 +270,9 @@ def _on_its_own(world: World, me: Person, *, is_other: bool) -> Iterator[None]:
 @kind
 def disk_in_the_way(world: World, me: Person) -> Iterator[None]:
     """A disk is mounted on a subfolder in which others make files."""
-    world.share(me, "scans/one.pdf")
+    _share_on_first_node(world, me, "scans/one.pdf")
     other, _ = world.others(me)
-    disk = world.until_the_end(disks.Mounted(me.at("scans"), world.base, is_other=True))
+    disk = world.until_the_end(disks.Mounted(lambda: me.at("scans"), world.base, is_other=True))
     me.hidden += ("scans/",)
     world.log.append(f"{me.name}'s scans are on a disk of their own")
     world.sync(me)
