@@ -28,14 +28,14 @@ _NUMBER: Final = lazy_regex("[0-9]{1,9}")
 def parse_level(text: str) -> Level:
     """Parse a consistency level, ignoring case."""
     match text.strip().lower():
-        case "eventual" | "0" | "":
+        case "eventual" | "":
             return "eventual"
         case "quorum":
             return "quorum"
         case "strong":
             return "strong"
         case word if _NUMBER.fullmatch(word) and int(word) <= MAX_NODES:
-            return int(word)
+            return int(word) or "eventual"
     raise BadRequestError(
         f"consistency is eventual, quorum, strong, or a number of other nodes up to {MAX_NODES},"
         f" not {text[:40]!r}"

@@ -15,7 +15,14 @@ from aeorsync.errors import BadRequestError
 
 @pytest.mark.parametrize(
     ("text", "level"),
-    [("eventual",) * 2, ("QUORUM", "quorum"), (" strong ", "strong"), ("2", 2), ("0", "eventual")],
+    [
+        ("eventual",) * 2,
+        ("QUORUM", "quorum"),
+        (" strong ", "strong"),
+        ("2", 2),
+        ("0", "eventual"),
+        ("00", "eventual"),
+    ],
 )
 def test_a_level_is_a_word_or_a_number(text: str, level: Level) -> None:
     assert parse_level(text) == level
