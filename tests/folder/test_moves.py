@@ -283,6 +283,24 @@ def test_a_denial_covers_a_file_that_both_sides_renamed_below_two_renamed_direct
     assert c.texts == {"new/staff/flyer": "top/hr/flyer"}
 
 
+@pytest.mark.parametrize("denied", ["hr", "hr/pay"])
+def test_a_denial_covers_a_swap_that_crosses_moves_of_its_item_and_of_the_synced_path(
+    a, b, c, denied
+):
+    create_and_sync(a, b, "hr/pay", "pub/flyer", "menu")
+    deny(c, denied)
+    c.sync()
+    a.move("hr", "pub/staff")
+    a.sync()
+    a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{a.remote}-2025"})
+    for path, to in (("hr", "aside"), ("pub", "hr"), ("aside", "pub")):
+        b.move(path, to)
+    b.write("menu", "soup")
+    sync(b, c)
+    assert "hr/pay" in b.all_contents
+    assert (c.read("menu"), "hr/pay" in c.all_contents) == ("soup", False)
+
+
 @pytest.mark.parametrize("denied", ["first", "first/pay"])
 def test_a_denial_covers_a_second_offline_rename_of_a_deleted_directory(a, b, c, denied):
     create_and_sync(a, b, "hr/pay", "flyer")

@@ -125,10 +125,19 @@ def _find_copies(
     originals = {path: path for path in items.identities}
     originals |= {path: copy.path for path, copy in context.ledger.conflict_copies().items()}
     with_unsent_work = local.ancestor_folders(filter(None, present))
+    remembered = context.ledger.items.remembered_moves()
     # A record that moved with its directory may have a path that its item never had on the server.
     former_paths = group_pairs(
-        ((local.name(move.source), move.created), move.source)
-        for move in context.ledger.items.remembered_moves()
+        ((local.name(move.source), move.created), move.source) for move in remembered
+    )
+    # Once the synced path has moved, the server no longer finds the items that moved before it.
+    displaced = {(path, created) for path, (created, _) in items.identities.items()}
+    by_others = PathMap(
+        {
+            move.source: move.target
+            for move in remembered
+            if (move.source, move.created) in displaced
+        }
     )
     copies: list[ItemCopy] = []
     for path, original in originals.items():
@@ -142,6 +151,7 @@ def _find_copies(
             sources = [original]
             if original not in items.targets:
                 sources += former_paths.get((local.name(original), created), ())
+                sources += filter(None, [by_others.get(original)])
             copies += (ItemCopy(absolute(source), created, absolute(new)) for source in sources)
     return copies
 
