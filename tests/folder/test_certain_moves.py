@@ -418,6 +418,29 @@ class TestRestoredNode:
         assert a.read("pay.old") == "pay"
         assert c.names == ["menu"]
 
+    @pytest.mark.parametrize("denied", ["pay", "plan"])
+    def test_a_denial_covers_a_lost_rename_that_ended_in_a_conflict(self, node, a, b, c, denied):
+        create_and_sync(a, b, "pay", "plan", "menu")
+        deny(c, denied)
+        backup = node.data.with_name("backup")
+        node.stop()
+        shutil.copytree(node.data, backup)
+        node.start()
+        a.write("pay", "pay, raised")
+        b.write("plan", "plan, revised")
+        sync(a, b, a)
+        a.move("pay", "new")
+        b.move("plan", "new")
+        sync(a, b, a)
+        node.stop()
+        shutil.rmtree(node.data)
+        backup.rename(node.data)
+        node.start()
+        sync(a, c)
+        assert {"pay, raised", "plan, revised"} <= set(a.all_contents)
+        assert c.read("menu") == "menu"
+        assert not [text for text in c.all_contents if text.startswith(denied)]
+
     @pytest.mark.parametrize("other", ["menu", "pay"])
     @pytest.mark.parametrize("inner", ["", "/list"])
     def test_a_link_does_not_serve_what_was_swapped_with_its_item(self, node, a, b, inner, other):

@@ -11,10 +11,10 @@ server. The synced path itself is the empty path. Older clients ignore both tabl
 row outdated, the server refuses the commit that relies on it. Blocking and thread-safe.
 """
 
-from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
+from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.model import local
 
@@ -141,9 +141,7 @@ class ItemRecords:
 
     def find_server_paths(self, paths: Iterable[str]) -> dict[str, str]:
         """Return where the server still has the items whose moves to ``paths`` it lacks."""
-        by_target: defaultdict[str, list[RememberedMove]] = defaultdict(list)
-        for move in self.remembered_moves():
-            by_target[move.target].append(move)
+        by_target = group_pairs((move.target, move) for move in self.remembered_moves())
         displaced = self.displaced() if by_target else {}
         repeated: dict[str, str] = {}
         for path in filter(displaced.__contains__, paths):
@@ -154,6 +152,18 @@ class ItemRecords:
                     repeated[path] = source
                     break
         return repeated
+
+    def guess_earlier_paths(self, paths: Iterable[str]) -> set[tuple[str, str]]:
+        """Return the possible earlier paths of all items that came to ``paths``, with those."""
+        moves = self.remembered_moves()
+        by_target = group_pairs((move.target, move) for move in moves)
+        by_name = group_pairs((local.name(move.target), move.arrived_as) for move in moves)
+        return {
+            (source, path)
+            for path in paths
+            for created in set(by_name.get(local.name(path), ()))
+            for source, _ in _earlier_references(path, created, by_target)
+        }
 
 
 def _earlier_references(

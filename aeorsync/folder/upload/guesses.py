@@ -63,6 +63,10 @@ def _guess_lost_copies(
     context: PassContext, repeated: Mapping[bytes, list[str]]
 ) -> Iterator[tuple[str, str]]:
     """Yield where a restored server has the contents of the files that it has lost, with those."""
+    # A conflict can hold several items, but the upload states the old path of only one.
+    conflicts = context.ledger.journal.conflicts
+    in_conflict = (path for paths in repeated.values() for path in paths if path in conflicts)
+    yield from context.ledger.items.guess_earlier_paths(in_conflict)
     for source, change in context.ledger.pending():
         state = remote.decode(change)
         targets = repeated.get(state.content, []) if state else []
