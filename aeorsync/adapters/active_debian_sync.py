@@ -32,7 +32,7 @@ from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core.addresses import DEFAULT_PORT, SCHEME_PORTS, expand_address
 from aeorsync.core.times import optional_datetime, utc_datetime
-from aeorsync.errors import AeorError, BadRequestError, NotFoundError
+from aeorsync.errors import AeorError, BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.sync_history import (
     DIRECTIONS,
@@ -370,7 +370,12 @@ def _peer_status_word(peer: PeerState) -> str:
 # Actions
 
 
-@routes.add("POST", f"{_ROUTE_PREFIX}/nodes/add", request=NodeRequest, errors=(NotFoundError,))
+@routes.add(
+    "POST",
+    f"{_ROUTE_PREFIX}/nodes/add",
+    request=NodeRequest,
+    errors=(NotFoundError, ConflictError),
+)
 @_with_console_errors
 async def add_node(call: Call) -> Json[Outcome]:
     """Add a peer connection, or update the connection with that name."""

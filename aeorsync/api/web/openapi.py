@@ -51,6 +51,7 @@ _ERROR_HEADERS: Final = {
     "413": "Connection",
     "416": "Content-Range",
     "429": "Retry-After",
+    "507": "Connection",
 }
 """The additional header of an error response, by status code."""
 _SCHEMES: Final = ("bearer", "basic")

@@ -71,3 +71,9 @@ def test_operations_have_unique_ids_and_declare_their_path_parameters(document: 
 def test_get_and_head_document_304(document: Any) -> None:
     told = document["paths"]["/files/{path}"]
     assert "304" in told["get"]["responses"].keys() & told["head"]["responses"].keys()
+
+
+def test_a_refused_peer_and_a_full_disk_are_documented(document: Any) -> None:
+    paths = document["paths"]
+    assert "409" in paths["/api/console/cluster/nodes/add"]["post"]["responses"]
+    assert "Connection" in paths["/blobs/chunks"]["post"]["responses"]["507"]["headers"]

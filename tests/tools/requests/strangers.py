@@ -318,7 +318,7 @@ class Judge:
         """What is wrong with an answer, whoever asked."""
         status, has_body = answer.status_code, request.method != "HEAD"
         operation = self._paths[request.route].get(request.method.lower())
-        if status >= 500 and status != 503:
+        if status >= 500 and status != 503 and not (status == 507 and _is_huge(request)):
             yield f"status {status}"
         if operation is None:
             if status not in {400, 401, 404, 405}:
@@ -353,6 +353,12 @@ class Judge:
                 self._bodies.validate({name: json.loads(answer.content)})
             except ValueError as error:
                 yield f"the body does not fit the document: {str(error)[:300]}"
+
+
+def _is_huge(request: Request) -> bool:
+    """Whether a request announces an upload for which the test's disk may have no room."""
+    announced = request.fields.get("X-AeorSync-Coming", "")
+    return announced.isdecimal() and int(announced) >= 2**30
 
 
 def _wrong_refusal(answer: httpx.Response) -> Iterator[str]:
