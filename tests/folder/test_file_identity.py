@@ -304,6 +304,43 @@ def test_a_write_that_crosses_the_rename_of_a_folder_is_denied_with_it(tmp_path,
             assert node.request("GET", "/files/docs/menu", key).status_code == 200
 
 
+def test_a_denial_covers_the_renames_of_two_nodes_although_the_name_was_reused(tmp_path):
+    with pair(tmp_path) as (here, there):
+        here.put("/docs/pay", b"secret")
+        here.put("/docs/menu")
+        await_idle(here, there)
+        pause(here, there, is_paused=True)
+        rules = [{"/docs/pay": "--------"}, {"/docs/pay/**": "--------"}, {"**": "-r--l---"}]
+        key = here.post("/auth/keys", rules=rules, follow=["/docs/pay"])["key"]
+        there.request_json("PATCH", "/files/docs/pay", json={"to": "/docs/theirs"})
+        here.request_json("PATCH", "/files/docs/pay", json={"to": "/docs/mine"})
+        here.put("/docs/pay", b"next")
+        pause(here, there, is_paused=False)
+        await_idle(here, there)
+        for node in (here, there):
+            assert node.read("/docs/theirs") == b"secret"
+            assert node.request("GET", "/files/docs/theirs", key).status_code == 404
+            assert node.request("GET", "/files/docs/menu", key).status_code == 200
+
+
+def test_a_recreated_file_that_is_replaced_on_a_lagging_node_stays_in_the_history(tmp_path):
+    with pair(tmp_path) as (here, there):
+        here.put("/docs/plan", b"first")
+        await_idle(here, there)
+        pause(here, there, is_paused=True)
+        here.request_json("PATCH", "/files/docs/plan", json={"to": "/docs/old"})
+        as_new = {"x-aeorsync-base": '""'}
+        here.request_json("PUT", "/files/docs/plan", content=b"second", headers=as_new)
+        second = here.request("HEAD", "/files/docs/plan").headers
+        based = {"x-aeorsync-base": second["etag"]}
+        there.request_json("PUT", "/files/docs/plan", content=b"third", headers=based)
+        pause(here, there, is_paused=False)
+        await_idle(here, there)
+        query = {"version": second["x-aeorsync-version"]}
+        assert here.read("/docs/plan") == b"third"
+        assert here.request("GET", "/files/docs/plan", params=query).content == b"second"
+
+
 @pytest.mark.parametrize("inside", [[], ["plan/inside"]])
 def test_a_file_that_meets_a_directory_from_another_node_is_reported_as_a_clash(tmp_path, inside):
     with pair(tmp_path) as (here, there):

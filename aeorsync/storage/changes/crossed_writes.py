@@ -29,7 +29,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import live_versions
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Reference
-from aeorsync.storage.tree.move_records import FROM, record_key
+from aeorsync.storage.tree.move_records import FROM, is_record, named_paths, record_key
 from aeorsync.storage.tree.views import is_system_key
 
 
@@ -62,6 +62,20 @@ def separate(draft: Draft, is_bound: Callable[[bytes], bool]) -> None:
                 mixed.add(from_key(folder))
     for path in sorted(mixed):
         file_identity.set_identity(draft, path, file_identity.new_identity(draft, path))
+
+
+def find_twins(draft: Draft) -> dict[TreePath, list[TreePath]]:
+    """Return each path of the items that two nodes have moved at once, with all of their paths."""
+    twins: dict[TreePath, list[TreePath]] = {}
+    for key in filter(is_record, draft.peer_merged_keys):
+        entry = draft.entry(key)
+        if entry is not None and len(entry.versions) > 1:
+            record = entry.versions[0]
+            item = Reference(named_paths(key, record)[0], record.created)
+            if key == items.forwarding_key(item):
+                paths = [later.path for later in items.destinations(draft, item)]
+                twins |= dict.fromkeys(paths, paths)
+    return twins
 
 
 def find_strays(draft: Draft, *, in_directories: bool) -> dict[Reference, TreePath]:

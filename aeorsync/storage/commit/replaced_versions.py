@@ -109,7 +109,7 @@ def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -
         lost = [
             old
             for old in replaced_versions(before, after)
-            if _was_replaced_unretained(draft, key, old, after)
+            if _was_replaced_unretained(draft, key, old, before, after)
         ]
         return lost + [
             old for old in hidden if draft.entry(replaced_version_key(key, old) or b"") is None
@@ -121,7 +121,9 @@ def _versions_to_retain(draft: Draft, key: bytes, before: Entry, after: Entry) -
     ]
 
 
-def _was_replaced_unretained(draft: Draft, key: bytes, version: Version, after: Entry) -> bool:
+def _was_replaced_unretained(
+    draft: Draft, key: bytes, version: Version, before: Entry, after: Entry
+) -> bool:
     """Whether a peer recently replaced a version that no node has retained.
 
     After an hour, a missing version may have been thinned out instead.
@@ -130,7 +132,7 @@ def _was_replaced_unretained(draft: Draft, key: bytes, version: Version, after: 
     return (
         record_key is not None
         and any(
-            _is_direct_successor(successor, version)
+            _is_direct_successor(successor, version, before)
             and draft.now_ms - successor.updated < HOUR_MS
             and (
                 successor.updated - version.updated >= MIN_LIFETIME_MS
@@ -142,14 +144,15 @@ def _was_replaced_unretained(draft: Draft, key: bytes, version: Version, after: 
     )
 
 
-def _is_direct_successor(successor: Version, version: Version) -> bool:
+def _is_direct_successor(successor: Version, version: Version, entry: Entry) -> bool:
     """Whether ``successor`` directly follows ``version``.
 
-    A node that never had ``version`` records no base.
+    A node that never had ``version`` records no base. The writer may have seen all of
+    ``entry``, which can include an earlier deletion.
     """
     if successor.base or successor.deleted:
         return successor.base == version.content.hash
-    return successor.vector == version.context
+    return successor.vector in {version.context, entry.context}
 
 
 def retain_version(draft: Draft, key: bytes, version: Version) -> None:
