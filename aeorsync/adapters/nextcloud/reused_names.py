@@ -31,6 +31,8 @@ from aeorsync.storage.tree.private_folders import is_private_part
 from aeorsync.storage.tree.views import View
 
 _MAX_COUNTED: Final = 100
+_MAX_SCANNED: Final = 1000
+"""Maximum entries read to find a swap. Every move into or out of a share has this cost."""
 
 
 async def move(call: Call) -> Response:
@@ -85,7 +87,7 @@ def _count_arrivals(
     view: View, folder: TreePath, source: TreePath, started_ms: int
 ) -> tuple[int, int]:
     """Count the files that this run has moved into a folder from ``source``, and the others."""
-    files = list(islice(_older_files(view, folder, started_ms), _MAX_COUNTED))
+    files = list(islice(_older_files(view, folder, started_ms, _MAX_SCANNED), _MAX_COUNTED))
     arrivals = filter(None, (moved_from(view, *file) for file in files))
     moved_count = sum(
         arrival.when_ms >= started_ms and is_inside(arrival.source, source) for arrival in arrivals
@@ -93,9 +95,11 @@ def _count_arrivals(
     return moved_count, len(files) - moved_count
 
 
-def _older_files(view: View, folder: TreePath, before_ms: int) -> Iterator[Reference]:
+def _older_files(
+    view: View, folder: TreePath, before_ms: int, max_entries: int | None = None
+) -> Iterator[Reference]:
     """Yield the files from before a time, except private ones, which the app does not see."""
-    for key, data in view.walk(folder):
+    for key, data in islice(view.walk(folder), max_entries):
         path, version = from_key(key), decode_winner(data)
         is_older_file = version.is_file and version.created < before_ms
         if is_older_file and not is_private_part(view, path, version):
