@@ -34,6 +34,7 @@ from aeorsync.core.versions import (
     is_valid_vector,
     symlink_content,
 )
+from aeorsync.errors import DECODE_ERRORS
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import PathState
 from aeorsync.storage.tree.move_records import EntryReader
@@ -158,7 +159,7 @@ def parse_slot(text: str) -> list[ReadRecord]:
     """Return the valid records of a slot, which is untrusted input from a peer."""
     try:
         reads = _decoder.decode(b64decode(text))
-    except (ValueError, msgspec.DecodeError):
+    except DECODE_ERRORS:
         return []
     return [
         read

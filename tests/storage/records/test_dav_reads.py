@@ -1,5 +1,6 @@
 """The records of what WebDAV clients have read are bounded, and merge across nodes."""
 
+from base64 import b64encode
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -115,3 +116,9 @@ def test_pending_reads_are_bounded_and_outlast_a_batch_that_is_older(
     pending.add(OWNER, make_read_record(2, at_ms=2))
     pending.discard(batch)
     assert list(pending.batch().values()) == [(make_read_record(2, at_ms=2),)]
+
+
+def test_a_deeply_nested_slot_from_a_peer_has_no_records():
+    before_unknown_field = b"\x91\x94\xc4\x01f\xc4\x01p\x01\x93\xc4\x01c\x90"
+    slot = before_unknown_field + b"\x91" * 100_000
+    assert dav_reads.parse_slot(b64encode(slot).decode()) == []
