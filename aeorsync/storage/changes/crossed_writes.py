@@ -64,9 +64,9 @@ def separate(draft: Draft, is_bound: Callable[[bytes], bool]) -> None:
         file_identity.set_identity(draft, path, file_identity.new_identity(draft, path))
 
 
-def find_twins(draft: Draft) -> dict[TreePath, list[TreePath]]:
+def find_concurrent_moves(draft: Draft) -> dict[TreePath, list[TreePath]]:
     """Return each path of the items that two nodes have moved at once, with all of their paths."""
-    twins: dict[TreePath, list[TreePath]] = {}
+    destinations: dict[TreePath, list[TreePath]] = {}
     for key in filter(is_record, draft.peer_merged_keys):
         entry = draft.entry(key)
         if entry is not None and len(entry.versions) > 1:
@@ -74,8 +74,8 @@ def find_twins(draft: Draft) -> dict[TreePath, list[TreePath]]:
             item = Reference(named_paths(key, record)[0], record.created)
             if key == items.forwarding_key(item):
                 paths = [later.path for later in items.destinations(draft, item)]
-                twins |= dict.fromkeys(paths, paths)
-    return twins
+                destinations |= dict.fromkeys(paths, paths)
+    return destinations
 
 
 def find_strays(draft: Draft, *, in_directories: bool) -> dict[Reference, TreePath]:

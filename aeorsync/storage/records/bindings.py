@@ -142,8 +142,8 @@ class Bindings:
             crossed_writes.separate(draft, self.depends_on)
             if strays := crossed_writes.find_strays(draft, in_directories=bool(self._dependents)):
                 self.deny_strays(draft, {stray.path: [to] for stray, to in strays.items()})
-            if twins := crossed_writes.find_twins(draft):
-                self.deny_strays(draft, twins)
+            if destinations := crossed_writes.find_concurrent_moves(draft):
+                self.deny_strays(draft, destinations)
             return 0
         edited = self._dependents and [key for key in draft.edited if key in self._dependents]
         if not edited:
