@@ -394,6 +394,21 @@ def test_a_denial_covers_the_backup_of_a_save_that_was_never_sent(a, b, c):
     assert c.names == ["payday.txt"]
 
 
+def back_up_node(node):
+    backup = node.data.with_name("backup")
+    node.stop()
+    shutil.copytree(node.data, backup)
+    node.start()
+    return backup
+
+
+def restore_node(node, backup):
+    node.stop()
+    shutil.rmtree(node.data)
+    backup.rename(node.data)
+    node.start()
+
+
 class TestRestoredNode:
     @pytest.fixture
     def node(self, tmp_path) -> Iterator[NodeProcess]:
@@ -403,17 +418,11 @@ class TestRestoredNode:
     def test_a_denial_covers_a_lost_backup_of_its_file(self, node, a, b, c):
         create_and_sync(a, b, "pay", "menu")
         deny(c, "pay")
-        backup = node.data.with_name("backup")
-        node.stop()
-        shutil.copytree(node.data, backup)
-        node.start()
+        backup = back_up_node(node)
         a.move("pay", "pay.old")
         a.write("pay", "raised")
         sync(a, b)
-        node.stop()
-        shutil.rmtree(node.data)
-        backup.rename(node.data)
-        node.start()
+        restore_node(node, backup)
         sync(b, a, c)
         assert a.read("pay.old") == "pay"
         assert c.names == ["menu"]
@@ -422,20 +431,14 @@ class TestRestoredNode:
     def test_a_denial_covers_a_lost_rename_that_ended_in_a_conflict(self, node, a, b, c, denied):
         create_and_sync(a, b, "pay", "plan", "menu")
         deny(c, denied)
-        backup = node.data.with_name("backup")
-        node.stop()
-        shutil.copytree(node.data, backup)
-        node.start()
+        backup = back_up_node(node)
         a.write("pay", "pay, raised")
         b.write("plan", "plan, revised")
         sync(a, b, a)
         a.move("pay", "new")
         b.move("plan", "new")
         sync(a, b, a)
-        node.stop()
-        shutil.rmtree(node.data)
-        backup.rename(node.data)
-        node.start()
+        restore_node(node, backup)
         sync(a, c)
         assert {"pay, raised", "plan, revised"} <= set(a.all_contents)
         assert c.read("menu") == "menu"
@@ -446,16 +449,10 @@ class TestRestoredNode:
     def test_a_link_does_not_serve_what_was_swapped_with_its_item(self, node, a, b, inner, other):
         create_and_sync(a, b, f"flyer{inner}", f"pay{inner}", f"menu{inner}")
         visit = create_public_link(a, "flyer")
-        backup = node.data.with_name("backup")
-        node.stop()
-        shutil.copytree(node.data, backup)
-        node.start()
+        backup = back_up_node(node)
         swap(a, "flyer", "pay")
         sync(a, b)
-        node.stop()
-        shutil.rmtree(node.data)
-        backup.rename(node.data)
-        node.start()
+        restore_node(node, backup)
         swap(a, "flyer", other)
         for who in (a, b):
             who.sync()
