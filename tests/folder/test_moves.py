@@ -379,6 +379,32 @@ class TestDeselection:
         b.sync()
         assert b.texts == a.texts
 
+    @pytest.mark.parametrize("is_on_disk", [False, True])
+    def test_a_directory_that_returns_from_its_renamed_parent_stays_deselected(
+        self, a, b, is_on_disk
+    ):
+        without_films = b.options
+        if is_on_disk:
+            b.options = NO_DELETE_LIMIT
+        create_and_sync(a, b, "media/films/long", "media/list")
+        b.options = without_films
+        b.sync()
+        a.move("media", "fun")
+        a.write("fun/films/new", "not wanted")
+        sync(a, b)
+        a.move("fun", "2025")
+        a.sync()
+        a.write("fun/next", "next")
+        a.sync()
+        a.move("2025/films", "fun/films")
+        sync(a, b, b)
+        leftovers = {"fun/films/long"} if is_on_disk else set()
+        assert b.texts.keys() == {"2025/list", "fun/next"} | leftovers
+        b.options = NO_DELETE_LIMIT
+        sync(b, a)
+        assert b.texts == a.texts
+        assert a.texts.keys() == {"2025/list", "fun/next", "fun/films/long", "fun/films/new"}
+
     def test_renaming_the_parent_of_a_deselected_directory_moves_it_too(self, a, b):
         create_and_sync(a, b, "media/films/long", "media/list")
         b.move("media", "fun")

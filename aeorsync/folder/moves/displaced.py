@@ -113,9 +113,14 @@ class DisplacedItems:
 
     @property
     def deselected_targets(self) -> dict[str, str]:
-        """The new paths of the deselected directories that have moved."""
-        targets = {path: self.targets.get(path, path) for path in self.deselected}
-        return {path: target for path, target in targets.items() if target != path}
+        """The new paths of the deselected directories that moved, or whose parents did."""
+        moves = PathMap(self.targets)
+        return {
+            path: target
+            for path in self.deselected
+            if (target := self.targets.get(path))
+            and (target != path or not moves.carries(path, target))
+        }
 
     @property
     def paths_to_scan(self) -> set[str]:
