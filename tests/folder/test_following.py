@@ -365,6 +365,31 @@ class TestDeselection:
         assert (visit("1"), visit("2")) == ("films/1", None)
         assert b.texts["films/1"] == "next customer"
 
+    @pytest.mark.parametrize("syncs_meanwhile", [False, True])
+    @pytest.mark.parametrize("fate", ["deleted", "renamed"])
+    @pytest.mark.parametrize("directory", ["films", "films/cuts"])
+    def test_selecting_again_uploads_nothing_to_a_shared_successor(
+        self, a, b, directory, fate, syncs_meanwhile
+    ):
+        a.create_files("films/cuts/1")
+        sync(a, b)
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        b.write(f"{directory}/unsent", "secret")
+        if fate == "deleted":
+            a.delete(directory)
+        else:
+            a.move(directory, "2025")
+        sync(a, *[b] * syncs_meanwhile)
+        a.write(f"{directory}/2", "next customer")
+        sync(a, *[b] * syncs_meanwhile)
+        visit = create_public_link(a, directory)
+        b.options = NO_DELETE_LIMIT
+        b.sync()
+        b.sync()
+        assert (visit("2"), visit("1"), visit("unsent")) == ("next customer", None, None)
+        assert {"secret", "next customer"} <= set(b.all_contents)
+
     def test_a_denied_directory_stays_denied_when_it_has_to_make_room(self, a, b, c):
         deny(c, "work")
         move_on_server(a, "work", "hr")

@@ -2,7 +2,8 @@
 
 A deselected file has no synced state, so that it never appears deleted. Its last synced version
 shows later whether an edit is based on the server's version (`stages.former_state`). A
-directory has a row ``PATH/.`` with its ID on the disk (`disk.directory_ids`).
+directory has a row ``PATH/.`` with its ID on the disk (`disk.directory_ids`), and a row ``PATH/..``
+with its identity on the server.
 
 The table is created when it is first needed, and older clients ignore it. Blocking.
 """
@@ -14,6 +15,7 @@ from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.model import local
 
 DIRECTORY_SUFFIX: Final = "/."
+IDENTITY_SUFFIX: Final = "/.."
 _CREATE_TABLE: Final = (
     "CREATE TABLE IF NOT EXISTS deselected (path TEXT PRIMARY KEY, version TEXT NOT NULL)"
     " WITHOUT ROWID"
@@ -35,12 +37,12 @@ def read_versions(ledger: LedgerFile) -> dict[str, str]:
     return dict(ledger.select("SELECT path, version FROM deselected"))
 
 
-def read_directory_ids(ledger: LedgerFile) -> dict[str, int]:
-    """Return the IDs that directories had when they were deselected, by path."""
+def read_directory_ids(ledger: LedgerFile, suffix: str = DIRECTORY_SUFFIX) -> dict[str, int]:
+    """Return the IDs or identities that directories had when they were deselected, by path."""
     return {
         local.parent(path): int(text)
         for path, text in read_versions(ledger).items()
-        if path.endswith(DIRECTORY_SUFFIX)
+        if path.endswith(suffix)
     }
 
 

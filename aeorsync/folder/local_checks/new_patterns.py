@@ -47,14 +47,19 @@ def _remember_deselected(ledger: Ledger, rules: Ignore) -> None:
     if not rules.salt:
         return
     is_left_out = make_left_out_test(rules)
-    versions = {}
+    versions, directories = {}, []
     for path, synced in ledger.synced_below():
         if not is_left_out(path, synced.is_folder):
             continue
+        if synced.is_folder:
+            directories.append(path)
         if directory_id := stored_directory_id(synced):
             versions[path + deselected.DIRECTORY_SUFFIX] = str(directory_id)
         elif synced.version and not synced.fingerprint.is_online:
             versions[path] = synced.version
+    for path, (created, _) in ledger.items.at(directories).items():
+        if created:
+            versions[path + deselected.IDENTITY_SUFFIX] = str(created)
     deselected.add_versions(ledger, versions)
 
 

@@ -83,6 +83,7 @@ class FormerStates:
         }
         with self._ledger.transaction():
             self._withhold_successors()
+            self._withhold_predecessors()
             self._record_as_edited(unchanged_remotely)
             deselected.remove_versions(self._ledger, reselected)
 
@@ -99,6 +100,16 @@ class FormerStates:
             existing.update(new_ids.values())
             renamed = [path for path in replaced if former[path] in existing]
             unsent.withhold_left_behind(self._context, self.local_changes, renamed)
+
+    def _withhold_predecessors(self) -> None:
+        """Withhold what is left of deselected directories that the server has replaced."""
+        former = deselected.read_directory_ids(self._ledger, deselected.IDENTITY_SUFFIX)
+        replaced = {
+            path
+            for path, (_, reported) in self._ledger.items.at(former).items()
+            if reported and reported != former[path]
+        }
+        unsent.withhold_left_behind(self._context, self.local_changes, replaced)
 
     async def _apply_renewal(self, server: "PrivateServer", *, writes: bool) -> None:
         # Imported here, because they load the ciphers.
