@@ -444,6 +444,24 @@ class TestRestoredNode:
         assert c.read("menu") == "menu"
         assert not [text for text in c.all_contents if text.startswith(denied)]
 
+    @pytest.mark.parametrize("first", ["renamer", "follower"])
+    @pytest.mark.parametrize("name", ["pay", "flyer"])
+    def test_a_lost_swap_of_directories_exposes_neither(self, node, a, b, c, name, first):
+        create_and_sync(a, b, "hr/pay", "hr/plan", f"public/{name}", "menu")
+        deny(c, "hr")
+        visit = create_public_link(a, "public")
+        backup = back_up_node(node)
+        swap(a, "hr", "public")
+        a.write("public/new", "hr/new")
+        sync(a, b)
+        expected = a.texts
+        restore_node(node, backup)
+        sync(a if first == "renamer" else b, c, a, b, a)
+        assert a.texts == b.texts == expected
+        assert c.read("menu") == "menu"
+        assert not [text for text in c.all_contents if text.startswith("hr/")]
+        assert visit("plan") is visit("new") is None
+
     @pytest.mark.parametrize("other", ["menu", "pay"])
     @pytest.mark.parametrize("inner", ["", "/list"])
     def test_a_link_does_not_serve_what_was_swapped_with_its_item(self, node, a, b, inner, other):

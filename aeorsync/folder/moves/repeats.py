@@ -64,5 +64,6 @@ def find_moves_of_deleted(
 
 
 def find_repeated_moves(ledger: Ledger, plan: Plan) -> dict[str, str]:
-    """Return the old path of each upload whose move the server lacks, by new path. Blocking."""
-    return ledger.items.find_server_paths(upload.path for upload in plan.uploads)
+    """Return the old paths of uploads and their parents whose moves the server lacks. Blocking."""
+    uploads = [upload.path for upload in plan.uploads]
+    return ledger.items.find_server_paths([*uploads, *local.ancestor_folders(uploads)])
