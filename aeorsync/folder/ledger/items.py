@@ -32,6 +32,11 @@ class Identities(NamedTuple):
     reported: int | None = None
 
 
+class _IdentitiesByPath(dict[str, Identities]):
+    def __missing__(self, path: str) -> Identities:
+        return Identities()
+
+
 class RememberedMove(NamedTuple):
     """A move that the server has made or accepted, and the item's identities before and after."""
 
@@ -48,9 +53,9 @@ class ItemRecords:
         self._file = file
 
     def at(self, paths: Iterable[str]) -> dict[str, Identities]:
-        """Return the identities of those paths that have any."""
+        """Return the identities of those paths that have any. Other paths read as empty."""
         rows = self._file.select_among("SELECT * FROM items WHERE path", paths)
-        return {path: Identities(created, reported) for path, created, reported in rows}
+        return _IdentitiesByPath((path, Identities(*both)) for path, *both in rows)
 
     def displaced(self) -> dict[str, tuple[int, int | None]]:
         """Return both identities of each displaced path."""
@@ -148,7 +153,7 @@ class ItemRecords:
             earlier = _earlier_references(path, displaced[path][0], by_target)
             on_server = self.at(source for source, _ in earlier)
             for source, created in earlier:
-                if source != path and on_server.get(source, Identities()).reported == created:
+                if source != path and on_server[source].reported == created:
                     repeated[path] = source
                     break
         return repeated

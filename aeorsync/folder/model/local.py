@@ -309,6 +309,8 @@ class LocalChange(msgspec.Struct, frozen=True):
         )
 
 
+LocalMoves: TypeAlias = Mapping[str, str | None]
+"""The new paths of the items that the user has moved, by old path; None for a deleted one."""
 LocalChanges: TypeAlias = Mapping[str, LocalChange]
 """The changes that a scan has found, by path."""
 

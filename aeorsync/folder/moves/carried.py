@@ -7,7 +7,6 @@ undone. All entries of one move get the same one (`storage.changes.file_identity
 from collections.abc import Mapping
 
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChanges
 from aeorsync.wire.items import ItemLocation
@@ -33,7 +32,7 @@ def locate_carried_files(
         if target == path or change is None or change.fingerprint != synced.fingerprint:
             continue
         directory = directories.get(local.parent(path))
-        created = identities.get(target, Identities()).reported
+        created = identities[target].reported
         if directory is None or created is None or created != directory.created:
             continue
         on_server = ledger.pending_state(target)

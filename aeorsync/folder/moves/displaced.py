@@ -1,13 +1,13 @@
 """Asks the server where the displaced items of a folder (`ledger.items`) are now."""
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 
 from aeorsync.core import paths as tree_paths
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.ledger.items import Identities, RememberedMove
-from aeorsync.folder.model.local import LocalChanges, SyncedState
+from aeorsync.folder.ledger.items import RememberedMove
+from aeorsync.folder.model.local import LocalChanges, LocalMoves, SyncedState
 from aeorsync.folder.model.remote import RemoteScope, is_folder
 from aeorsync.folder.moves import selection
 from aeorsync.folder.moves.carried import locate_carried_files
@@ -80,7 +80,7 @@ class DisplacedItems:
         separate = {
             path: target
             for path, target in implied.items()
-            if known.get(target, Identities()).reported != self.identities[path][0]
+            if known[target].reported != self.identities[path][0]
         }
         located = locate_carried_files(self._context, self._changes, separate, self.locations)
         self.locations.update(located)
@@ -130,7 +130,7 @@ class DisplacedItems:
         shared = {path for path, at in self.locations.items() if at.is_successor_shared}
         return shared | {p for p, target in self.targets.items() if p != target and p in self.rows}
 
-    def has_unscanned_renames(self, moved: Mapping[str, str | None]) -> bool:
+    def has_unscanned_renames(self, moved: LocalMoves) -> bool:
         """Whether a directory that the server has moved has left its path here too."""
         return any(moved[path] is None for path in self.targets.keys() & moved.keys())
 

@@ -7,7 +7,7 @@ Items that exchange their names go through a third name. The next pass resumes f
 """
 
 from collections import defaultdict
-from collections.abc import Collection, Container, Iterator, Mapping
+from collections.abc import Collection, Container, Iterator
 from typing import Final, NamedTuple
 
 from aeorsync.core.modes import missing_read_bits
@@ -22,10 +22,9 @@ from aeorsync.errors import (
 )
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import read_modes
-from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.local import LocalChanges
+from aeorsync.folder.model.local import LocalChanges, LocalMoves
 from aeorsync.folder.moves import detection
 from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.plan.withheld import withheld_predicate
@@ -83,7 +82,7 @@ def find_outdated_renames(context: PassContext, changes: LocalChanges) -> dict[s
 
 
 async def send_renames(
-    context: PassContext, moved: Mapping[str, str | None], attempted: set[tuple[str, str]]
+    context: PassContext, moved: LocalMoves, attempted: set[tuple[str, str]]
 ) -> set[str]:
     """Send the renames that can be made now, and return the old paths of those that were made.
 
@@ -140,7 +139,7 @@ def _third_name(path: str, created: int) -> str:
     return f"{path} (moving {created:x})"
 
 
-def _interrupted_renames(context: PassContext, moved: Mapping[str, str | None]) -> list[_Rename]:
+def _interrupted_renames(context: PassContext, moved: LocalMoves) -> list[_Rename]:
     """Return the renames of the items that the server has under their third names."""
     interrupted = []
     for source, (created, reported) in context.ledger.items.at(moved).items():
@@ -184,7 +183,7 @@ async def send_rename(
 
 
 def _possible_renames(
-    context: PassContext, moved: Mapping[str, str | None], attempted: Container[tuple[str, str]]
+    context: PassContext, moved: LocalMoves, attempted: Container[tuple[str, str]]
 ) -> Iterator[_Rename]:
     """Yield the renames that can be sent, at once or after another of them."""
     ledger = context.ledger
@@ -198,10 +197,10 @@ def _possible_renames(
         above = {*local.path_and_ancestors(target)}
         after = next((path for path in above if path in outermost), None)
         is_vacated = after is not None
-        is_taken = known.get(target, Identities()).reported is not None and not is_vacated
+        is_taken = known[target].reported is not None and not is_vacated
         # The server must not put it into the directory that used to have a parent's name.
         is_parent_other = not is_vacated and any(path in moved for path in above)
-        created = known.get(source, Identities()).created
+        created = known[source].created
         pending = ledger.pending_at(source)
         is_directory = remote.is_folder(ledger.synced_state(source))
         if pending and remote.is_folder(remote.decode(pending)) != is_directory:
@@ -214,9 +213,7 @@ def _possible_renames(
             yield _Rename(source, created, target, after)
 
 
-def _outermost_renames(
-    moved: Mapping[str, str | None], attempted: Container[tuple[str, str]]
-) -> dict[str, str]:
+def _outermost_renames(moved: LocalMoves, attempted: Container[tuple[str, str]]) -> dict[str, str]:
     """Return the renames that are not yet attempted, and not inside a renamed directory."""
     renames = {source: target for source, target in moved.items() if target is not None}
     carried = PathMap(renames)

@@ -12,7 +12,6 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import read_files, read_modes
-from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.local_checks.exclusions import exclude_key_files
 from aeorsync.folder.model.events import Uploaded
 from aeorsync.folder.model.local import LocalChange
@@ -56,7 +55,7 @@ def _read_edit(context: PassContext, change: LocalChange, target: str) -> Upload
 async def _has_moved_to(context: PassContext, path: str, target: str) -> bool:
     absolute = context.scope.absolute
     known = await blocking.run(context.ledger.items.at, [path])
-    created = known.get(path, Identities()).created
+    created = known[path].created
     if created is None:
         return False
     locations = await context.server.locate({absolute(path): created})

@@ -3,7 +3,6 @@
 Their unsent work stays covered by their denials, and is withheld from a shared successor.
 """
 
-from collections.abc import Mapping
 from contextlib import suppress
 
 from aeorsync.core.dicts import group_pairs
@@ -11,7 +10,7 @@ from aeorsync.errors import InvalidFieldError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import LocalChanges
+from aeorsync.folder.model.local import LocalChanges, LocalMoves
 from aeorsync.folder.model.remote import is_folder
 from aeorsync.folder.moves import detection, requests, selection, unsent
 from aeorsync.folder.moves.displaced import DisplacedItems
@@ -27,7 +26,7 @@ async def give_up(
     context: PassContext,
     items: DisplacedItems,
     changes: LocalChanges,
-    moved: Mapping[str, str | None],
+    moved: LocalMoves,
 ) -> set[str]:
     """Forget the identities of the items, and return the paths to scan again."""
     if pair.may_upload and not pair.options.dry_run and pair.options.restore is None:
@@ -53,7 +52,7 @@ async def announce_set_aside(
             await context.server.announce_copies(copies)
 
 
-async def announce_unsent_renames(context: PassContext, moved: Mapping[str, str | None]) -> None:
+async def announce_unsent_renames(context: PassContext, moved: LocalMoves) -> None:
     """Extend the denials of renamed directories that the plan will move file by file."""
     if not any(moved.values()):
         return
@@ -71,7 +70,7 @@ async def announce_unsent_renames(context: PassContext, moved: Mapping[str, str 
 async def send_crossed_rename(
     context: PassContext,
     items: DisplacedItems,
-    moved: Mapping[str, str | None],
+    moved: LocalMoves,
     attempted: set[tuple[str, str]],
 ) -> set[str]:
     """Send a rename to a name that both sides have vacated, and return its paths if it was made.
@@ -86,15 +85,13 @@ async def send_crossed_rename(
         if is_in_place and above.isdisjoint(moved) and (source, target) not in attempted:
             attempted.add((source, target))
             known = await blocking.run(context.ledger.items.at, [source])
-            created = known.get(source, Identities()).created
+            created = known[source].created
             if created and await requests.send_rename(context, source, created, target):
                 return {source, target}
     return set()
 
 
-def release_parents(
-    context: PassContext, items: DisplacedItems, moved: Mapping[str, str | None]
-) -> set[str]:
+def release_parents(context: PassContext, items: DisplacedItems, moved: LocalMoves) -> set[str]:
     """Forget and return the deleted directories that the user has moved others into. Blocking.
 
     Those moves can then be sent whole. A shared successor is left to `give_up`.
@@ -115,7 +112,7 @@ def _find_copies(
     context: PassContext,
     items: DisplacedItems,
     changes: LocalChanges,
-    moved: Mapping[str, str | None],
+    moved: LocalMoves,
 ) -> list[ItemCopy]:
     """Return the displaced items that the plan will upload as new items."""
     absolute, present = context.scope.absolute, set(moved.values())
@@ -160,7 +157,7 @@ def _forget_identities(
     context: PassContext,
     items: DisplacedItems,
     changes: LocalChanges,
-    moved: Mapping[str, str | None],
+    moved: LocalMoves,
 ) -> set[str]:
     ledger, scope = context.ledger, context.scope
     shared = {p for p, at in items.locations.items() if at.is_successor_shared and p not in moved}

@@ -45,7 +45,6 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.names import path_error
-from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import remote
@@ -403,7 +402,7 @@ class RemoteChangeReader:
             return False
         if self._ledger.pending_at(path) != b"":
             return False
-        created, reported = self._ledger.items.at([path]).get(path, Identities())
+        created, reported = self._ledger.items.at([path])[path]
         if created not in {None, reported}:
             return False  # it has yet to be located, and may only have moved on both sides
         return self._context.root.fingerprint(path) is None

@@ -9,12 +9,13 @@ The changes are then out of date. The pass collects them again and repeats this 
 nothing moves. Private folders and older servers have no identities, and skip the stage.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 
 from msgspec.structs import replace
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local
+from aeorsync.folder.model.local import LocalMoves
 from aeorsync.folder.moves import detection, requests, stranded, synced_path, waiting
 from aeorsync.folder.moves.displaced import DisplacedItems
 from aeorsync.folder.moves.follower import Follower
@@ -90,7 +91,7 @@ async def _send_renames(
     pair: SyncPair,
     context: PassContext,
     changes: Changes,
-    moved: Mapping[str, str | None],
+    moved: LocalMoves,
     read_remote: Callable[[], Awaitable[object]],
     attempted: set[tuple[str, str]],
 ) -> set[str]:

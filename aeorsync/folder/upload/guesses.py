@@ -15,7 +15,6 @@ from typing import Final
 from aeorsync.core.dicts import group_pairs
 from aeorsync.errors import DeniedError, DiskFullError, InvalidFieldError, NotFoundError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import LocalChanges
 from aeorsync.folder.model.steps import Plan, Upload, paths_of
@@ -49,7 +48,7 @@ async def announce_likely_moves(context: PassContext, changes: LocalChanges, pla
         absolute = context.scope.absolute
         copies = []
         for source, target in pairs:
-            created = known.get(source, Identities()).created or former.get(source, 0)
+            created = known[source].created or former.get(source, 0)
             copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
         return copies
 

@@ -23,7 +23,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.directory_ids import UNKNOWN, is_comparable, stored_directory_id
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.ledger.items import Identities, RememberedMove
+from aeorsync.folder.ledger.items import RememberedMove
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange, SyncedState
@@ -87,7 +87,7 @@ class UploadOrigins:
         moves = [
             RememberedMove(path, source, created, arrived_as)
             for path, source in sources.items()
-            if (created := known.get(source, Identities()).created) is not None
+            if (created := known[source].created) is not None
             if 0 < (arrived_as := assigned.get(context.scope.absolute(path), 0)) < MAX_SIZE
         ]
         context.ledger.items.remember_moves(moves, context.began_ns)
