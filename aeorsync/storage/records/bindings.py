@@ -242,6 +242,9 @@ class Bindings:
             item for rules in _rule_lists(before) for item in bound_rules.lost_denials(rules, view)
         }
         after = _map_lists(before, lambda rules: bound_rules.restart_history(rules, draft))
+        after = _map_lists(after, lambda rules: bound_rules.detach_merged_grants(rules, draft))
+        if isinstance(after, KeyRecord) and (link := after.public_link):
+            after = replace(after, public_link=bound_rules.detach_merged_link(link, draft))
         after = self._follow(after, draft)
         after = _map_lists(
             after, lambda rules: bound_rules.carry_vacant_denials(rules, view, draft)

@@ -14,7 +14,8 @@ A denial keeps the name that it was made for. Other names that a denied folder h
 when it moves on.
 
 Only moves are stored. A suspension follows from the tree of each node, so it ends by itself when
-the item returns, and nodes with different trees do not overwrite each other's records. Blocking.
+the item returns, and nodes with different trees do not overwrite each other's records. The
+exception is a merged folder, whose contents stay mixed when it loses its identities. Blocking.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -56,6 +57,8 @@ _MAX_COMPARED: Final = 1000
 _MAX_FORMER_PATHS: Final = 16
 _UNKNOWN_TIME: Final = 1
 """`BoundItem.bound_at` of the grants that older nodes made."""
+_NO_ITEM: Final = 1
+"""An identity that no item has."""
 
 
 class Suspension(NamedTuple):
@@ -417,6 +420,32 @@ def _is_replaced(item: BoundItem, view: View) -> bool:
     if items.live_identities(entry) - {item.created, *item.merged}:
         return True  # unlike a link, a grant also shows the other files of a conflict
     return not _is_present(view, Reference(path, item.created), item.merged)
+
+
+def detach_merged_grants(rules: RuleList, draft: Draft) -> RuleList:
+    """Keep suspended grants from a merged folder, once the tree no longer shows the merge."""
+    return tuple(
+        replace(rule, item=replace(item, created=_NO_ITEM))
+        if (item := rule.item)
+        and not rule.is_denial
+        and _ends_merge(draft, item.path)
+        and _is_replaced(item, draft.view)
+        else rule
+        for rule in rules
+    )
+
+
+def detach_merged_link(link: PublicLink, draft: Draft) -> PublicLink:
+    """Like `detach_merged_grants`, for a public link."""
+    if _ends_merge(draft, link.path) and not is_shared_item(link, draft.view):
+        return replace(link, thing_created=_NO_ITEM)
+    return link
+
+
+def _ends_merge(draft: Draft, path: str) -> bool:
+    """Whether an operation, such as a move, leaves at most one identity of a merged folder."""
+    before, after = (merged_identities(tree, TreePath(path), None) for tree in (draft.view, draft))
+    return len(before) > 1 >= len(after)
 
 
 def restart_history(rules: RuleList, draft: Draft) -> RuleList:
