@@ -15,6 +15,7 @@ from aeorsync.errors import LockedError
 from aeorsync.folder.download import large_files
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan import same_file
 from aeorsync.folder.scan.comparison import DirectoryComparison
@@ -446,7 +447,11 @@ class TestRestoredNode:
 
     @pytest.mark.parametrize("first", ["renamer", "follower"])
     @pytest.mark.parametrize("name", ["pay", "flyer"])
-    def test_a_lost_swap_of_directories_exposes_neither(self, node, a, b, c, name, first):
+    @pytest.mark.parametrize("per_commit", [1, 100])
+    def test_a_lost_swap_of_directories_exposes_neither(
+        self, monkeypatch, node, a, b, c, name, first, per_commit
+    ):
+        monkeypatch.setattr("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", per_commit)
         create_and_sync(a, b, "hr/pay", "hr/plan", f"public/{name}", "menu")
         deny(c, "hr")
         visit = create_public_link(a, "public")
@@ -461,6 +466,25 @@ class TestRestoredNode:
         assert c.read("menu") == "menu"
         assert not [text for text in c.all_contents if text.startswith("hr/")]
         assert visit("plan") is visit("new") is None
+
+    @pytest.mark.parametrize("name", ["hr", "staff"])
+    def test_a_denial_covers_the_copy_of_a_synced_path_whose_move_was_lost(self, node, a, c, name):
+        a.options = Options(configured_path=a.remote)
+        a.create_files("hr/pay", "menu")
+        a.sync()
+        deny(c, "hr")
+        backup = back_up_node(node)
+        if name != "hr":
+            a.move("hr", name)
+            a.sync()
+        moved = f"{a.remote}-2025"
+        a.root_request("PATCH", f"/files{a.remote}", json={"to": moved})
+        a.sync()
+        restore_node(node, backup)
+        a.sync()
+        assert node.read(f"{moved}/{name}/pay")
+        for path, status in (("menu", 200), (f"{name}/pay", 404)):
+            assert node.request("GET", f"/files{moved}/{path}", c.token).status_code == status
 
     @pytest.mark.parametrize("other", ["menu", "pay"])
     @pytest.mark.parametrize("inner", ["", "/list"])

@@ -26,7 +26,9 @@ _MAX_CANDIDATES: Final = 10
 """A resemblance that more files share is no evidence."""
 
 
-async def announce_likely_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> None:
+async def announce_likely_moves(
+    context: PassContext, changes: LocalChanges, plan: Plan, configured_path: str | None
+) -> None:
     """Tell the server of the guesses, before any of their content arrives."""
     may_have_moves = len(changes) > 1 and any(change.synced for change in changes.values())
     repeated = group_pairs(
@@ -39,7 +41,7 @@ async def announce_likely_moves(context: PassContext, changes: LocalChanges, pla
         pairs = list(_guess_lost_copies(context, repeated)) if repeated else []
         if may_have_moves:
             pairs += _guess_moves(context, changes, plan)
-        if not (pairs and context.ledger.journal.knows_items):
+        if not ((pairs or repeated) and context.ledger.journal.knows_items):
             return []
         known = context.ledger.items.at(source for source, _ in pairs)
         # A file that has also moved on the server no longer has an identity at its old path.
@@ -50,6 +52,8 @@ async def announce_likely_moves(context: PassContext, changes: LocalChanges, pla
         for source, target in pairs:
             created = known[source].created or former.get(source, 0)
             copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
+        if repeated and configured_path and configured_path != absolute(""):
+            copies += _guess_copies_from(context, configured_path, plan)
         return copies
 
     if may_have_moves or repeated:
@@ -71,6 +75,15 @@ def _guess_lost_copies(
         targets = repeated.get(state.content, []) if state else []
         if len(targets) <= _MAX_CANDIDATES:
             yield from ((source, target) for target in targets if target != source)
+
+
+def _guess_copies_from(context: PassContext, former_path: str, plan: Plan) -> Iterator[ItemCopy]:
+    """Yield where a restored server has the uploads if it has lost the synced path's own move."""
+    former = remote.RemoteScope.from_path(former_path)
+    paths = {"", *paths_of(plan.uploads)}
+    renamed = context.ledger.items.guess_earlier_paths(paths)
+    for source, target in renamed | {(path, path) for path in paths}:
+        yield ItemCopy(former.absolute(source), 0, context.scope.absolute(target), is_guess=True)
 
 
 def _guess_moves(
