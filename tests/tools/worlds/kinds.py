@@ -7,6 +7,7 @@ changes to a disk and calls to `Person.lose` do not.
 To add a kind, write a function and decorate it with `kind`.
 """
 
+import errno
 import inspect
 import os
 import shutil
@@ -431,13 +432,23 @@ def backup_in_its_place(world: World, me: Person) -> Iterator[None]:
     world.sync(me)
 
 
+def _link_or_copy(source: str, target: str) -> None:
+    """Link a file, or copy it if another scenario has mounted a disk above it."""
+    try:
+        os.link(source, target)
+    except OSError as error:
+        if error.errno != errno.EXDEV:
+            raise
+        shutil.copy2(source, target)
+
+
 @kind
 def backup_by_hard_links(world: World, me: Person) -> Iterator[None]:
     """A backup holds the files by hard links (`cp -al`); others change dates, modes and texts."""
     paths = "notes/run.sh", "notes/text.txt"
     world.share(me, *paths)
     links = world.base / "links"
-    shutil.copytree(me.folder, links, copy_function=os.link)
+    shutil.copytree(me.folder, links, copy_function=_link_or_copy)
     before = tree(links)
     other, _ = world.others(me)
     for path in {*paths} & {*other.files}:
