@@ -10,9 +10,9 @@ import msgspec
 from starlette.types import Scope
 
 from aeorsync.api.files import downloads
-from aeorsync.api.files.downloads import RawHeaders
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.core import paths
+from aeorsync.wire.headers import RawHeaders
 
 _PLAIN_HEADERS: Final = frozenset(
     {b"host", b"authorization", b"user-agent", b"accept", b"accept-encoding", b"connection"}

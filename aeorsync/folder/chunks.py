@@ -19,7 +19,7 @@ from typing import Final, Self
 import msgspec
 
 from aeorsync.core.chunks.chunking import MAX_CHUNK, Chunking
-from aeorsync.core.chunks.delta_bases import find_replaced_chunks
+from aeorsync.core.chunks.delta_bases import ReplacedChunks, find_replaced_chunks
 from aeorsync.core.hashing import HASH_SIZE, Buffer, chunk_id
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.folder.context import PassContext
@@ -128,9 +128,7 @@ class ChunkReader:
             return None
 
 
-def find_delta_bases(
-    download: Download, on_disk: Collection[bytes]
-) -> dict[bytes, tuple[bytes, ...]]:
+def find_delta_bases(download: Download, on_disk: Collection[bytes]) -> ReplacedChunks:
     """Return the delta bases of a file's new chunks: local chunks that are probably similar."""
     if (
         download.synced is None

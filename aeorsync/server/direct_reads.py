@@ -9,9 +9,9 @@ from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
 
 from aeorsync.api.app import App
 from aeorsync.api.direct_reads import DirectRead
-from aeorsync.api.files.downloads import RawHeaders
 from aeorsync.server.http1 import BoundedProtocol
 from aeorsync.server.response import date_field, format_plain_head
+from aeorsync.wire.headers import RawHeaders
 
 _Result = asyncio.Future[tuple[RawHeaders, bytes] | None]
 

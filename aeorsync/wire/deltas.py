@@ -27,7 +27,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from aeorsync.core.chunks.delta_bases import MAX_BASES
+from aeorsync.core.chunks.delta_bases import MAX_BASES, ReplacedChunks
 from aeorsync.core.chunks.signature import check_signature
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.errors import BadRequestError
@@ -60,9 +60,9 @@ def encode_wants(ids: Sequence[bytes], bases: DeltaBases) -> bytes:
     return b"".join(parts)
 
 
-def parse_wants(body: bytes) -> dict[bytes, tuple[bytes, ...]]:
+def parse_wants(body: bytes) -> ReplacedChunks:
     """Return the chunks that a body requests, each with its delta bases."""
-    wants: dict[bytes, tuple[bytes, ...]] = {}
+    wants: ReplacedChunks = {}
     at = 0
     while at < len(body):
         count = body[at]

@@ -83,6 +83,9 @@ _NOT_PLAIN = lazy_regex(r"[^ !#-$&-\[\]-~]")
 _HEADER_SAFE = "!\"#$&'()*+,/:;<=>?@[\\]^`{|}"
 _NEEDS_NO_ESCAPES = lazy_regex(r"[A-Za-z0-9/._-]*")
 
+RawHeaders = list[tuple[bytes, bytes]]
+"""Names and values, as ASGI passes them."""
+
 
 def read_heartbeat_interval(text: str) -> int:
     """Return the seconds in a `HEARTBEAT_HEADER` header, or 0 if its value is not a number."""

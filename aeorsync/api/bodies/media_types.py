@@ -20,6 +20,7 @@ import re
 
 from aeorsync.core.file_types import MARKDOWN, bare_media_type, media_type_of_name
 from aeorsync.errors import BadRequestError
+from aeorsync.wire.headers import RawHeaders
 from aeorsync.wire.limits import MAX_CONTENT_TYPE
 
 UNKNOWN = "application/octet-stream"
@@ -63,9 +64,7 @@ def to_header_value(stored_type: str) -> bytes:
     return (stored_type if _HEADER_SAFE.match(stored_type) else UNKNOWN).encode("ascii")
 
 
-def headers_for_browser(
-    fields: list[tuple[bytes, bytes]], data: bytes
-) -> list[tuple[bytes, bytes]]:
+def headers_for_browser(fields: RawHeaders, data: bytes) -> RawHeaders:
     """Adjust a file's headers for display in a browser, by declaring UTF-8 text as such.
 
     Without a charset, browsers assume a legacy encoding. Markdown is served as plain text, because
@@ -81,7 +80,7 @@ def headers_for_browser(
     return [(name, kind.encode() if name == b"content-type" else text) for name, text in fields]
 
 
-def security_headers(stored_type: str) -> list[tuple[bytes, bytes]]:
+def security_headers(stored_type: str) -> RawHeaders:
     """Return headers that keep a file from running scripts with the origin of this node.
 
     Every file gets a sandbox, with two exceptions. Audio and video keep their origin, because the

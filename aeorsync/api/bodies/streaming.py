@@ -36,6 +36,7 @@ from aeorsync.core.versions import Content
 from aeorsync.runtime import blocking
 from aeorsync.runtime.socket_writer import ASGI_EXTENSION, ByteSink, SocketWriterProvider
 from aeorsync.storage.content.files import LostChunkError
+from aeorsync.wire.headers import RawHeaders
 from aeorsync.wire.limits import MIB
 
 BATCH_BYTES = MIB
@@ -150,7 +151,7 @@ class FileResponse(Response):
     def __init__(
         self,
         status: int,
-        headers: list[tuple[bytes, bytes]],
+        headers: RawHeaders,
         first: bytes = b"",
         pieces: BodySource | None = None,
         node: Node | None = None,

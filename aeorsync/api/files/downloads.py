@@ -67,6 +67,7 @@ from aeorsync.storage.snapshots.snapshots import find_version
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.headers import (
+    RawHeaders,
     format_content_range,
     format_etag,
     format_mtime,
@@ -79,7 +80,6 @@ _KIND_NAMES: dict[int, bytes] = {
     Kind.SYMLINK: b"symlink",
 }
 
-RawHeaders = list[tuple[bytes, bytes]]
 
 SMALL_FILE_BYTES = 16 * limits.KIB
 """The limit of `read_small_file`. It reserves no memory, as a connection has one such read."""

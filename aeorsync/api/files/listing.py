@@ -57,6 +57,7 @@ from aeorsync.storage.snapshots.revisions import Revision
 from aeorsync.storage.tree.private_folders import is_in_private_store
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.limits import MAX_DEPTH, MIB
+from aeorsync.wire.sync import KeyedEntry
 
 HIDDEN_PREFIX = "/.aeordb-"
 """Names at the root with this prefix are not listed."""
@@ -135,9 +136,7 @@ class NameFilter:
         """Whether a path, given as its folded components, matches."""
         return self.text in names[-1]
 
-    def matching_rows(
-        self, items: Iterable[tuple[bytes, bytes]], before: bytes
-    ) -> Iterator[Child]:
+    def matching_rows(self, items: Iterable[KeyedEntry], before: bytes) -> Iterator[Child]:
         """Yield the matching entries and implicit folders.
 
         ``items`` are the live items of the tree after the key ``before``, in tree order.

@@ -34,7 +34,7 @@ from aeorsync.api.web.raw_headers import header_values
 from aeorsync.core.addresses import SCHEME_PORTS, is_loopback
 from aeorsync.core.auth.serials import parse_serial
 from aeorsync.errors import BadRequestError, DeniedError, UnauthorizedError
-from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER
+from aeorsync.wire.headers import CERTIFICATE_HEADER, FROM_HEADER, RUN_HEADER, RawHeaders
 
 COOKIE_LIFETIME_S: Final = 400 * 86_400
 """The maximum cookie lifetime that browsers allow. The node decides when the session ends."""
@@ -227,7 +227,7 @@ def read_password(credentials: bytes) -> str:
     return password.decode("latin-1")
 
 
-def auth_challenges(scope: Scope) -> list[tuple[bytes, bytes]]:
+def auth_challenges(scope: Scope) -> RawHeaders:
     """Return the ``WWW-Authenticate`` headers for a 401 response."""
     if scope["raw_path"].startswith(DAV_PREFIXES):
         return [_BASIC_CHALLENGE]

@@ -35,7 +35,7 @@ from aeorsync.core.versions import Entry, Vector, Version
 from aeorsync.errors import BadRequestError, PreconditionError
 from aeorsync.storage.changes.conditions import NO_CONDITIONS, Conditions, EntityTags
 from aeorsync.wire.dates import format_date, parse_date
-from aeorsync.wire.headers import ETags, format_etag, parse_etags, parse_range
+from aeorsync.wire.headers import ETags, RawHeaders, format_etag, parse_etags, parse_range
 
 BASE_HEADER = "X-AeorSync-Base"
 _WRITE_CONDITION_HEADERS = (
@@ -141,7 +141,7 @@ class Validators(msgspec.Struct, frozen=True):
     # only an equal date means that nothing has changed.
     is_date_user_supplied: bool = False
 
-    def response_headers(self, now_ms: int) -> list[tuple[bytes, bytes]]:
+    def response_headers(self, now_ms: int) -> RawHeaders:
         """Return the ``ETag`` and ``Last-Modified`` response headers."""
         fields = [(b"etag", self.tag.encode())]
         if self.changed is not None:

@@ -37,6 +37,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import Change
 from aeorsync.storage.tree.snapshot_records import FORKS
 from aeorsync.storage.tree.views import View, is_system_key
+from aeorsync.wire.sync import KeyedEntry
 
 MAX_CACHED_RULE_SETS: Final = 32
 """Maximum number of rule sets whose listed chunks are remembered."""
@@ -193,7 +194,7 @@ def _find_file(
     return None
 
 
-def _live_entry_at(view: View, path: str) -> Iterator[tuple[bytes, bytes]]:
+def _live_entry_at(view: View, path: str) -> Iterator[KeyedEntry]:
     key = to_key(TreePath(path))
     data = view.live_data(key) if key and not is_system_key(key) else None
     return iter(()) if data is None else iter([(key, data)])

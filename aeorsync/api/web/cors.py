@@ -15,7 +15,7 @@ these settings (`api.request.authenticator`).
 
 import re
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 
 from starlette.responses import Response
 from starlette.types import Scope
@@ -36,6 +36,7 @@ from aeorsync.wire.headers import (
     REMAINING_BYTES_HEADER,
     REQUEST_ID_HEADER,
     RETRY_HEADER,
+    RawHeaders,
 )
 
 METHODS: Final = (
@@ -106,8 +107,6 @@ _EXPOSED_HEADERS: Final = (
 _HEADER_NAME_LIST: Final = re.compile(
     r"[\w!#$%&'*+.^`|~-]{1,100}( *, *[\w!#$%&'*+.^`|~-]{1,100}){0,50}", re.ASCII
 )
-
-RawHeaders: TypeAlias = list[tuple[bytes, bytes]]
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,6 +17,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import retained_roots
 from aeorsync.storage.tree.snapshot_records import REPLACED, history_owner_key
 from aeorsync.storage.tree.views import is_system_key
+from aeorsync.wire.sync import KeyedEntry
 
 LEAVES_PER_STEP: Final = 32
 """Tree nodes with entries that one step reads; each has about 60 entries."""
@@ -138,9 +139,9 @@ def is_stored_locally(repository: Repository, content: Content) -> bool:
 
 def _iter_entry_batches(
     repository: Repository, waiting: list[bytes]
-) -> Iterator[list[tuple[bytes, bytes]]]:
+) -> Iterator[list[KeyedEntry]]:
     """Yield the entries of some trees, `LEAVES_PER_STEP` leaf nodes at a time."""
-    seen, leaves, entries = {EMPTY_ROOT}, 0, list[tuple[bytes, bytes]]()
+    seen, leaves, entries = {EMPTY_ROOT}, 0, list[KeyedEntry]()
     while waiting:
         name = waiting.pop()
         if name in seen:
@@ -168,7 +169,7 @@ def _versions_with_chunks(data: bytes) -> list[Version]:
 
 
 def _find_missing_and_surplus(
-    repository: Repository, entries: Iterable[tuple[bytes, bytes]], *, find_missing: bool
+    repository: Repository, entries: Iterable[KeyedEntry], *, find_missing: bool
 ) -> SurveyResult:
     placement = repository.placement
     ours: dict[Content, bytes] = {}

@@ -28,7 +28,7 @@ import msgspec
 from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
 from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
 from aeorsync.core.batches import split_into_batches
-from aeorsync.core.chunks.delta_bases import Reference, find_replaced_chunks
+from aeorsync.core.chunks.delta_bases import Reference, ReplacedChunks, find_replaced_chunks
 from aeorsync.core.chunks.manifest import check_references
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.versions import Content
@@ -439,7 +439,7 @@ def find_delta_bases(
     contents: Iterable[Content],
     pasts: Mapping[Content, Content],
     wanted: Mapping[bytes, int],
-) -> dict[bytes, tuple[bytes, ...]]:
+) -> ReplacedChunks:
     """Return delta bases for some wanted chunks, by the ids of these. Blocking.
 
     A changed file shares most chunks with the file it replaces. For each of the others, this node
@@ -447,7 +447,7 @@ def find_delta_bases(
     may send a delta against these instead of the whole chunk. ``wanted`` has the expected size of
     each chunk: either all are data, or all are manifest pieces, whose size is given as 0.
     """
-    found: dict[bytes, tuple[bytes, ...]] = {}
+    found: ReplacedChunks = {}
     for content in contents if pasts else ():
         past = pasts.get(content)
         if past is None or content.size < MIN_DELTA_FILE_SIZE:

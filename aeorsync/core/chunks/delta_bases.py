@@ -29,6 +29,8 @@ _MAX_CANDIDATES: Final = 16
 
 Reference = tuple[bytes, int]
 """A chunk id and the number of file bytes that the chunk covers."""
+ReplacedChunks = dict[bytes, tuple[bytes, ...]]
+"""The ids of the old chunks that each new chunk has replaced."""
 _Span = tuple[bytes, int, int]
 _span_start: Final = itemgetter(1)
 _span_end: Final = itemgetter(2)
@@ -39,7 +41,7 @@ def find_replaced_chunks(
     new: Sequence[Reference],
     wanted: Collection[bytes],
     tolerance: int = 0,
-) -> dict[bytes, tuple[bytes, ...]]:
+) -> ReplacedChunks:
     """Map new chunks to the old chunks that they replaced.
 
     ``old`` and ``new`` are the references of the file. ``wanted`` holds the ids that need bases.
@@ -48,7 +50,7 @@ def find_replaced_chunks(
     """
     old_index = {name: at for at, (name, _) in enumerate(old)}
     kept = {name for name, _ in new} & old_index.keys()
-    found: dict[bytes, tuple[bytes, ...]] = {}
+    found: ReplacedChunks = {}
     for start, stop in _changed_chunk_runs(new, kept):
         run = new[start:stop]
         length = sum(size for _, size in run)

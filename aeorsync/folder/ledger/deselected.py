@@ -2,8 +2,8 @@
 
 A deselected file has no synced state, so that it never appears deleted. Its last synced version
 shows later whether an edit is based on the server's version (`stages.former_state`). A
-directory has a row ``PATH/.`` with its ID on the disk (`disk.directory_ids`), and a row ``PATH/..``
-with its identity on the server.
+directory has a row ``PATH/.`` with its ID on the disk (`disk.directory_ids`), and a row
+``PATH/..`` with its identity on the server.
 
 The table is created when it is first needed, and older clients ignore it. Blocking.
 """

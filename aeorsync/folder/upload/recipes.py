@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from aeorsync.client.calls.uploads import uncompressed_bytes
-from aeorsync.core.chunks.delta_bases import find_replaced_chunks
+from aeorsync.core.chunks.delta_bases import ReplacedChunks, find_replaced_chunks
 from aeorsync.core.chunks.signature import encode_delta
 from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.context import PassContext
@@ -89,7 +89,7 @@ def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> se
 
 
 def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> DeltaBases:
-    found: dict[bytes, tuple[bytes, ...]] = {}
+    found: ReplacedChunks = {}
     for upload in uploads if wanted else ():
         if upload.content is not None and upload.synced is not None:
             old = list(CHUNK_REFERENCE.iter_unpack(upload.synced.chunks))
