@@ -191,12 +191,17 @@ class Mounted:
 def copy_into(source: Path, to: Path) -> None:
     """Make a folder hold what another one holds, as a snapshot does that is put back."""
     to.mkdir(exist_ok=True)
-    for one in to.iterdir():
-        if one.is_dir() and not one.is_symlink():
-            shutil.rmtree(one)
+    # A snapshot does not include the disks that another scenario has mounted in the folder.
+    mounts = Path("/proc/self/mounts").read_text()
+    kept = {entry.name for entry in to.iterdir() if f" {entry} " in mounts}
+    for entry in to.iterdir():
+        if entry.name in kept:
+            continue
+        if entry.is_dir() and not entry.is_symlink():
+            shutil.rmtree(entry)
         else:
-            one.unlink()
-    shutil.copytree(source, to, symlinks=True, dirs_exist_ok=True)
+            entry.unlink()
+    shutil.copytree(source, to, symlinks=True, ignore=lambda *_: kept, dirs_exist_ok=True)
     for name in os.listxattr(to):
         if name.startswith(_MARKS) and name not in os.listxattr(source):
             os.removexattr(to, name)
