@@ -158,6 +158,7 @@ class MissedDeletionGuard:
         self._held_since: float | None = None  # when a peer's request was first held back
         self._began = wall.monotonic()
         self._was_offline = False  # and syncing has not resumed since
+        self._findings_lock = asyncio.Lock()  # held while findings are stored, or decided on
 
     @property
     def may_sync(self) -> bool:
@@ -285,6 +286,10 @@ class MissedDeletionGuard:
         Files that the other nodes deleted are either deleted locally too, or restored on all
         nodes. Raises ConflictError if there is nothing to decide, or not yet.
         """
+        async with self._findings_lock:
+            return await self._apply_decision(deletes, author)
+
+    async def _apply_decision(self, deletes: bool, author: int) -> int:
         action = self._decide(Event.USER_DELETES if deletes else Event.USER_KEEPS)
         if action is Action.REJECT:
             if self.may_sync:
@@ -314,7 +319,8 @@ class MissedDeletionGuard:
         if files:  # set now, so that no other peer's response ends the absence
             self._missed_deletions, self._was_offline = files, True
         try:
-            await blocking.run(self._apply_findings, found, system, files)
+            async with self._findings_lock:
+                await blocking.run(self._apply_findings, found, system, files)
         except BaseException:
             if files:
                 self._missed_deletions = None  # the next connection checks again
@@ -339,9 +345,10 @@ class MissedDeletionGuard:
     async def _resume_syncing(self, why: str, **counts: int) -> None:
         self._was_offline = self._is_from_other_cluster = False
         self._missed_deletions = None
+        # First, so that a concurrent check of the clock does not find the same absence again.
+        await self._record_running()
         await blocking.run(end_absence, self._repository)
         _log.info("syncing resumed after a long absence", why=why, **counts)
-        await self._record_running()
 
     async def _record_running(self) -> None:
         """Store that this node is running now."""

@@ -1,6 +1,7 @@
 """Tests for how a node checks for missed deletions after a long absence."""
 
 import asyncio
+import threading
 from collections.abc import Iterator
 from contextlib import closing
 from types import SimpleNamespace
@@ -179,6 +180,55 @@ async def test_restart_does_not_clear_a_pending_decision(node: ReturningNode) ->
     with pytest.raises(LongOfflineError, match="/x"):
         await node.hear(9, SURE)
     assert await again.apply_user_decision(deletes=True) == 1
+    assert (await node.start(after_days=0)).may_sync
+
+
+@pytest.mark.usefixtures("real_time")
+async def test_decision_holds_when_a_peer_connects_while_it_is_stored(
+    node: ReturningNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    storing, connected = threading.Event(), threading.Event()
+    end_absence = absence.end_absence
+
+    def end_slowly(repository) -> None:
+        storing.set()
+        connected.wait(30)
+        end_absence(repository)
+
+    away = await node.start()
+    with pytest.raises(LongOfflineError, match="/x"):
+        await node.hear(8, node.forgotten())
+    monkeypatch.setattr(absence, "end_absence", end_slowly)
+    decision = asyncio.create_task(away.apply_user_decision(deletes=False))
+    await asyncio.to_thread(storing.wait, 30)
+    connection = asyncio.create_task(node.hear(9, node.forgotten()))
+    await asyncio.wait([connection], timeout=0.5)
+    connected.set()
+    await asyncio.gather(decision, connection, return_exceptions=True)
+    assert away.pending_check() is None
+    assert (await node.start(after_days=0)).may_sync
+
+
+@pytest.mark.usefixtures("real_time")
+async def test_decision_made_while_the_findings_are_stored_survives_a_restart(
+    node: ReturningNode,
+) -> None:
+    storing, decided = threading.Event(), threading.Event()
+
+    def delete_slowly(_: object) -> int:
+        storing.set()
+        decided.wait(30)
+        return 0
+
+    away = await node.start()
+    away._delete_entries = delete_slowly
+    connection = asyncio.create_task(node.hear(8, node.forgotten()))
+    await asyncio.to_thread(storing.wait, 30)
+    decision = asyncio.create_task(away.apply_user_decision(deletes=False))
+    await asyncio.wait([decision], timeout=0.5)
+    decided.set()
+    await asyncio.gather(connection, return_exceptions=True)
+    await decision
     assert (await node.start(after_days=0)).may_sync
 
 
