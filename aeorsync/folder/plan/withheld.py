@@ -27,6 +27,7 @@ from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChanges
 from aeorsync.folder.model.options import Options
@@ -248,11 +249,17 @@ class WithheldFinder:
 def withhold_uploads(
     context: PassContext, withheld: Mapping[str, str], plan: Plan
 ) -> Iterator[Wait]:
-    """Yield the waits of the uploads that are ``withheld``, as `WithheldFinder.find` says."""
+    """Yield the waits of the uploads that are ``withheld``, as `WithheldFinder.find` says.
+
+    Uploads into a private folder get the wait of `exclusions`, since no release would help them.
+    """
+    if not withheld:
+        return
+    private = remote_private_folders(context.ledger, local.ancestor_folders(withheld))
     uploads = group_pairs(
         (withheld[upload.path], upload.path)
-        for upload in (plan.uploads if withheld else ())
-        if upload.path in withheld
+        for upload in plan.uploads
+        if upload.path in withheld and not local.is_within(upload.path, private)
     )
     for path in sorted(uploads):
         command = command_lines.release_withheld_command(context.root.path, path)

@@ -22,7 +22,7 @@ from aeorsync.folder.model.local import Content, LocalChange, SyncedState
 from aeorsync.folder.model.remote import PendingChanges
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Step, Wait, subtree_test, waiting_paths
-from aeorsync.folder.moves import repeats
+from aeorsync.folder.moves import repeats, unsent
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     reread_for_upload,
@@ -248,7 +248,11 @@ class PlanBuilder:
         if self._ledger.journal.hidden:
             plan.postpone(withhold_hidden(context, plan))
         if plan.uploads or plan.problems:
-            plan.postpone(exclusions.block_uploads_to_private_folders(self._ledger, plan))
+            blocked = exclusions.block_uploads_to_private_folders(self._ledger, plan)
+            plan.postpone(blocked)
+            # The work must also stay here if the private folder is renamed, deleted or hidden.
+            markers = {wait.path for wait in blocked}
+            unsent.withhold_left_behind(context, self._verified.local.changes, markers)
 
     def _find_still_written(self, withheld_paths: Container[str]) -> list[Wait]:
         """Return the waits of growing directories, and of unfinished saves in a mount."""
