@@ -390,6 +390,60 @@ class TestDeselection:
         assert (visit("2"), visit("1"), visit("unsent")) == ("next customer", None, None)
         assert {"secret", "next customer"} <= set(b.all_contents)
 
+    def test_an_edit_in_a_renamed_deselected_directory_is_no_conflict(self, a, b):
+        b.sync()
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        b.write("films/1", "by b")
+        a.move("films", "movies")
+        sync(a, b)
+        b.options = NO_DELETE_LIMIT
+        sync(b, b, a)
+        expected = {"movies/1": "by b", "work/thesis": "work/thesis", "work/old": "work/old"}
+        assert a.texts == b.texts == expected
+
+    @pytest.mark.parametrize("syncs_meanwhile", [False, True])
+    @pytest.mark.parametrize("moved", ["films", "films/cuts"])
+    def test_work_in_a_deselected_directory_waits_if_a_move_gives_it_more_readers(
+        self, a, b, moved, syncs_meanwhile
+    ):
+        a.create_files("films/cuts/2")
+        sync(a, b)
+        b.options = replace(NO_DELETE_LIMIT, exclude=("/films/cuts/",))
+        b.sync()
+        b.write("films/cuts/2", "a secret edit")
+        b.write("films/cuts/unsent", "a secret")
+        visit = create_public_link(a, "work")
+        a.move(moved, "work/moved")
+        sync(a, *[b] * syncs_meanwhile)
+        b.options = NO_DELETE_LIMIT
+        sync(b, b, a)
+        cuts = "moved/cuts" if moved == "films" else "moved"
+        assert (visit(f"{cuts}/2"), visit(f"{cuts}/unsent")) == ("films/cuts/2", None)
+        shared = {text for path, text in a.texts.items() if path.startswith("work/")}
+        assert not {"a secret edit", "a secret"} & shared
+        assert {"a secret edit", "a secret"} <= {*b.all_contents}
+        with Ledger(b.ledger) as ledger:
+            release_withheld(ledger, "")
+        sync(b, b, a)
+        assert {"a secret edit", "a secret"} <= {*a.all_contents}
+
+    def test_deselected_work_waits_if_the_synced_path_moves_into_a_shared_folder(self, a, b):
+        b.sync()
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        b.write("films/unsent", "a secret")
+        shared = f"{a.remote}-shared"
+        a.root_request("PUT", f"/files{shared}/note", content=b"")
+        a.root_request("POST", "/auth/keys", json={"public_link": {"path": shared}})
+        a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{shared}/moved"})
+        b.sync()
+        b.options = NO_DELETE_LIMIT
+        b.sync()
+        assert paths_and_reasons(b.sync().problems) == [("films", ProblemReason.WITHHELD)]
+        a.sync()
+        assert a.texts.keys() == {"films/1", "work/thesis", "work/old"}
+
     def test_a_denied_directory_stays_denied_when_it_has_to_make_room(self, a, b, c):
         deny(c, "work")
         move_on_server(a, "work", "hr")

@@ -1,8 +1,8 @@
 """The ledger's table of the versions that files had when they were deselected.
 
-A deselected file has no synced state, so that it never appears deleted. Its last synced version
-shows later whether an edit is based on the server's version (`stages.former_state`). A
-directory has a row ``PATH/.`` with its ID on the disk (`disk.directory_ids`), and a row
+A deselected file has no synced state, so that it never appears deleted. Its last synced content
+hash shows later whether an edit is based on the server's version (`stages.former_state`). Older
+clients store the version's id instead, which a rename changes. A directory has a row ``PATH/.`` with its ID on the disk (`disk.directory_ids`), and a row
 ``PATH/..`` with its identity on the server.
 
 The table is created when it is first needed, and older clients ignore it. Blocking.
@@ -23,7 +23,7 @@ _CREATE_TABLE: Final = (
 
 
 def add_versions(ledger: LedgerFile, versions: Mapping[str, str]) -> None:
-    """Store the ids of the synced versions of some files, by path."""
+    """Store the rows of some files and directories, by path."""
     if versions:
         with ledger.transaction():
             ledger.write(_CREATE_TABLE, [()])
@@ -31,7 +31,7 @@ def add_versions(ledger: LedgerFile, versions: Mapping[str, str]) -> None:
 
 
 def read_versions(ledger: LedgerFile) -> dict[str, str]:
-    """Return all stored version ids, by path."""
+    """Return all stored rows, by path."""
     if not ledger.select("SELECT 1 FROM sqlite_master WHERE name = 'deselected'"):
         return {}
     return dict(ledger.select("SELECT path, version FROM deselected"))

@@ -43,7 +43,7 @@ def make_left_out_test(rules: Ignore) -> Callable[[str, bool], bool]:
 
 
 def _remember_deselected(ledger: Ledger, rules: Ignore) -> None:
-    """Store the synced versions of the files that are left out, before their state is dropped."""
+    """Store the content hashes of the files that are left out, before their state is dropped."""
     if not rules.salt:
         return
     is_left_out = make_left_out_test(rules)
@@ -56,7 +56,7 @@ def _remember_deselected(ledger: Ledger, rules: Ignore) -> None:
         if directory_id := stored_directory_id(synced):
             versions[path + deselected.DIRECTORY_SUFFIX] = str(directory_id)
         elif synced.version and not synced.fingerprint.is_online:
-            versions[path] = synced.version
+            versions[path] = synced.content.hex()
     for path, (created, _) in ledger.items.at(directories).items():
         if created:
             versions[path + deselected.IDENTITY_SUFFIX] = str(created)

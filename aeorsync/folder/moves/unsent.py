@@ -4,6 +4,8 @@
     ---------                                      ------------------------
     ignored ones in a directory that is renamed    their rule names the old path
     unsent ones in a directory that cannot follow  a shared directory has taken its name
+    unsent ones in a deselected directory          it has moved into a shared directory
+    unsent ones at the path of a private folder    nothing stops them once that folder is gone
 
 `plan.withheld` reports them, and the user releases them.
 """
@@ -50,7 +52,7 @@ def withhold(context: PassContext, paths: Iterable[str]) -> set[str]:
 
 
 def withhold_directories(context: PassContext, paths: Iterable[str]) -> None:
-    """Withhold deselected directories that keep their paths, although their items have moved."""
+    """Withhold deselected directories whose paths may have got other readers by a move."""
     with context.ledger.transaction():
         added = withhold(context, filter(context.root.exists, paths))
         context.ledger.journal.left_behind.update(dict.fromkeys(added, True))

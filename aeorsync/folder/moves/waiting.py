@@ -11,7 +11,6 @@ saves of an item in use.
 
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from itertools import filterfalse
 from typing import Final
 
@@ -115,6 +114,25 @@ def forget_withdrawn_work(context: PassContext) -> bool:
     return bool(withdrawn)
 
 
+async def find_exposed(
+    context: PassContext, moves: Mapping[str, str], former_scope: RemoteScope | None
+) -> set[str]:
+    """Return the new paths at which some moved items have more readers than at their old ones."""
+    scope = context.scope
+    sources = {
+        scope.absolute(new): (former_scope or scope).absolute(old) for old, new in moves.items()
+    }
+    exposing = await _ask_for_exposing(context, sources)
+    return {new for new in moves.values() if scope.absolute(new) in exposing}
+
+
+async def _ask_for_exposing(context: PassContext, sources: Mapping[str, str]) -> set[str]:
+    try:
+        return await context.server.find_exposing_moves(sources)
+    except NotFoundError:  # an older node cannot tell
+        return set()
+
+
 async def _find_exposing(
     context: PassContext,
     renames: list[Rename],
@@ -136,9 +154,7 @@ async def _find_exposing(
     if unsent and former_scope is not None and former_scope != context.scope:
         sources[absolute("")] = former_scope.absolute("")
         disk_paths[absolute("")] = ""
-    exposing = set[str]()
-    with suppress(NotFoundError):  # an older node cannot tell
-        exposing = await context.server.find_exposing_moves(sources)
+    exposing = await _ask_for_exposing(context, sources)
     targets = {path: target for target, path in disk_paths.items() if target in exposing}
     return await blocking.run(_record_exposing, context, targets, unsent)
 

@@ -2,7 +2,7 @@
 
     the state was dropped because  the former state is in      it counts if
     -----------------------------  ----------------------      ------------
-    the path was deselected        `ledger.deselected`         the server still has that version
+    the path was deselected        `ledger.deselected`         the server still has that content
     the folder's key was renewed   `local_checks.last_synced`  the renewal has seen that version
 
 If only the local file differs from the former state, it is uploaded as a successor of the server's
@@ -79,7 +79,8 @@ class FormerStates:
         unchanged_remotely = {
             path: state
             for path in (() if self._pair.is_rolled_back else reselected)
-            if (state := self._remote_state(path)) and state.version == versions[path]
+            if (state := self._remote_state(path))
+            and versions[path] in {state.content.hex(), state.version}
         }
         with self._ledger.transaction():
             self._withhold_successors()
