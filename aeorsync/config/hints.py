@@ -4,6 +4,7 @@ from typing import Final
 
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profiles
 from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, TargetNode
+from aeorsync.core.addresses import is_loopback_url
 from aeorsync.errors import (
     AeorError,
     ReadOnlyError,
@@ -39,7 +40,7 @@ def other_address_hint(node: TargetNode, error: Exception) -> str:
 def _may_be_on_other_network(node: TargetNode) -> bool:
     # Imported here because it is needed only after a failure.
     from aeorsync.config.roaming import roaming_for  # noqa: PLC0415
-    from aeorsync.remote.address_cache import cluster_fingerprint, is_loopback_url  # noqa: PLC0415
+    from aeorsync.remote.address_cache import cluster_fingerprint  # noqa: PLC0415
 
     if not node.url.startswith("https://") or is_loopback_url(node.url):
         return False

@@ -6,8 +6,9 @@ from aeorsync.config.profiles import Profiles
 from aeorsync.config.switches import is_discovery_enabled
 from aeorsync.config.target import TargetNode, ca_file_from_environment
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.addresses import is_loopback_url
 from aeorsync.errors import StartupError
-from aeorsync.remote.address_cache import Roaming, cluster_fingerprint, is_loopback_url
+from aeorsync.remote.address_cache import Roaming, cluster_fingerprint
 
 
 def _roaming_options(nodes: Literal["any", "one", "named"]) -> Roaming:

@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from aeorsync.config import values
 from aeorsync.config.values import RawValue, config_error
 from aeorsync.core import paths
-from aeorsync.core.addresses import is_loopback
+from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth.sso_settings import GroupFolder, SsoSettings
 from aeorsync.errors import BadRequestError
 
@@ -44,7 +44,7 @@ def read_sso_settings(given: Mapping[str, RawValue]) -> SsoSettings | None:
 
 def _encrypted_url(given: RawValue) -> str:
     url = values.parse_url(given)
-    if not url.startswith("https:") and not is_loopback(urlsplit(url).hostname or ""):
+    if not url.startswith("https:") and not is_loopback_url(url):
         raise given.error("is not encrypted: use https")
     return url
 

@@ -43,7 +43,7 @@ def parse_address(text: str) -> str:
         raise BadRequestError("a peer's address must be http://host:port or https://host:port")
     if parts.path.strip("/") or parts.query or parts.fragment or "@" in parts.netloc:
         raise BadRequestError("a peer's address must contain only a scheme, a host and a port")
-    return _format_url(parts.scheme, host, port)
+    return format_url(parts.scheme, host, port)
 
 
 def expand_address(text: str, scheme: str = "http") -> str:
@@ -108,6 +108,11 @@ def is_loopback(host: str) -> bool:
         return False
 
 
+def is_loopback_url(url: str) -> bool:
+    """Whether a URL leads to this machine."""
+    return is_loopback(urlsplit(url).hostname or "")
+
+
 def is_local_address(address: str) -> bool:
     """Whether a base URL has a private IP address, or a name that only a local network knows."""
     host = (urlsplit(address).hostname or "").rstrip(".")
@@ -127,19 +132,19 @@ def shorten_address(address: str) -> str:
     if parts.port is None:
         return address
     port = None if parts.port == DEFAULT_PORT else parts.port
-    return _format_url("", parts.hostname or "", port).removeprefix("://")
+    return format_url("", parts.hostname or "", port).removeprefix("://")
 
 
 def replace_host(address: str, host: str) -> str:
     """Return ``address`` with its host replaced by ``host``."""
     parts = urlsplit(address)
-    return _format_url(parts.scheme, host, parts.port)
+    return format_url(parts.scheme, host, parts.port)
 
 
 def with_https(address: str) -> str:
     """Return ``address`` with ``https`` in place of ``http``."""
     parts = urlsplit(address)
-    return _format_url("https", parts.hostname or "", parts.port)
+    return format_url("https", parts.hostname or "", parts.port)
 
 
 def is_tls_downgrade(address: str, than: str) -> bool:
@@ -147,7 +152,8 @@ def is_tls_downgrade(address: str, than: str) -> bool:
     return than.startswith("https:") and not address.startswith("https:")
 
 
-def _format_url(scheme: str, host: str, port: int | None) -> str:
+def format_url(scheme: str, host: str, port: int | None) -> str:
+    """Return a base URL, with an IPv6 address in brackets."""
     shown = f"[{host}]" if ":" in host else host
     return f"{scheme}://{shown}" + (f":{port}" if port is not None else "")
 

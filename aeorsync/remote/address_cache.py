@@ -17,7 +17,6 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.core.addresses import is_loopback
 from aeorsync.core.internal_files import ADDRESS_CACHE_LOCK
 from aeorsync.core.regexes import lazy_regex
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
@@ -189,11 +188,6 @@ def parse_address_list(body: bytes) -> AddressList:
     if len(usable) < len(published.items):
         _log.info("ignoring %d unusable addresses", len(published.items) - len(usable))
     return replace(published, items=usable)
-
-
-def is_loopback_url(url: str) -> bool:
-    """Whether a URL leads to this machine."""
-    return is_loopback(urlsplit(url).hostname or "")
 
 
 def _is_https_origin(url: str) -> bool:

@@ -32,7 +32,7 @@ from typing import Final
 import httpx
 from msgspec.structs import replace
 
-from aeorsync.core.addresses import is_local_address
+from aeorsync.core.addresses import is_local_address, is_loopback_url
 from aeorsync.core.auth.serials import Serial
 from aeorsync.errors import BadRequestError
 from aeorsync.remote.address_cache import (
@@ -41,7 +41,6 @@ from aeorsync.remote.address_cache import (
     KnownAddresses,
     Roaming,
     Route,
-    is_loopback_url,
     parse_address_list,
 )
 from aeorsync.remote.address_race import AddressRace, Dial

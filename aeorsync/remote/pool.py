@@ -21,6 +21,7 @@ from urllib.parse import unquote
 
 import httpx
 
+from aeorsync.core.addresses import SCHEME_PORTS
 from aeorsync.remote.address_race import HEAD_START_S, close_late_connection
 from aeorsync.remote.http1 import Http1Connection, Origin
 from aeorsync.remote.liveness import LivenessCheck, LivenessTimeouts
@@ -47,7 +48,6 @@ _DIRECT_TIMEOUT_S: Final = 3.0
 """Timeout for a direct connection before a proxy is tried."""
 _PROXY_ERROR_STATUS: Final = 500
 """The lowest status with which a proxy reports an unreachable server."""
-_PORTS: Final = {"http": 80, "https": 443}
 
 SocketAddress = tuple[str, int] | tuple[str, int, int, int] | tuple[int, bytes]
 """A socket address as used by the `socket` module."""
@@ -332,9 +332,9 @@ class _ResponseBody(httpx.AsyncByteStream):
 
 def origin_of(url: httpx.URL) -> Origin:
     """Return the scheme, host and port of a URL."""
-    if url.scheme not in _PORTS:
+    if url.scheme not in SCHEME_PORTS:
         raise httpx.UnsupportedProtocol(f"unsupported URL scheme {url.scheme}")
-    port = url.port or _PORTS[url.scheme]
+    port = url.port or SCHEME_PORTS[url.scheme]
     return url.scheme, unquote(url.raw_host.decode("ascii")), port
 
 

@@ -12,7 +12,7 @@ import ifaddr
 
 from aeorsync import __version__
 from aeorsync.config.settings import Settings
-from aeorsync.core.addresses import DEFAULT_PORT, is_loopback
+from aeorsync.core.addresses import DEFAULT_PORT, format_url, is_loopback
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
@@ -31,7 +31,7 @@ def own_url(settings: Settings, port: int) -> str:
     host = settings.host
     if host in _WILDCARD_AND_LOOPBACK_HOSTS:
         host = _local_address_toward(settings.join)
-    return f"{settings.scheme}://{f'[{host}]' if ':' in host else host}:{port}"
+    return format_url(settings.scheme, host, port)
 
 
 def with_ipv4_mapped(networks: Iterable[str]) -> list[str]:

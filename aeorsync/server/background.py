@@ -29,7 +29,7 @@ from aeorsync.cluster.peers.scope import filters_allow_path_from
 from aeorsync.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.config.settings import Settings
 from aeorsync.config.values import config_error
-from aeorsync.core.addresses import is_loopback
+from aeorsync.core.addresses import format_url, is_loopback
 from aeorsync.core.paths import TreePath
 from aeorsync.core.schedule import maintenance_day, next_run_ms
 from aeorsync.core.times import HOUR_MS
@@ -205,7 +205,7 @@ def process_url(settings: Settings, port: int, client_address: str | None) -> st
         text = f"processes on other machines cannot reach {host}: specify a URL with --own-url"
         raise config_error(text)
     host = client_address if host in _WILDCARD_HOSTS else host
-    return f"{settings.scheme}://{f'[{host}]' if ':' in host else host}:{port}"
+    return format_url(settings.scheme, host, port)
 
 
 async def complete_pending_join(

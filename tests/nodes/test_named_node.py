@@ -17,7 +17,7 @@ from tests.tools.folders.clients import FolderProcess
 
 AUTO = ("--tls", "auto")
 # Loopback addresses stand for those of other machines.
-AS_IF_REMOTE = "import aeorsync.remote.address_cache as m; m.is_loopback_url = lambda _: False"
+AS_IF_REMOTE = "import aeorsync.core.addresses as m; m.is_loopback_url = lambda _: False"
 
 
 @pytest.fixture

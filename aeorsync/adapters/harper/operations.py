@@ -40,7 +40,7 @@ from aeorsync.api.request.credentials import read_password
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.peers.records import Direction, PeerState
-from aeorsync.core.addresses import SCHEME_PORTS, expand_address, parse_address
+from aeorsync.core.addresses import SCHEME_PORTS, expand_address, format_url, parse_address
 from aeorsync.core.auth.serials import parse_serial
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.core.start_times import parse_start
@@ -339,8 +339,7 @@ def _route_to_url(call: Call, route: AnyRoute) -> str:
     """Convert a route to a base URL."""
     if isinstance(route, str):
         return parse_address(expand_address(route, default_peer_scheme(call)))
-    host = f"[{route.hostname}]" if ":" in route.hostname else route.hostname
-    return parse_address(f"{default_peer_scheme(call)}://{host}:{route.port}")
+    return parse_address(format_url(default_peer_scheme(call), route.hostname, route.port))
 
 
 def _url_to_route(call: Call, address: str) -> AnyRoute:

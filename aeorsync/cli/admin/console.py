@@ -1,7 +1,6 @@
 """``aeorsync console``: opens the web console of a node, signed in with the stored key."""
 
 from typing import TYPE_CHECKING, Annotated, Final
-from urllib.parse import urlsplit
 
 import typer
 
@@ -12,7 +11,7 @@ from aeorsync.cli.printing import print_text
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import DEFAULT_URL, Exit, has_display
 from aeorsync.config.values import CommandError
-from aeorsync.core.addresses import is_loopback
+from aeorsync.core.addresses import is_loopback_url
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -62,7 +61,7 @@ def console(
     if as_json:
         print_json({**created, "url": link})
         return
-    if url is None and not has_display() and is_loopback(urlsplit(link).hostname or ""):
+    if url is None and not has_display() and is_loopback_url(link):
         # The browser is on another machine.
         link = console_link_at(escape_unprintable(created.get("node_url") or node.url), link)
     print_text(link)

@@ -4,7 +4,6 @@ import socket
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, cast
-from urllib.parse import urlsplit
 
 import typer
 from rich.text import Text
@@ -19,7 +18,7 @@ from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
-from aeorsync.core.addresses import is_loopback
+from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import BadRequestError, UnauthorizedError
 from aeorsync.runtime.redact import escape_unprintable
@@ -143,7 +142,7 @@ def sign_in(url: str, cluster_ca: Path | None, name: str) -> TargetNode:
 
 
 def _is_encrypted(url: str) -> bool:
-    return url.startswith("https:") or is_loopback(urlsplit(url).hostname or "")
+    return url.startswith("https:") or is_loopback_url(url)
 
 
 def _require_encryption(url: str) -> None:
