@@ -1,10 +1,27 @@
-"""Ends a mount when the process is asked to stop."""
+"""Ends a mount or a sync when the process is asked to stop."""
 
 import asyncio
+from collections.abc import Callable
 from functools import partial
 
 from aeorsync.runtime.system import processes
 from aeorsync.runtime.system.interface.processes import Signal
+
+
+def catch_stop_signals(on_signal: Callable[[Signal], None]) -> None:
+    """Call ``on_signal`` in the running event loop on Ctrl-C, SIGTERM or a closed terminal.
+
+    The same signal again ends the process at once.
+    """
+
+    def receive(signal: Signal) -> None:
+        processes.reset_signal_handler(signal)
+        on_signal(signal)
+
+    for signal in Signal:
+        is_under_nohup = signal is Signal.RELOAD and processes.is_signal_ignored(signal)
+        if not is_under_nohup:
+            processes.add_signal_handler(signal, partial(receive, signal))
 
 
 class StopSignals:
@@ -13,10 +30,7 @@ class StopSignals:
     def __init__(self) -> None:
         """Install the handlers in the running event loop."""
         self._received = asyncio.Event()
-        for signal in Signal:
-            is_under_nohup = signal is Signal.RELOAD and processes.is_signal_ignored(signal)
-            if not is_under_nohup:
-                processes.add_signal_handler(signal, partial(self._receive, signal))
+        catch_stop_signals(lambda _: self._received.set())
 
     @property
     def is_received(self) -> bool:
@@ -26,7 +40,3 @@ class StopSignals:
     async def wait(self) -> None:
         """Wait for one of the signals."""
         await self._received.wait()
-
-    def _receive(self, signal: Signal) -> None:
-        processes.reset_signal_handler(signal)
-        self._received.set()

@@ -7,7 +7,6 @@ the next run does the rest. A second Ctrl-C ends the process immediately.
 import asyncio
 import sys
 from collections.abc import Sequence
-from functools import partial
 
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
 from aeorsync.config.folders import BYTES_PER_KB, SyncFolder, SyncSettings
@@ -31,6 +30,7 @@ from aeorsync.service.failures import (
 from aeorsync.service.folder_group import FolderGroup
 from aeorsync.service.runner import FolderRunner, SyncOptions
 from aeorsync.service.screen import Screen
+from aeorsync.service.signals import catch_stop_signals
 from aeorsync.service.user_records import record_of, user_registry
 
 
@@ -100,18 +100,13 @@ async def _run_folders(
     task = asyncio.create_task(group.run(settings, file))
 
     def stop(signal: Signal) -> None:
-        # A second signal ends the process at once; the next run recovers.
-        processes.reset_signal_handler(signal)
         if not stopped:
             if signal is Signal.INTERRUPT:
                 group.retire()
             task.cancel()
         stopped.append(signal)
 
-    for signal in Signal:
-        is_under_nohup = signal is Signal.RELOAD and processes.is_signal_ignored(signal)
-        if not is_under_nohup:
-            processes.add_signal_handler(signal, partial(stop, signal))
+    catch_stop_signals(stop)  # a second signal ends the process at once; the next run recovers
     await asyncio.wait([task])
     codes = [] if task.cancelled() else task.result()
     if stopped:
