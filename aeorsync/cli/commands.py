@@ -20,6 +20,7 @@ import copy
 import inspect
 from collections.abc import Callable
 from dataclasses import is_dataclass
+from enum import StrEnum
 from typing import Any, Final, TypeVar
 
 import typer
@@ -58,6 +59,13 @@ def flag(names: str, help_text: str, **settings: Any) -> object:  # noqa: ANN401
 def argument(name: str, help_text: str, **settings: Any) -> object:  # noqa: ANN401  # typer's
     """Declare a positional argument, which the help shows as ``name``."""
     return typer.Argument(metavar=name, help=help_text, **settings)
+
+
+class Switch(StrEnum):
+    """The value of an argument or option that turns something on or off."""
+
+    ON = "on"
+    OFF = "off"
 
 
 class _RepeatCheckingCommand(Command):

@@ -10,7 +10,6 @@ from rich.text import Text
 from aeorsync.cli.admin.known_addresses import cached_address_list, verify_and_remember
 from aeorsync.cli.admin.port_mapping import (
     MAPPING_DEADLINE_S,
-    Switch,
     SwitchArgument,
     render_mapping,
 )
@@ -19,7 +18,7 @@ from aeorsync.cli.admin.public_address import (
     render_public_address,
     request_certificate,
 )
-from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
+from aeorsync.cli.commands import Commands, Switch, UsageError, argument, flag, option
 from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, JsonResponse, Reply
 from aeorsync.cli.output.text import aligned_lines, printable_text
 from aeorsync.cli.printing import print_escaped_warning, print_warning

@@ -3,13 +3,12 @@
 import shutil
 import textwrap
 from collections.abc import Iterator
-from enum import StrEnum
 from typing import TYPE_CHECKING, Annotated, Final
 
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.commands import argument
+from aeorsync.cli.commands import Switch, argument
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
@@ -18,13 +17,6 @@ if TYPE_CHECKING:
 MAPPING_DEADLINE_S: Final = 120.0
 """A slow router may use up the node's deadline for each protocol."""
 _PROTOCOL_NAMES: Final = {"pcp": "PCP", "nat-pmp": "NAT-PMP", "upnp": "UPnP"}
-
-
-class Switch(StrEnum):
-    """The new setting of port mapping."""
-
-    ON = "on"
-    OFF = "off"
 
 
 SwitchArgument = Annotated[

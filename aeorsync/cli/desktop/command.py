@@ -2,14 +2,13 @@
 
 import sys
 from contextlib import closing
-from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 from rich.text import Text
 
-from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
+from aeorsync.cli.commands import Commands, Switch, UsageError, argument, flag, option
 from aeorsync.cli.node_requests import JsonOption, error_text
 from aeorsync.cli.output.text import print_json, print_lines
 from aeorsync.cli.printing import print_text
@@ -33,13 +32,6 @@ aeorsync desktop open
 
 aeorsync desktop open ~/notes/todo.md --history
 """
-
-
-class Switch(StrEnum):
-    """The value of ``--autostart``."""
-
-    ON = "on"
-    OFF = "off"
 
 
 commands = Commands()
