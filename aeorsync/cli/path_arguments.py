@@ -64,7 +64,11 @@ def resolve_paths(texts: Sequence[str], server: ServerOptions) -> list[ServerPat
     Raises:
         CommandError: The paths are on several servers, or an argument is not a valid path.
     """
-    found = [resolve_path(text, server) for text in texts]
+    return require_one_server([resolve_path(text, server) for text in texts])
+
+
+def require_one_server(found: list[ServerPath]) -> list[ServerPath]:
+    """Return the paths, or raise `UsageError` if they are on several servers."""
     if len({one.node for one in found}) > 1:
         raise UsageError("these paths are on several servers; run one command per server")
     return found

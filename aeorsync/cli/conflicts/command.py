@@ -11,6 +11,7 @@ from aeorsync.cli.commands import Commands, UsageError, flag, option
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.completion import path_argument
 from aeorsync.cli.files.listing import FolderArgument, PathArgument
+from aeorsync.cli.path_arguments import require_one_server
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
 
 EPILOG: Final = """\
@@ -176,10 +177,7 @@ def _check_pick(pick: str, paths: list[str], *, are_globs: bool) -> None:
 
 
 def _resolve_paths(paths: list[str], server: ServerOptions) -> list[ServerPath]:
-    wanted = [_resolve_path(path, server) for path in paths]
-    if len({one.node for one in wanted}) > 1:
-        raise UsageError("these paths are on several servers; run one command per server")
-    return wanted
+    return require_one_server([_resolve_path(path, server) for path in paths])
 
 
 def _resolve_path(path: str, server: ServerOptions) -> ServerPath:
