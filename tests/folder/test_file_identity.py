@@ -342,7 +342,7 @@ def test_a_recreated_file_that_is_replaced_on_a_lagging_node_stays_in_the_histor
 
 
 @pytest.mark.parametrize("inside", [[], ["plan/inside"]])
-def test_a_file_that_meets_a_directory_from_another_node_is_reported_as_a_clash(tmp_path, inside):
+def test_a_file_and_a_directory_from_two_nodes_are_a_clash_until_the_file_is_renamed(tmp_path, inside):
     with pair(tmp_path) as (here, there):
         a = Person(tmp_path / "ada", here, "/docs", NO_DELETE_LIMIT)
         b = Person(tmp_path / "bob", there, "/docs", NO_DELETE_LIMIT)
@@ -360,9 +360,9 @@ def test_a_file_that_meets_a_directory_from_another_node_is_reported_as_a_clash(
             assert reasons.get("plan") == "clash"
         a.move("plan", "my plan")
         assert not a.sync().problems
-        here.post("/sync/resolve/docs/plan", pick="winner")
         await_idle(here, there)
-        sync(a, b)
+        assert there.request_json("GET", "/sync/conflicts")["items"] == []
+        assert [who.sync().conflicts for who in (a, b)] == [0, 0]
         expected = {"menu": "menu", "my plan": "plan"} | {path: path for path in inside}
         assert (a.texts, b.texts, (a.path / "plan").is_dir()) == (expected, expected, True)
 

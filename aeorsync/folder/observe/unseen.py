@@ -62,10 +62,7 @@ _LAGGING_MESSAGE: Final = (
     "this server has not yet received the synced version from its cluster; both sides stay "
     "as they are, and it will be checked again"
 )
-_CLASH_MESSAGE: Final = (
-    "the server has a folder of this name too; both were kept. Rename the file, and then resolve "
-    "the conflict by keeping the folder. To see it, run `aeorsync conflicts`"
-)
+_CLASH_MESSAGE: Final = "the server has a folder of this name too; both were kept. Rename the file"
 _MAX_LISTED_HIDDEN: Final = 10
 _HIDDEN_MESSAGE: Final = (
     "you no longer have access to this on the server; the local copy is kept, and is not uploaded"

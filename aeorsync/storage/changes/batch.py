@@ -25,7 +25,11 @@ from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.errors import AeorError, BadRequestError, PreconditionError, StaleError
 from aeorsync.storage.changes.conditions import Conditions, find_matching_version
-from aeorsync.storage.changes.conflict_deletes import extend_base, is_already_deleted
+from aeorsync.storage.changes.conflict_deletes import (
+    delete_seen_versions,
+    extend_base,
+    is_already_deleted,
+)
 from aeorsync.storage.changes.operations import (
     FileState,
     SymlinkState,
@@ -158,6 +162,8 @@ def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
             return Done(path, is_conflict=bool(visible.losers))
         if visible.winner.is_folder:
             if base is not None and not covers(base, visible.winner.dot):
+                if not change.is_folder:  # the file may be in conflict with the folder
+                    delete_seen_versions(draft, path, entry, base)
                 return Done(path)
             if has_visible_entries(draft, path, batch.access):
                 raise BadRequestError(f"{path} is not empty; nothing was changed")
