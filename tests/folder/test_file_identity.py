@@ -342,7 +342,7 @@ def test_a_recreated_file_that_is_replaced_on_a_lagging_node_stays_in_the_histor
 
 
 @pytest.mark.parametrize("inside", [[], ["plan/inside"]])
-def test_a_file_and_a_directory_from_two_nodes_are_a_clash_until_the_file_is_renamed(tmp_path, inside):
+def test_a_file_clashes_with_a_directory_from_another_node_until_it_is_renamed(tmp_path, inside):
     with pair(tmp_path) as (here, there):
         a = Person(tmp_path / "ada", here, "/docs", NO_DELETE_LIMIT)
         b = Person(tmp_path / "bob", there, "/docs", NO_DELETE_LIMIT)

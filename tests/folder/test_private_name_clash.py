@@ -6,7 +6,7 @@ from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.plan.withheld import release_withheld
-from tests.folder.scenarios import Person, PersonFactory, names_on_server
+from tests.folder.scenarios import Person, names_on_server
 
 
 def test_a_directory_that_became_private_warns_that_a_rename_uploads_it(a: Person) -> None:
@@ -25,9 +25,7 @@ def test_a_directory_that_became_private_warns_that_a_rename_uploads_it(a: Perso
 
 
 @pytest.mark.parametrize("was_synced", [True, False], ids=["converted", "new"])
-def test_work_for_a_private_folder_is_not_uploaded_when_that_folder_goes_away(
-    a: Person, person: PersonFactory, was_synced: bool
-) -> None:
+def test_work_for_a_private_folder_is_withheld_when_that_folder_goes_away(a, person, was_synced):
     a.create_files("other", *(["vault/old"] if was_synced else []))
     a.sync()
     if was_synced:

@@ -287,9 +287,9 @@ class MissedDeletionGuard:
         nodes. Raises ConflictError if there is nothing to decide, or not yet.
         """
         async with self._findings_lock:
-            return await self._apply_decision(deletes, author)
+            return await self._apply_decision(author, deletes=deletes)
 
-    async def _apply_decision(self, deletes: bool, author: int) -> int:
+    async def _apply_decision(self, author: int, *, deletes: bool) -> int:
         action = self._decide(Event.USER_DELETES if deletes else Event.USER_KEEPS)
         if action is Action.REJECT:
             if self.may_sync:
