@@ -1,6 +1,14 @@
 """Formats counts for messages."""
 
+from collections.abc import Sequence
+
 
 def format_count(number: int, noun: str, plural: str | None = None) -> str:
     """Return a number with its noun, like ``1 file`` or ``2 files``."""
     return f"{number:,} {noun if number == 1 else plural or noun + 's'}"
+
+
+def join_first(names: Sequence[str], limit: int) -> str:
+    """Return up to ``limit`` names and the number of the others, like ``a, b and 3 more``."""
+    shown, omitted = ", ".join(names[:limit]), len(names) - limit
+    return f"{shown} and {omitted:,} more" if omitted > 0 else shown

@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from aeorsync.core.plurals import join_first
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk.names import is_utf8
 from aeorsync.folder.disk.temp_names import is_temp
@@ -53,9 +54,7 @@ def _backing_files(state: MountState) -> list[str]:
 
 def list_some(paths: Sequence[str]) -> str:
     """Return the first few paths for a message, and the number of the others."""
-    more = len(paths) - _MAX_PATHS_SHOWN
-    shown = ", ".join(map(local.printable, paths[:_MAX_PATHS_SHOWN]))
-    return f"{shown} and {more:,} more" if more > 0 else shown
+    return local.printable(join_first(paths, _MAX_PATHS_SHOWN))
 
 
 def describe_unsent(state: MountState, paths: Sequence[str]) -> str:

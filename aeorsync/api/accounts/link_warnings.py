@@ -12,6 +12,7 @@ from aeorsync.api.accounts.key_visibility import manager_of
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.core.paths import TreePath, is_inside
+from aeorsync.core.plurals import join_first
 
 _MAX_LISTED_NAMES: Final = 10
 
@@ -57,6 +58,4 @@ def _display_name(item: FolderAccessItem) -> str:
 
 
 def _format_names(names: Sequence[str]) -> str:
-    distinct = sorted(set(names))
-    more = len(distinct) - _MAX_LISTED_NAMES
-    return ", ".join(distinct[:_MAX_LISTED_NAMES]) + (f" and {more} more" if more > 0 else "")
+    return join_first(sorted(set(names)), _MAX_LISTED_NAMES)

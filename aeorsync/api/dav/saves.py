@@ -34,6 +34,7 @@ from aeorsync.api.web.endpoint import Call
 from aeorsync.core import modes
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.plurals import join_first
 from aeorsync.core.replication.knowledge import merge_vectors
 from aeorsync.core.versions import Entry, Kind, Vector, Version, covers
 from aeorsync.errors import DeniedError
@@ -73,10 +74,9 @@ class UnreadEditError(DeniedError):
     def __init__(self, unread: Mapping[TreePath, bytes]) -> None:
         """``unread`` has the digest of those versions for each path."""
         self.unread = unread
-        more = f" and {len(unread) - 1} more" if len(unread) > 1 else ""
         super().__init__(
-            f"someone changed {next(iter(unread))}{more} after this program read it; nothing was"
-            " deleted. Open the new version, or repeat the request to delete it anyway"
+            f"someone changed {join_first(list(unread), 1)} after this program read it; nothing"
+            " was deleted. Open the new version, or repeat the request to delete it anyway"
         )
 
 

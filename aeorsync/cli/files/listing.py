@@ -36,7 +36,7 @@ from aeorsync.cli.private.opening import read_path
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, join_first
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -181,12 +181,7 @@ def _require_complete_listing(past: "ListingAtTime") -> None:
     """Raise `CommandError` if a listing of the past omits something."""
     problems = []
     if unknown := past.unknown:
-        more = (
-            f" and {len(unknown) - _MAX_NAMED_PATHS:,} more"
-            if len(unknown) > _MAX_NAMED_PATHS
-            else ""
-        )
-        names = join_printable(unknown[:_MAX_NAMED_PATHS]) + more
+        names = escape_unprintable(join_first(unknown, _MAX_NAMED_PATHS))
         problems.append(f"not listed, because no version of that time is kept: {names}")
     if past.private:
         roots = join_printable(past.private)

@@ -17,7 +17,6 @@ from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
     aligned_lines,
     format_time,
-    join_printable,
     make_console,
     print_lines,
 )
@@ -30,7 +29,7 @@ from aeorsync.cli.suggested_commands import path_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import TreePath
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.runtime.redact import escape_unprintable
@@ -361,8 +360,7 @@ def _describe_other_paths(
 
 
 def _format_first_names(names: Sequence[str]) -> str:
-    more = len(names) - _MAX_NAMES_SHOWN
-    return join_printable(names[:_MAX_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+    return escape_unprintable(join_first(names, _MAX_NAMES_SHOWN))
 
 
 def wait_for_purge(node: TargetNode, name: str) -> "JsonOf[PurgeState]":

@@ -22,7 +22,7 @@ from aeorsync.core.auth.codes import InvitationCode, looks_like_code
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.paths import SYSTEM, to_key
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, join_first
 from aeorsync.errors import (
     DECODE_ERRORS,
     AeorError,
@@ -306,11 +306,9 @@ def lockout_warning(repository: Repository) -> str | None:
     )
     if not names:
         return None
-    more = len(names) - _MAX_LISTED_DEVICES
-    listed = ", ".join(names[:_MAX_LISTED_DEVICES]) + (f" and {more} more" if more > 0 else "")
     return (
         "Joining replaces this node's certificate authority. Over HTTPS, that locks out these "
-        f"devices until they are invited again: {listed}."
+        f"devices until they are invited again: {join_first(names, _MAX_LISTED_DEVICES)}."
     )
 
 
@@ -357,14 +355,7 @@ def _describe_merge(contents: ClusterContents, ours: str, target: str, theirs: s
         keys,
     ]
     if contents.other_members or contents.peer_addresses:
-        known = ", ".join(contents.peer_addresses[:_MAX_LISTED_PEERS]) or "the other nodes"
-        more = (
-            f" and {len(contents.peer_addresses) - _MAX_LISTED_PEERS} more"
-            if contents.peer_addresses[_MAX_LISTED_PEERS:]
-            else ""
-        )
-        lines.append(
-            f"The current peers ({known}{more}) are cut off until each of them joins, too."
-        )
+        known = join_first(contents.peer_addresses, _MAX_LISTED_PEERS) or "the other nodes"
+        lines.append(f"The current peers ({known}) are cut off until each of them joins, too.")
     lines.append("To join that cluster without the files of this node, start with a new folder.")
     return lines

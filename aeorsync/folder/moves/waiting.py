@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping
 from itertools import filterfalse
 from typing import Final
 
+from aeorsync.core.plurals import join_first
 from aeorsync.errors import NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import ExposingMove
@@ -202,13 +203,10 @@ def _record_exposing(
 
 
 def _describe(context: PassContext, path: str, move: ExposingMove) -> str:
-    files = ", ".join(sorted(move.unsent, key=len)[:_MAX_NAMED_FILES])
-    if len(move.unsent) > _MAX_NAMED_FILES:
-        files += f" and {len(move.unsent) - _MAX_NAMED_FILES} more"
     text = _EXPOSES_MESSAGE.format(
         name="it" if path else "the synced folder",
         target=move.target,
-        files=files,
+        files=join_first(sorted(move.unsent, key=len), _MAX_NAMED_FILES),
         command=command_lines.release_withheld_command(context.root.path, path),
     )
     return local.printable(text)
