@@ -12,12 +12,13 @@ network that delivers multicast in both directions.
 import asyncio
 import logging
 from collections.abc import Iterable, Sequence
-from contextlib import AsyncExitStack, suppress
+from contextlib import AsyncExitStack
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, Final
 
 from aeorsync.core.addresses import replace_host
 from aeorsync.errors import BadRequestError
+from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.runtime.system import network
 
 if TYPE_CHECKING:
@@ -118,10 +119,9 @@ async def _collect_urls(
         for querier in queriers
     ]
     try:
-        with suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s):
-                await has_result.wait()
-                await asyncio.sleep(_LATE_ANSWERS_S)
+        async with time_limit(timeout_s):
+            await has_result.wait()
+            await asyncio.sleep(_LATE_ANSWERS_S)
     finally:
         for browser in browsers:
             await browser.async_cancel()

@@ -20,6 +20,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus, Listener
+from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.runtime.system.interface.files import FileInUseError
 from aeorsync.runtime.worker import WorkerExitedError
 from aeorsync.search import database, formats
@@ -147,9 +148,8 @@ class SearchService:
             if self._listener is not None:  # the index file was deleted
                 self._listener.wake()
         seq = self._repository.head.seq
-        with suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s), self._stepped:
-                await self._stepped.wait_for(lambda: self._indexed_seq >= seq or self._problem)
+        async with time_limit(timeout_s), self._stepped:
+            await self._stepped.wait_for(lambda: self._indexed_seq >= seq or self._problem)
         if self._problem and not self._updater.counts.entries:
             raise UnavailableError(f"the search indexer is not running: {self._problem}")
 
@@ -250,12 +250,11 @@ class SearchService:
     async def _wait_for_changes(self, news: Listener[Committed]) -> None:
         """Wait for a change, or until postponed files are due for a retry."""
         for pause in (_IDLE_TIMEOUT_S, RETRY_DELAY_MS / 1000):
-            with suppress(TimeoutError):
-                async with asyncio.timeout(pause):
-                    async for _ in news:
-                        return
-                    self._worker.close()
+            async with time_limit(pause):
+                async for _ in news:
                     return
+                self._worker.close()
+                return
             await blocking.run(self._worker.stop)
 
 

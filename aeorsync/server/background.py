@@ -38,6 +38,7 @@ from aeorsync.runtime import blocking, resources
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.runtime.concurrency.supervisor import Supervisor
+from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.runtime.log import get_logger
 from aeorsync.search import database
 from aeorsync.search.service import SearchService
@@ -230,10 +231,9 @@ async def complete_pending_join(
             await blocking.run(JOINED.at(address).write, data.repository, key_fingerprint)
         await blocking.run(folder.remove_granted_join)
         # The cluster's API keys arrive with the first entries; before that, no login works here.
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_FIRST_API_KEYS_TIMEOUT_S):
-                while not await blocking.run(data.accounts.has_keys):
-                    await anext(commits)
+        async with time_limit(_FIRST_API_KEYS_TIMEOUT_S):
+            while not await blocking.run(data.accounts.has_keys):
+                await anext(commits)
 
 
 def create_srv_discovery(settings: Settings, member: Member) -> SrvPeerDiscovery:

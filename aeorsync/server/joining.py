@@ -62,6 +62,7 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
 from aeorsync.server.open_data import OpenedData, join_existing, request_admission
@@ -279,13 +280,12 @@ def _requested_peer_settings(request: JoiningRequest) -> PeerSettings:
 
 async def _wait_until_ready(remote: PeerClient) -> None:
     """Wait for a restarting node, with a timeout: it is already a member."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(_RESTART_TIMEOUT_S):
-            while True:
-                with suppress(AeorError):
-                    await remote.connection.call("GET", "/system/ready")
-                    return
-                await asyncio.sleep(_READY_POLL_S)
+    async with time_limit(_RESTART_TIMEOUT_S):
+        while True:
+            with suppress(AeorError):
+                await remote.connection.call("GET", "/system/ready")
+                return
+            await asyncio.sleep(_READY_POLL_S)
 
 
 async def _is_standalone(remote: PeerClient) -> bool:

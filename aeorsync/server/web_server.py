@@ -25,7 +25,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import config_error
 from aeorsync.errors import StartupError
-from aeorsync.runtime.concurrency.task_group import loop_time
+from aeorsync.runtime.concurrency.task_group import loop_time, time_limit
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import network
 from aeorsync.server.addresses import with_ipv4_mapped
@@ -131,14 +131,13 @@ class WebServer:
             for late in (await asyncio.wait(self._handshakes, timeout=IDLE_SECONDS))[1]:
                 late.cancel()
         connections, tasks = cast("set[BoundedProtocol]", self.state.connections), self.state.tasks
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(DRAIN_SECONDS):
-                await asyncio.sleep(_POLL_SECONDS)  # let newly accepted connections register
-                while connections or tasks:
-                    for connection in tuple(connections):
-                        connection.shutdown()
-                    await asyncio.sleep(_POLL_SECONDS)
-                return
+        async with time_limit(DRAIN_SECONDS):
+            await asyncio.sleep(_POLL_SECONDS)  # let newly accepted connections register
+            while connections or tasks:
+                for connection in tuple(connections):
+                    connection.shutdown()
+                await asyncio.sleep(_POLL_SECONDS)
+            return
         # A client retries after a broken connection, but would treat an error as final.
         log.warning("requests did not finish in time and are being aborted", requests=len(tasks))
         for connection in tuple(connections):

@@ -25,7 +25,6 @@ For the mass-deletion guard of synced folders, the node also reports which delet
 (`storage.commit.confirmations`) and when they were made, and accepts later confirmations.
 """
 
-import asyncio
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
@@ -63,6 +62,7 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import blocking
+from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_deletions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import past_versions
@@ -111,9 +111,8 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     node = call.node
     statuses = await blocking.run(_version_statuses, node, request.versions, access)
     if _paths_not_caught_up(request.versions, statuses) and node.member.peers():
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_PULL_TIMEOUT_S):
-                await node.member.trigger_sync()
+        async with time_limit(_PULL_TIMEOUT_S):
+            await node.member.trigger_sync()
         statuses = await blocking.run(_version_statuses, node, request.versions, access)
     behind = _paths_not_caught_up(request.versions, statuses)
     stands, past, _, ahead = (

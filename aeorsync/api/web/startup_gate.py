@@ -10,7 +10,6 @@ A node that is shutting down responds like a node that is starting.
 
 import asyncio
 from collections.abc import AsyncGenerator
-from contextlib import suppress
 
 from msgspec import UNSET
 from starlette.responses import Response
@@ -23,6 +22,7 @@ from aeorsync.api.web.sse import KEEPALIVE_COMMENT, EventStream
 from aeorsync.core.times import utc_datetime
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.concurrency.task_group import time_limit
 
 KEEPALIVE_INTERVAL_S = 2
 """Keepalive interval of event streams while the node starts, in seconds."""
@@ -84,10 +84,9 @@ class StartupGate:
     async def _send_keepalives(self) -> AsyncGenerator[bytes, None]:
         while True:
             yield KEEPALIVE_COMMENT
-            with suppress(TimeoutError):
-                async with asyncio.timeout(KEEPALIVE_INTERVAL_S):
-                    await self._startup_ended.wait()
-                    return
+            async with time_limit(KEEPALIVE_INTERVAL_S):
+                await self._startup_ended.wait()
+                return
 
 
 def _rfc3339(ms: int) -> str:

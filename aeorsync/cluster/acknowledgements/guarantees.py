@@ -31,6 +31,7 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import AeorError, BadRequestError, QuorumError, UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
+from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.roles import Roles
 from aeorsync.storage.tree.views import is_system_key
@@ -237,13 +238,10 @@ class ConsistencyGuarantees:
             if connection.versionless is None
         }
         try:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(timeout_s):
-                    while pulls and not await self._is_majority(done, path):
-                        ended, pulls = await asyncio.wait(
-                            pulls, return_when=asyncio.FIRST_COMPLETED
-                        )
-                        done |= {node for task in ended if (node := task.result()) is not None}
+            async with time_limit(timeout_s):
+                while pulls and not await self._is_majority(done, path):
+                    ended, pulls = await asyncio.wait(pulls, return_when=asyncio.FIRST_COMPLETED)
+                    done |= {node for task in ended if (node := task.result()) is not None}
         finally:
             for task in pulls:
                 task.cancel()

@@ -33,7 +33,7 @@ from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.backoff import backoff
-from aeorsync.runtime.concurrency.task_group import loop_time
+from aeorsync.runtime.concurrency.task_group import loop_time, time_limit
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.node_metadata import NodeMetadata
 
@@ -94,9 +94,8 @@ class Mesh:
                 while await self._connections.remove_by_node_id(node_id) is not None:
                     pass
             pause = await self._reconcile() if self._roster.facts.own else None
-            with suppress(TimeoutError):
-                async with asyncio.timeout(pause):
-                    await self._roster.wait_for_change()
+            async with time_limit(pause):
+                await self._roster.wait_for_change()
 
     def record_incoming_connection(self, node_id: int) -> None:
         """Record that a node has a peer connection to this node, and so is probably reachable."""

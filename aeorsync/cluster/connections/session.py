@@ -59,7 +59,12 @@ from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import backoff
-from aeorsync.runtime.concurrency.task_group import loop_time, task_group, wait_for_event
+from aeorsync.runtime.concurrency.task_group import (
+    loop_time,
+    task_group,
+    time_limit,
+    wait_for_event,
+)
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.maintenance.future_versions import (
     may_have_future_versions,
@@ -297,9 +302,8 @@ class NodeSession:
 
     async def _listen(self) -> None:
         while True:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(EVENT_STREAM_LIFETIME_S):
-                    await self._read_events()
+            async with time_limit(EVENT_STREAM_LIFETIME_S):
+                await self._read_events()
 
     async def _read_events(self) -> None:
         context, connection = self._context, self._connection

@@ -6,14 +6,12 @@ raises every other error. Its caller then closes the folder, waits with the same
 the folder again.
 """
 
-import asyncio
 import errno
 import math
 import re
 import sqlite3
 import traceback
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -36,7 +34,7 @@ from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency.backoff import backoff
-from aeorsync.runtime.concurrency.task_group import loop_time
+from aeorsync.runtime.concurrency.task_group import loop_time, time_limit
 
 FIRST_PAUSE_S: Final = 0.5
 _MAX_PAUSE_S: Final = {
@@ -156,9 +154,8 @@ class Retry:
     @staticmethod
     async def wait(seconds: float, until_changed: Callable[[], Awaitable[None]]) -> None:
         """Wait before the next attempt, but no longer than ``until_changed`` takes to return."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await until_changed()
+        async with time_limit(seconds):
+            await until_changed()
 
 
 def _normalize_failure(failure: Failure) -> tuple[Cause, str]:

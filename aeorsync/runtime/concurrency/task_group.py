@@ -7,7 +7,7 @@ stopped just as its peer fails would then never stop.
 
 import asyncio
 from collections.abc import AsyncGenerator, Collection, Coroutine
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -69,6 +69,14 @@ async def cancel_and_wait(tasks: Collection[asyncio.Task[Any]]) -> None:
             task.exception()  # mark as retrieved, so that asyncio does not log it
     if cancelled is not None:
         raise cancelled
+
+
+@asynccontextmanager
+async def time_limit(seconds: float | None) -> AsyncGenerator[None, None]:
+    """Leave the block without an error after ``seconds``, if that is given."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(seconds):
+            yield
 
 
 async def wait_for_event(event: asyncio.Event, seconds: float | None) -> None:
