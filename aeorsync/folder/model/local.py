@@ -354,6 +354,11 @@ def path_and_ancestors(path: str) -> Iterator[str]:
         path = path.rpartition("/")[0]
 
 
+def ancestors_and_root(path: str) -> tuple[str, ...]:
+    """Return the parent directories of a path, nearest first, and then the root."""
+    return *path_and_ancestors(parent(path)), ""
+
+
 def paths_down_to(path: str) -> list[str]:
     """Return the ancestors of a path, outermost first, and then the path. The root is left out."""
     return sorted(path_and_ancestors(path))

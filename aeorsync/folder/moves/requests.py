@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection, Container, Iterator
 from typing import Final, NamedTuple
 
+from aeorsync.core.dicts import without_none
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.core.temporary_names import is_in_trash, is_temporary
 from aeorsync.errors import (
@@ -215,7 +216,7 @@ def _possible_renames(
 
 def _outermost_renames(moved: LocalMoves, attempted: Container[tuple[str, str]]) -> dict[str, str]:
     """Return the renames that are not yet attempted, and not inside a renamed directory."""
-    renames = {source: target for source, target in moved.items() if target is not None}
+    renames = without_none(moved)
     carried = PathMap(renames)
     # What is in a renamed directory gets its turn when that directory's records have moved.
     return {

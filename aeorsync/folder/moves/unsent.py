@@ -77,7 +77,7 @@ def withhold_left_behind(
         for path, change in (changes.items() if directories else ())
         if change.fingerprint is not None
         and change.copy is None
-        and any(up in directories for up in ("", *local.path_and_ancestors(local.parent(path))))
+        and any(up in directories for up in local.ancestors_and_root(path))
     }
     outermost = {path for path in unsent if local.parent(path) not in unsent}
     if outermost:

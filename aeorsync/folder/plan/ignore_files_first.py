@@ -70,7 +70,7 @@ def wait_for_ignore_files(plan: Plan, ledger: Ledger) -> list[Wait]:
     ancestors = {ancestor for folder in folders for ancestor in local.path_and_ancestors(folder)}
 
     def is_affected(path: str) -> bool:
-        above = (*local.path_and_ancestors(local.parent(path)), "")
+        above = local.ancestors_and_root(path)
         return not (_is_ignore_file(path) or path in ancestors or folders.isdisjoint(above))
 
     ledger.journal.request_listing()

@@ -252,7 +252,9 @@ class StaleCopyFinder:
             return
         # A repository stays whole, and a file keeps the directories above it.
         repositories = await blocking.run(self._enclosing_git_dirs, lost)
-        lost |= {path for path in earlier if not repositories.isdisjoint(_ancestor_paths(path))}
+        lost |= {
+            path for path in earlier if not repositories.isdisjoint(local.ancestors_and_root(path))
+        }
         lost |= local.ancestor_folders(lost) & earlier.keys()
         for path in lost:
             self._rows.pop(path, None)
@@ -310,7 +312,9 @@ class StaleCopyFinder:
         """
         inside: dict[str, list[str]] = {one: [] for one in self._enclosing_git_dirs(stale)}
         for path, change in self._local_changes.items() if inside else ():
-            for directory in inside.keys() & _ancestor_paths(path) if change.fingerprint else ():
+            for directory in (
+                inside.keys() & local.ancestors_and_root(path) if change.fingerprint else ()
+            ):
                 inside[directory].append(path)
         spared: set[str] = set()
         for directory, paths in inside.items():
@@ -396,7 +400,7 @@ class StaleCopyFinder:
     def _outside_private_folders(self, paths: list[str]) -> list[str]:
         """Return the paths whose upload no private folder on the server blocks."""
         private = remote_private_folders(self._context.ledger, local.ancestor_folders(paths))
-        return [path for path in paths if private.isdisjoint(_ancestor_paths(path))]
+        return [path for path in paths if private.isdisjoint(local.ancestors_and_root(path))]
 
     def _report_purged(self, paths: list[str]) -> None:
         files = [path for path in paths if _is_file_or_symlink(self._local_changes.get(path))]
@@ -449,10 +453,6 @@ def _make_notice(text: str, paths: list[str], command: Iterable[str]) -> Noted:
         "command": command_lines.join(command),
     }
     return Noted(paths[0], text.format_map(words))
-
-
-def _ancestor_paths(path: str) -> tuple[str, ...]:
-    return *local.path_and_ancestors(local.parent(path)), ""
 
 
 def _is_file_or_symlink(change: LocalChange | None) -> bool:
