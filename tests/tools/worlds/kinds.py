@@ -348,17 +348,17 @@ def one_disk_two_computers(world: World, me: Person) -> Iterator[None]:
     """A disk with the folder is carried between two computers, which have records each."""
     path = "notes/diary.txt"
     world.share(me, path)
-    desk, laptop = me.home, world.base / "laptop"
-    laptop.mkdir()
+    unused_home = world.base / "laptop"
+    unused_home.mkdir()
     other, _ = world.others(me)
-    for home in (laptop, desk, laptop):
-        world.log.append(f"{me.name} carries the disk to {home.name}")
-        _go_on_with(world, me, home)
+    for _round in range(3):
+        world.log.append(f"{me.name} carries the disk to {unused_home.name}")
+        unused_home = _go_on_with(world, me, unused_home)
         if path in other.files:
             other.write(path, world.text(other))
         world.sync(other)
         yield
-    _go_on_with(world, me, desk)
+    _go_on_with(world, me, unused_home)
 
 
 @kind
@@ -367,20 +367,22 @@ def two_users_one_folder(world: World, me: Person) -> Iterator[None]:
     path = "notes/board.txt"
     world.share(me, path)
     other, _ = world.others(me)
-    first, second = me.home, world.base / "second user"
-    second.mkdir()
-    for _round in range(3):
-        for home in (first, second):
-            _go_on_with(world, me, home)
+    unused_home = world.base / "second user"
+    unused_home.mkdir()
+    _go_on_with(world, me, me.home)
+    for round_number in range(3):
+        for turn in range(2):
+            if round_number or turn:
+                unused_home = _go_on_with(world, me, unused_home)
             if path in other.files:
                 other.write(path, world.text(other))
             world.sync(other)
         yield
-    _go_on_with(world, me, first)
+    _go_on_with(world, me, unused_home)
 
 
-def _go_on_with(world: World, me: Person, home: Path) -> None:
-    """Sync the folder with other records.
+def _go_on_with(world: World, me: Person, home: Path) -> Path:
+    """Sync the folder with other records. Return the previous home, which may have moved.
 
     These do not tell what somebody did in it since the last pass, and what they had in front of
     them then. So what was deleted or replaced and not sent yet may be back. On the first pass with
@@ -391,8 +393,9 @@ def _go_on_with(world: World, me: Person, home: Path) -> None:
         only_here = me.shown() - world.servers.shown(TOP)
         ended = {version.place for version in world.truth.versions if version.end}
         world.truth.contested.update(path for _, path in ended & only_here)
-    me.home = home
+    previous, me.home = me.home, home
     world.sync(me)
+    return previous
 
 
 def _forget_unsent_changes(world: World, me: Person, prefix: str = "") -> None:
