@@ -590,3 +590,39 @@ def test_a_directory_moves_whole_into_one_that_someone_else_has_removed(a, b, su
     sync(b, a)
     assert a.texts.keys() == b.texts.keys() == {f"{target}/plan", f"{target}/added", *successors}
     assert visit("plan") == "trip/plan"
+
+
+class TestNamesakes:
+    """Two people create a directory of one name, and one shares it before the other syncs."""
+
+    def test_unsent_work_does_not_reach_the_readers_of_a_namesake(self, a, b):
+        create_and_sync(a, b, "list")
+        b.create_files("trip/diary", "trip/plan")
+        a.create_files("trip/plan", "trip/map")
+        a.sync()
+        visit = create_public_link(a, "trip")
+        for _ in range(2):
+            assert paths_and_reasons(b.sync().problems) == [("trip/diary", ProblemReason.WITHHELD)]
+        assert (visit("diary"), b.texts["trip/map"]) == (None, "trip/map")
+        release(b, "trip/diary")
+        assert b.sync().problems == ()
+        assert visit("diary") == "trip/diary"
+
+    @pytest.mark.parametrize("shared", ["", "trip/tickets"])
+    def test_namesakes_merge_if_nobody_new_can_read_the_work(self, a, b, shared):
+        create_and_sync(a, b, "list")
+        b.create_files("trip/diary")
+        a.create_files("trip/tickets/train")
+        a.sync()
+        create_public_link(a, shared)
+        assert b.sync().problems == ()
+        a.sync()
+        assert a.texts.keys() == {"list", "trip/diary", "trip/tickets/train"}
+
+    def test_a_first_sync_merges_into_a_shared_directory(self, a, b):
+        a.create_files("trip/map")
+        a.sync()
+        visit = create_public_link(a, "trip")
+        b.create_files("trip/diary")
+        assert b.sync().problems == ()
+        assert visit("diary") == "trip/diary"

@@ -4,6 +4,7 @@
     ---------                                      ------------------------
     ignored ones in a directory that is renamed    their rule names the old path
     unsent ones in a directory that cannot follow  a shared directory has taken its name
+    unsent ones in a new directory                 the server has a shared one of that name
     unsent ones in a deselected directory          it has moved into a shared directory
     unsent ones at the path of a private folder    nothing stops them once that folder is gone
 

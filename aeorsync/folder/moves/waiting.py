@@ -25,11 +25,13 @@ from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.moves import saves
 from aeorsync.folder.moves.on_disk import Rename
 from aeorsync.folder.moves.records import PathMap
+from aeorsync.folder.moves.unsent import withhold_left_behind
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.runtime import blocking, command_lines
 
 _MAX_NAMED_FILES: Final = 3
+_NEW_FILE_NAME: Final = "new file"
 _DEPENDS_MESSAGE: Final = "it was moved on the server, and is not synced while {} waits"
 _EXPOSES_MESSAGE: Final = (
     "{name} was moved to {target} on the server, where more people can read it, so it is not"
@@ -116,7 +118,7 @@ def forget_withdrawn_work(context: PassContext) -> bool:
 
 
 async def find_exposed(
-    context: PassContext, moves: Mapping[str, str], former_scope: RemoteScope | None
+    context: PassContext, moves: Mapping[str, str], former_scope: RemoteScope | None = None
 ) -> set[str]:
     """Return the new paths at which some moved items have more readers than at their old ones."""
     scope = context.scope
@@ -125,6 +127,17 @@ async def find_exposed(
     }
     exposing = await _ask_for_exposing(context, sources)
     return {new for new in moves.values() if scope.absolute(new) in exposing}
+
+
+async def withhold_from_namesakes(
+    context: PassContext, changes: LocalChanges, directories: Iterable[str]
+) -> None:
+    """Withhold the work in new directories if those that they merge with have more readers."""
+    # The shares of an item itself never count as new readers, so ask about a file that
+    # moves into each directory from beside it.
+    moves = {f"{path}{_NEW_FILE_NAME}": local.join(path, _NEW_FILE_NAME) for path in directories}
+    exposed = await find_exposed(context, moves)
+    await blocking.run(withhold_left_behind, context, changes, set(map(local.parent, exposed)))
 
 
 async def _ask_for_exposing(context: PassContext, sources: Mapping[str, str]) -> set[str]:

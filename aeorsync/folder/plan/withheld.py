@@ -48,8 +48,8 @@ _MESSAGE: Final = (
 
 
 _LEFT_BEHIND_MESSAGE: Final = (
-    "its folder was moved or replaced, and others may read what has that name on the server now,"
-    " so it is not uploaded. Move it to where it belongs. To upload it here: {command}"
+    "its folder has changed on the server, and more people may be able to read it there, so it is"
+    " not uploaded. Move it to where it belongs. To upload it here: {command}"
 )
 
 
