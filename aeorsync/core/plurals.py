@@ -8,7 +8,10 @@ def format_count(number: int, noun: str, plural: str | None = None) -> str:
     return f"{number:,} {noun if number == 1 else plural or noun + 's'}"
 
 
-def join_first(names: Sequence[str], limit: int) -> str:
-    """Return up to ``limit`` names and the number of the others, like ``a, b and 3 more``."""
-    shown, omitted = ", ".join(names[:limit]), len(names) - limit
+def join_first(names: Sequence[str], limit: int, total: int = 0) -> str:
+    """Return up to ``limit`` names and the number of the others, like ``a, b and 3 more``.
+
+    ``total`` is the number of all names, if ``names`` has only the first of them.
+    """
+    shown, omitted = ", ".join(names[:limit]), (total or len(names)) - limit
     return f"{shown} and {omitted:,} more" if omitted > 0 else shown

@@ -11,7 +11,7 @@ from aeorsync.cli.output.tables import format_duration, peer_name
 from aeorsync.cli.output.text import format_size, join_printable, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import TargetNode
-from aeorsync.core.plurals import format_count
+from aeorsync.core.plurals import format_count, join_first
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
@@ -348,8 +348,7 @@ def format_stored_share(node: NodeSummary) -> str:
         f"{share} % of {_folder_from_glob(folder)}"
         for folder, share in sorted(node["keeps"].items())
     ]
-    more = len(shares) - _MAX_SHARES_SHOWN
-    return ", ".join([*shares[:_MAX_SHARES_SHOWN], *([f"{more} more"] if more > 0 else [])])
+    return join_first(shares, _MAX_SHARES_SHOWN)
 
 
 def _folder_from_glob(folder: str) -> str:

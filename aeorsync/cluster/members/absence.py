@@ -52,6 +52,7 @@ from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import from_key
+from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.replication.absence import Action, Event, absence_state, decide_action
 from aeorsync.core.replication.knowledge import Knowledge, is_subset, merge_vectors
 from aeorsync.core.replication.remote_deletions import FileOutcome, decide_outcome
@@ -477,10 +478,10 @@ def _describe_pending(pending_state: Return) -> str:
             f"{away}, so it does not sync until another node reports what was deleted since; "
             f"{hint}"
         )
-    paths = ", ".join(pending_state.examples[:3]) + (", ..." if pending_state.files > 3 else "")  # noqa: PLR2004
-    noun = "file" if pending_state.files == 1 else "files"
+    paths = join_first(pending_state.examples, 3, pending_state.files)
+    count = format_count(pending_state.files, "file")
     return (
-        f"{away}, and has {pending_state.files} {noun} that the others deleted ({paths}). "
+        f"{away}, and has {count} that the others deleted ({paths}). "
         "Syncing is paused until you decide: aeorsync peers decide delete (delete them here, too) "
         "or aeorsync peers decide keep (bring them back on all nodes)"
     )

@@ -16,6 +16,7 @@ from aeorsync.cluster.peers.records import DisconnectedNodes, PeerConnectionStor
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import from_key
+from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.policies import has_writer, to_glob
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.data_folder import DataFolder
@@ -132,10 +133,10 @@ def describe_orphans(found: Orphans, name: str) -> list[str]:
             " policies list."
         )
     if found.files:
-        few = ", ".join(found.examples[:3]) + (", ..." if found.files > 3 else "")  # noqa: PLR2004
-        noun = "file is" if found.files == 1 else "files are"
+        few = join_first(found.examples, 3, found.files)
+        count = format_count(found.files, "file is", "files are")
         lines.append(
-            f"{found.files:,} {noun} on {name} alone ({few}). To copy them to other nodes "
+            f"{count} on {name} alone ({few}). To copy them to other nodes "
             "first: aeorsync cluster leave --url ITS_URL."
         )
     return lines

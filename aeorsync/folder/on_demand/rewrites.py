@@ -24,10 +24,10 @@ from aeorsync.folder.observe import interrupted
 from aeorsync.folder.on_demand.chunk_ids import look_up_paths
 from aeorsync.folder.on_demand.state import MountBridge, to_online_state
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.folder.upload.batch import resubmit_file
 from aeorsync.runtime import blocking
 from aeorsync.wire.blobs import (
     CommitDelete,
-    CommitFile,
     CommitFolder,
     CommitOrigin,
     CommitReply,
@@ -141,7 +141,7 @@ async def _commit(
             for path, x in directories.items()
         ],
         files=[
-            _commit_file(
+            resubmit_file(
                 absolute(one.target), one.state, current[one.source], bases.get(one.target, "")
             )
             for one in rewrites
@@ -196,18 +196,4 @@ def _sent_change(rewrite: Rewrite, *, is_new: bool) -> SentChange:
         synced.content,
         is_new=is_new,
         permissions=synced.permissions,
-    )
-
-
-def _commit_file(path: str, state: RemoteState, current: RemoteState, base: str) -> CommitFile:
-    return CommitFile(
-        path=path,
-        chunk_ids=current.chunks,
-        content_hash=state.content.hex(),
-        size=state.size,
-        base=base,
-        mtime_ns=state.mtime_ns,
-        executable=state.executable,
-        mode=format_mode(is_executable=False, closed=state.closed),
-        exact_mode=bool(current.closed & ~state.closed),
     )

@@ -123,7 +123,7 @@ def build_request(
                 files.append(make_commit_file(path, upload, bits.get(upload.path)))
         # Written last, so that it stays the visible version.
         if visible is not None and visible.kind == Kind.FILE:
-            files.append(_resubmit_file(path, visible))
+            files.append(resubmit_file(path, visible, visible, visible.base))
         elif visible is not None:
             links.append(
                 CommitLink(
@@ -179,16 +179,18 @@ def _executable_without_modes(upload: Upload) -> bool | None:
     return True if was_executable and upload.synced is None else None
 
 
-def _resubmit_file(path: str, visible: RemoteState) -> CommitFile:
+def resubmit_file(path: str, state: RemoteState, current: RemoteState, base: str) -> CommitFile:
+    """Return a new version with ``state``, made of the chunks of a ``current`` remote file."""
     return CommitFile(
         path=path,
-        chunk_ids=visible.chunks,
-        content_hash=visible.content.hex(),
-        size=visible.size,
-        base=visible.base,
-        mtime_ns=visible.mtime_ns,
-        executable=visible.executable,
-        mode=format_mode(is_executable=False, closed=visible.closed),
+        chunk_ids=current.chunks,
+        content_hash=state.content.hex(),
+        size=state.size,
+        base=base,
+        mtime_ns=state.mtime_ns,
+        executable=state.executable,
+        mode=format_mode(is_executable=False, closed=state.closed),
+        exact_mode=bool(current.closed & ~state.closed),
     )
 
 

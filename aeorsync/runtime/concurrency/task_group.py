@@ -81,9 +81,8 @@ async def time_limit(seconds: float | None) -> AsyncGenerator[None, None]:
 
 async def wait_for_event(event: asyncio.Event, seconds: float | None) -> None:
     """Wait until an event is set, but at most for ``seconds``, if that is given."""
-    with suppress(TimeoutError):
-        async with asyncio.timeout(seconds):
-            await event.wait()
+    async with time_limit(seconds):
+        await event.wait()
 
 
 def loop_time() -> float:

@@ -75,7 +75,7 @@ def test_partial_replication_shows_the_share_of_each_node() -> None:
     placed = {1: {"keeps": {"/films/**": 67, "/**": 33}}, 2: {"keeps": folders}}
     alpha, beta = overview.summarize_nodes(status, [member(1), member(2)], placed)
     assert overview.format_stored_share(alpha) == "33 % of /, 67 % of /films"
-    assert overview.format_stored_share(beta) == "50 % of /a, 50 % of /b, 50 % of /c, 2 more"
+    assert overview.format_stored_share(beta) == "50 % of /a, 50 % of /b, 50 % of /c and 2 more"
     assert "STORES" not in render_overview_text([peer(2)], [member(1), member(2)])
 
 
