@@ -18,6 +18,7 @@ from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import DeniedError
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -207,6 +208,5 @@ def _render_conflict_count(conflicts: "JsonOf[ConflictsReply]", node: TargetNode
     if not count:
         return Text("  no conflicts", "green")
     more = "more than " if conflicts["more"] else ""
-    noun = "unresolved conflict" if count == 1 else "unresolved conflicts"
     command = node_command(node, "conflicts", "list")
-    return Text(f"  {more}{count} {noun}: {command}", "yellow")
+    return Text(f"  {more}{format_count(count, 'unresolved conflict')}: {command}", "yellow")
