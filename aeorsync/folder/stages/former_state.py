@@ -27,7 +27,7 @@ from aeorsync.folder.ledger import deselected
 from aeorsync.folder.local_checks.new_patterns import make_left_out_test
 from aeorsync.folder.local_checks.state_reset import read_contents, unversioned_state
 from aeorsync.folder.model import remote
-from aeorsync.folder.model.local import LocalChanges, SyncedState
+from aeorsync.folder.model.local import LocalChanges, SyncedState, is_within
 from aeorsync.folder.model.remote import RemoteState, is_file, is_folder
 from aeorsync.folder.moves import unsent
 from aeorsync.folder.pair import SyncPair
@@ -74,7 +74,12 @@ class FormerStates:
         if not versions:
             return
         is_left_out = make_left_out_test(Ignore.parse(options.include, options.exclude))
-        reselected = [path for path in versions if not is_left_out(path, False)]  # noqa: FBT003
+        renamed = self._ledger.journal.deselected.all().keys()
+        reselected = [
+            path
+            for path in versions
+            if not (is_left_out(path, False) or is_within(path, renamed))  # noqa: FBT003
+        ]
         # After a rollback, a file that differs from the former version may be older than it.
         unchanged_remotely = {
             path: state
