@@ -3,6 +3,7 @@
 import re
 import sqlite3
 from contextlib import closing
+from itertools import pairwise
 from pathlib import Path
 
 import pytest
@@ -390,13 +391,18 @@ class TestDeselection:
         assert (visit("2"), visit("1"), visit("unsent")) == ("next customer", None, None)
         assert {"secret", "next customer"} <= set(b.all_contents)
 
-    def test_an_edit_in_a_renamed_deselected_directory_is_no_conflict(self, a, b):
+    @pytest.mark.parametrize("syncs_before", [False, True])
+    @pytest.mark.parametrize("names", [["movies"], ["cinema", "movies"]])
+    def test_an_edit_in_a_renamed_deselected_directory_is_no_conflict(
+        self, a, b, names, syncs_before
+    ):
         b.sync()
         b.options = self.WITHOUT_FILMS
-        b.sync()
+        sync(*[b] * syncs_before)
         b.write("films/1", "by b")
-        a.move("films", "movies")
-        sync(a, b)
+        for old, new in pairwise(["films", *names]):
+            a.move(old, new)
+            sync(a, b)
         b.options = NO_DELETE_LIMIT
         sync(b, b, a)
         expected = {"movies/1": "by b", "work/thesis": "work/thesis", "work/old": "work/old"}
@@ -608,6 +614,17 @@ class TestNamesakes:
         assert b.sync().problems == ()
         assert visit("diary") == "trip/diary"
 
+    def test_a_directory_that_is_moved_into_a_namesake_does_not_reach_its_readers(self, a, b):
+        create_and_sync(a, b, "list", "taxes/2025")
+        (b.path / "trip").mkdir()
+        b.move("taxes", "trip/taxes")
+        a.create_files("trip/map")
+        a.sync()
+        visit = create_public_link(a, "trip")
+        for _ in range(2):
+            assert paths_and_reasons(b.sync().problems) == [("trip/taxes", ProblemReason.WITHHELD)]
+        assert (visit("taxes/2025"), b.texts["trip/taxes/2025"]) == (None, "taxes/2025")
+
     @pytest.mark.parametrize("shared", ["", "trip/tickets"])
     def test_namesakes_merge_if_nobody_new_can_read_the_work(self, a, b, shared):
         create_and_sync(a, b, "list")
@@ -618,6 +635,13 @@ class TestNamesakes:
         assert b.sync().problems == ()
         a.sync()
         assert a.texts.keys() == {"list", "trip/diary", "trip/tickets/train"}
+
+    def test_namesakes_with_the_longest_name_merge(self, a, b):
+        create_and_sync(a, b, "list")
+        a.create_files(f"{'n' * 255}/1")
+        b.create_files(f"{'n' * 255}/2")
+        sync(a, b, a)
+        assert len(a.texts) == len(b.texts) == 3
 
     def test_a_first_sync_merges_into_a_shared_directory(self, a, b):
         a.create_files("trip/map")

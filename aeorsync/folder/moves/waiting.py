@@ -20,12 +20,11 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.journal import ExposingMove
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChanges
-from aeorsync.folder.model.remote import RemoteScope, is_folder
+from aeorsync.folder.model.remote import PendingChanges, RemoteScope, is_folder
 from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.moves import saves
 from aeorsync.folder.moves.on_disk import Rename
 from aeorsync.folder.moves.records import PathMap
-from aeorsync.folder.moves.unsent import withhold_left_behind
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.runtime import blocking, command_lines
@@ -118,33 +117,34 @@ def forget_withdrawn_work(context: PassContext) -> bool:
 
 
 async def find_exposed(
-    context: PassContext, moves: Mapping[str, str], former_scope: RemoteScope | None = None
+    context: PassContext, sources: Mapping[str, str], former_scope: RemoteScope | None = None
 ) -> set[str]:
-    """Return the new paths at which some moved items have more readers than at their old ones."""
-    scope = context.scope
-    sources = {
-        scope.absolute(new): (former_scope or scope).absolute(old) for old, new in moves.items()
-    }
-    exposing = await _ask_for_exposing(context, sources)
-    return {new for new in moves.values() if scope.absolute(new) in exposing}
-
-
-async def withhold_from_namesakes(
-    context: PassContext, changes: LocalChanges, directories: Iterable[str]
-) -> None:
-    """Withhold the work in new directories if those that they merge with have more readers."""
-    # The shares of an item itself never count as new readers, so ask about a file that
-    # moves into each directory from beside it.
-    moves = {f"{path}{_NEW_FILE_NAME}": local.join(path, _NEW_FILE_NAME) for path in directories}
-    exposed = await find_exposed(context, moves)
-    await blocking.run(withhold_left_behind, context, changes, set(map(local.parent, exposed)))
-
-
-async def _ask_for_exposing(context: PassContext, sources: Mapping[str, str]) -> set[str]:
+    """Return the new paths that have more readers than their old ones, which ``sources`` has."""
+    absolute, former = context.scope.absolute, former_scope or context.scope
     try:
-        return await context.server.find_exposing_moves(sources)
+        exposing = await context.server.find_exposing_moves(
+            {absolute(new): former.absolute(old) for new, old in sources.items()}
+        )
     except NotFoundError:  # an older node cannot tell
         return set()
+    return {new for new in sources if absolute(new) in exposing}
+
+
+async def find_exposed_namesakes(
+    context: PassContext, changes: LocalChanges, pending: PendingChanges
+) -> set[str]:
+    """Return the new local directories that would merge with remote ones with more readers."""
+    # The shares of an item itself never count as new readers, so ask about a file that
+    # moves into each directory from beside it.
+    sources = {
+        local.join(path, _NEW_FILE_NAME): local.join(local.parent(path), _NEW_FILE_NAME)
+        for path, row in pending
+        if row
+        and (change := changes.get(path))
+        and change.is_untracked
+        and is_folder(change.fingerprint)
+    }
+    return set(map(local.parent, await find_exposed(context, sources)))
 
 
 async def _find_exposing(
@@ -153,23 +153,24 @@ async def _find_exposing(
     changes: LocalChanges,
     former_scope: RemoteScope | None,
 ) -> list[Wait]:
-    absolute = context.scope.absolute
     unsent = await blocking.run(_find_unsent_work, context, renames, changes)
     server_paths = PathMap({rename.disk_path: rename.target for rename in renames})
-    sources: dict[str, str] = {}
-    disk_paths: dict[str, str] = {}
-    for rename in renames:
-        path = rename.disk_path
-        if path in unsent and path != rename.target:
-            # The user has saved the work in this directory, wherever that is now.
-            place = local.join(server_paths.apply(local.parent(path)), local.name(path))
-            sources[absolute(rename.target)] = absolute(place)
-            disk_paths[absolute(rename.target)] = path
+    disk_paths = {
+        rename.target: rename.disk_path
+        for rename in renames
+        if rename.disk_path in unsent and rename.disk_path != rename.target
+    }
+    # The user has saved the work in a directory, wherever that is now.
+    sources = {
+        target: local.join(server_paths.apply(local.parent(path)), local.name(path))
+        for target, path in disk_paths.items()
+    }
+    exposed = await find_exposed(context, sources)
     if unsent and former_scope is not None and former_scope != context.scope:
-        sources[absolute("")] = former_scope.absolute("")
-        disk_paths[absolute("")] = ""
-    exposing = await _ask_for_exposing(context, sources)
-    targets = {path: target for target, path in disk_paths.items() if target in exposing}
+        exposed |= await find_exposed(context, {"": ""}, former_scope)
+    targets = {
+        disk_paths.get(target, ""): context.scope.absolute(target) for target in sorted(exposed)
+    }
     return await blocking.run(_record_exposing, context, targets, unsent)
 
 

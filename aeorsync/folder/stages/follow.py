@@ -100,8 +100,16 @@ async def _send_renames(
     if not (moved or files):
         return set()
     count = len(attempted)
+    pending = await blocking.run(pair.ledger.pending)
+    exposed = await waiting.find_exposed_namesakes(context, changes.local.changes, pending)
+
+    def is_refused(target: str) -> bool:
+        return local.is_within(target, exposed) or is_outside_shares(
+            pair.scope, pair.shares, target
+        )
+
     renames = {
-        source: None if target and is_outside_shares(pair.scope, pair.shares, target) else target
+        source: None if target and is_refused(target) else target
         for source, target in {**moved, **files}.items()
     }
     sent = await requests.send_renames(context, renames, attempted)

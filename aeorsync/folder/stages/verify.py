@@ -7,7 +7,7 @@ A change is not always what it seems. Each check prevents one kind of wrong uplo
     `conflict_copies.adopt_conflict_copies` new files that are conflict copies
     `state_reset.adopt_outdated_files`      local files that are old versions of remote ones
     `former_state.FormerStates`             new files that were synced before a fresh start
-    `waiting.withhold_from_namesakes`       new directories that would merge into shared ones
+    `waiting.find_exposed_namesakes`        new directories that would merge into shared ones
     `stale_copies.StaleCopyFinder`          new files that were deleted on the server earlier
     `git_merge.merge_repositories`          git branches that a file-by-file sync would rewind
     `unseen.query_version_status`           remote changes from a server that lost our versions
@@ -24,9 +24,9 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.local_checks import state_reset
 from aeorsync.folder.local_checks.conflict_copies import adopt_conflict_copies
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import LocalChanges
-from aeorsync.folder.model.remote import PendingChanges, is_folder
+from aeorsync.folder.model.remote import PendingChanges
 from aeorsync.folder.model.waits import subtree_test
+from aeorsync.folder.moves import unsent
 from aeorsync.folder.observe.changes import RemoteReport
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
@@ -114,10 +114,11 @@ async def _correct_local_changes(
         former = FormerStates(pair, context, local_changes, dict(pending))
         await former.apply(writes=writes)
         local_changes, pending = former.local_changes, sorted(former.pending.items())
-    elif namesakes := _find_namesakes(local_changes, pending):
+    elif local_changes and pending:
         from aeorsync.folder.moves import waiting  # noqa: PLC0415  # slow to load
 
-        await waiting.withhold_from_namesakes(context, local_changes, namesakes)
+        exposed = await waiting.find_exposed_namesakes(context, local_changes, pending)
+        await blocking.run(unsent.withhold_left_behind, context, local_changes, exposed)
     finder = stale_copies.StaleCopyFinder(context, options, local_changes, pending)
     local_changes, pending = await finder.find(is_full=is_full)
     if options.direction is Direction.BOTH and local_changes and pending:
@@ -130,18 +131,6 @@ async def _correct_local_changes(
         pair.is_rolled_back = pair.is_generation_current = False
     verified.local, verified.pending = LocalScan(local_changes, verified.local.scan), pending
     verified.status = VersionStatus(waits=tuple(finder.waits))
-
-
-def _find_namesakes(changes: LocalChanges, pending: PendingChanges) -> list[str]:
-    """Return the new local directories whose names the server has given to something too."""
-    return [
-        path
-        for path, row in pending
-        if row
-        and (change := changes.get(path))
-        and change.is_untracked
-        and is_folder(change.fingerprint)
-    ]
 
 
 async def _correct_remote_changes(
