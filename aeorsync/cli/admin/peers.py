@@ -202,7 +202,7 @@ def decide(
     reply: JsonOf[AbsenceReply] = caller.request(
         "POST", "/sync/absence", {"files": choice}, deadline_s=_SYNC_CYCLE_TIMEOUT_S
     )
-    text = "the files are kept. If a node reports further deletions, aeorsync status asks again"
+    text = "the files are kept. If a node reports more deletions, you will be asked again"
     if choice == "delete":
         count = reply["deleted"]
         text = f"{format_count(count, 'file')} deleted; aeorsync restore can recover them"
