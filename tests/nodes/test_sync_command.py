@@ -330,6 +330,7 @@ def arrives(node: NodeProcess, kept: FolderProcess, name: str) -> None:
 def test_deleted_client_state_is_recreated(node: NodeProcess, kept: FolderProcess) -> None:
     kept.start()
     arrives(node, kept, "one")
+    await_idle(node, kept)  # a pass that is running would report the missing file instead
     # Renamed first, because the client may be replacing its status file in there.
     shutil.rmtree(kept.state.rename(kept.state.with_name("deleted")))
     kept.await_state("in-sync")
