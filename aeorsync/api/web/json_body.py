@@ -69,6 +69,8 @@ def convert_json(
         return msgspec.convert(value, shape)
     except msgspec.ValidationError as error:
         return _handle_validation_error(value, shape, error, prefix, is_lenient=is_lenient)
+    except UnicodeError as error:
+        raise BadRequestError("the JSON has a text that is not valid Unicode") from error
 
 
 def _handle_validation_error(

@@ -1,10 +1,13 @@
 """Parsing handwritten JSON bodies."""
 
+from uuid import UUID
+
+import msgspec
 import pytest
 
 from aeorsync.api.accounts.replies import KeyRequest
 from aeorsync.api.web.json_body import MAX_HANDWRITTEN_SIZE, parse_body
-from aeorsync.errors import InvalidFieldError
+from aeorsync.errors import BadRequestError, InvalidFieldError
 
 
 @pytest.mark.parametrize(
@@ -29,3 +32,12 @@ def test_unknown_field_is_rejected_in_a_long_body_too() -> None:
     long = b'{"label": "%b", "rule": []}' % (b"x" * 2 * MAX_HANDWRITTEN_SIZE)
     with pytest.raises(InvalidFieldError, match="did you mean 'rules'"):
         parse_body(long, KeyRequest)
+
+
+def test_a_surrogate_in_an_id_is_a_bad_request() -> None:
+    class Report(msgspec.Struct, forbid_unknown_fields=True):
+        user_id: UUID
+
+    data = rb'{"newer": 1, "user_id": "000000\ud800"}'
+    with pytest.raises(BadRequestError):
+        parse_body(data, Report, is_lenient=True)
