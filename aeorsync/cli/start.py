@@ -9,8 +9,8 @@ from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
 
-import msgspec
 import typer
+from msgspec.structs import replace
 
 from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.output.confirm import confirm
@@ -57,7 +57,7 @@ def start(
     file, then the defaults.
     """
     flags["config"] = config
-    settings = msgspec.structs.replace(load(flags), merge=merge)
+    settings = replace(load(flags), merge=merge)
     # Imported here: the server takes a while to load, and help and usage errors do not need it.
     from aeorsync.runtime import resources  # noqa: PLC0415
 
@@ -82,12 +82,12 @@ def start(
                 raise
             confirm(error.prompt, assume_yes=False)
             flags["fingerprint"] = error.fingerprint  # for SIGHUP, too
-            settings = msgspec.structs.replace(settings, fingerprint=error.fingerprint)
+            settings = replace(settings, fingerprint=error.fingerprint)
         except MergeError as error:
             if not sys.stdin.isatty():
                 raise
             confirm("\n".join((*error.lines, "Merge the two clusters?")), assume_yes=False)
-            settings = msgspec.structs.replace(settings, merge=True)
+            settings = replace(settings, merge=True)
         except RetryableStartupError as error:
             # Machines and volumes start in any order, and a service manager soon stops retrying.
             if not is_service():

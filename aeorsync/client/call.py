@@ -27,6 +27,7 @@ from typing import Any, Final, Generic, Self, TypeAlias, TypeVar
 from urllib.parse import quote, urlencode
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.replication.consistency import parse_level
 from aeorsync.errors import (
@@ -256,7 +257,7 @@ class BaseCalls:
             items += page.items
             if page.next is None:
                 return items
-            call = msgspec.structs.replace(call, query={**(call.query or {}), "after": page.next})
+            call = replace(call, query={**(call.query or {}), "after": page.next})
 
     def _response_as(self, response: bytes, response_type: type[T]) -> T:
         try:

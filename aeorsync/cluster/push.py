@@ -26,6 +26,7 @@ from itertools import islice
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync import __version__
 from aeorsync.cluster.feed import (
@@ -150,7 +151,7 @@ async def run_push(
     # The last page is offered even if it is empty, to learn whether the peer pulls by itself.
     if reply is None:
         return push.report
-    return msgspec.structs.replace(
+    return replace(
         push.report,
         peer_pulls=reply.linked,
         peer_accepts=reply.takes,
@@ -280,7 +281,7 @@ class _PushCycle:
             raise BadRequestError(f"{self._context.connection.address} sent no receipt")
         report, sent_count = self.report, len(page.items)
         problems = (Problem(redact(p.path), redact(p.text)) for p in reply.problems)
-        self.report = msgspec.structs.replace(
+        self.report = replace(
             report,
             entries_sent=report.entries_sent + sent_count,
             skipped=report.skipped + max(0, sent_count - reply.applied - len(reply.problems)),
@@ -446,7 +447,7 @@ class PushReceiver:
         complete, lacking = await _split_applicable_plan(repository, plan, offer.missing)
         if lacking:
             self._record_expected_chunks(sender, lacking)
-            return msgspec.structs.replace(reply, lacking=[name.hex() for name in lacking])
+            return replace(reply, lacking=[name.hex() for name in lacking])
         items = [(item.key, item.entry) for item in complete.new_entries]
         applied = await blocking.await_result(repository.merge_peer_entries(items, sender))
         self._expected.pop(sender, None)
@@ -454,7 +455,7 @@ class PushReceiver:
         takes_everything = not (any(filters) or complete.problems)
         if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
             await blocking.run(repository.add_knowledge, dict(knowledge))
-        return msgspec.structs.replace(
+        return replace(
             reply,
             receipt=format_cursor(Cursor(repository.epoch, repository.head.seq)),
             applied=applied.changed,

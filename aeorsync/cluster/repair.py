@@ -24,7 +24,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.pull.cycle import (
@@ -290,10 +290,8 @@ async def run_first_cycle(context: PeerContext) -> CycleReport:
     except NotFoundError:  # the peer has a filter for this node, and so shows no tree
         return await run_cycle(context)
     # Rejected entries also appear in the listing, and may be available by then.
-    before = msgspec.structs.replace(repair.pulled, problems=(), problem_count=0, space_needed=0)
-    return await run_cycle(
-        msgspec.structs.replace(context, merged_roots=repair.merged_roots), before=before
-    )
+    before = replace(repair.pulled, problems=(), problem_count=0, space_needed=0)
+    return await run_cycle(replace(context, merged_roots=repair.merged_roots), before=before)
 
 
 def _count_entries(repository: Repository) -> int:

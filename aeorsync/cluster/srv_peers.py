@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.member import Member
 from aeorsync.core.addresses import SrvService, parse_address
@@ -83,7 +84,7 @@ class SrvPeerDiscovery:
         except AeorError as error:
             if before.error is None:
                 _log.warning("SRV lookup failed; the peers are unchanged", why=error.message)
-            return msgspec.structs.replace(before, error=error.message)
+            return replace(before, error=error.message)
         addresses = []
         for host, port in hosts:
             with suppress(BadRequestError):

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.config.values import Exit, config_error
 from aeorsync.core.regexes import lazy_regex
@@ -53,7 +54,7 @@ class Profile(msgspec.Struct, frozen=True):
 
     def renamed(self, name: str) -> "Profile":
         """Return a copy with another name."""
-        return msgspec.structs.replace(self, name=name)
+        return replace(self, name=name)
 
     def require_key(self) -> str | None:
         """Return `key`. Raises `StartupError` if the stored key cannot be decrypted."""
@@ -127,7 +128,7 @@ class Profiles:
         """Store a login, and replace any with the same name; returns the file."""
         check_name(profile.name)
         ca = profile.cluster_ca
-        kept = msgspec.structs.replace(profile, cluster_ca=None if ca is None else ca.absolute())
+        kept = replace(profile, cluster_ca=None if ca is None else ca.absolute())
         return self._write({**self._load(), profile.name: kept})
 
     def ca_fingerprint_of(self, url: str) -> str | None:

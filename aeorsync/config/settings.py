@@ -18,6 +18,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.config import toml, values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
@@ -209,9 +210,7 @@ def load(
     )
     if settings.shared is None:
         return settings
-    return msgspec.structs.replace(
-        settings, shared=with_s3_environment(settings.shared, environment)
-    )
+    return replace(settings, shared=with_s3_environment(settings.shared, environment))
 
 
 def read_secret(name: str) -> str:
@@ -395,7 +394,7 @@ def _with_stored_login(settings: Settings, environment: Mapping[str, str]) -> Se
     """For joining, default to the API key and trusted CA of the stored login."""
     if settings.join is None:
         return settings
-    return msgspec.structs.replace(
+    return replace(
         settings,
         join_token=settings.join_token or stored_key(settings.join, environment),
         fingerprint=settings.fingerprint
@@ -410,14 +409,14 @@ def with_s3_environment(
 
     Raises `StartupError` if no credentials are configured.
     """
-    place = msgspec.structs.replace(
+    place = replace(
         place,
         region=environment.get("AWS_REGION") or place.region,
         is_virtual_hosted=environment.get(_S3_STYLE_VARIABLE, "").lower() in {"true", "1"},
     )
     name, secret = (environment.get(f"AWS_{key}", "") for key in _AWS_KEY_NAMES)
     if name and secret:
-        return msgspec.structs.replace(place, keys=(name, secret))
+        return replace(place, keys=(name, secret))
     if place.credentials is None and not place.uses_machine_credentials:
         raise config_error(
             "the bucket needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, "

@@ -24,6 +24,7 @@ from collections.abc import Set as AbstractSet
 from typing import Final, Literal
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.dicts import without_none
 from aeorsync.core.equivalent_paths import private_store_path, to_nfc, to_nfc_path
@@ -189,11 +190,9 @@ def _policy_for_store(policy: Policy, own: Policy | None) -> Policy:
     `newest` is not inherited: clients report a version that was dropped without the key as forged.
     """
     conflicts = None if policy.conflicts == "newest" else policy.conflicts
-    inherited = msgspec.structs.replace(
-        policy, folder=private_store_path(policy.folder), conflicts=conflicts
-    )
+    inherited = replace(policy, folder=private_store_path(policy.folder), conflicts=conflicts)
     fields = {} if own is None else msgspec.structs.asdict(own)
-    return msgspec.structs.replace(inherited, **without_none(fields))
+    return replace(inherited, **without_none(fields))
 
 
 def parse_folder(text: str) -> TreePath:

@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode
@@ -61,7 +62,7 @@ async def redeem_invitation(
     If the code is wrong or has expired, raises UnauthorizedError with a message for the user.
     """
     if ca_file is None or not address.startswith("https:"):
-        guest = msgspec.structs.replace(guest, device_keys=())
+        guest = replace(guest, device_keys=())
     trust = trust_any_certificate() if ca_file is None else load_trust(ca_file)
     connection = Connection(address, trust=trust)
     try:

@@ -15,6 +15,7 @@ from http import HTTPStatus
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.regexes import lazy_regex
 from aeorsync.errors import (
@@ -134,7 +135,7 @@ def mark_as_retry(request: Request) -> Request:
     if REQUEST_ID_HEADER not in request.headers:
         return request
     headers = {**request.headers, RETRY_HEADER: "true"}
-    return msgspec.structs.replace(request, headers=headers)
+    return replace(request, headers=headers)
 
 
 class Answer(msgspec.Struct, frozen=True):
@@ -225,9 +226,7 @@ def _read_error_body(body: bytes) -> _ErrorBody:
     )
     lines = tuple(redact(line[:_MAX_ERROR_LENGTH]) for line in decoded.lines[:_MAX_ERROR_LINES])
     found = redact(decoded.fingerprint[:_MAX_ERROR_LENGTH])
-    return msgspec.structs.replace(
-        decoded, error=error, message=message, lines=lines, fingerprint=found
-    )
+    return replace(decoded, error=error, message=message, lines=lines, fingerprint=found)
 
 
 def _fallback_error_reason(status: int, body: bytes, location: str) -> str:

@@ -22,6 +22,7 @@ from typing import Final
 
 import msgspec
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.connections.registry import reverse_direction, set_remote_direction
@@ -119,7 +120,7 @@ class Joiner:
         if self._lock.locked() or self._has_joined:
             raise BusyError("this node is already joining a cluster")
         changes = parse_peer_settings(request, SystemClock().now_ms())
-        msgspec.structs.replace(PeerConnectionRecord(id=0, address=""), **changes).check()
+        replace(PeerConnectionRecord(id=0, address=""), **changes).check()
         async with self._lock:
             try:
                 return await self._join(request, is_host=is_host)
@@ -158,9 +159,7 @@ class Joiner:
                         text = f"{address} cannot join while it is running; start it with --join"
                         raise BadRequestError(f"{text}; nothing was changed") from error
             merge = request.merge or (is_host and is_alone)
-            join_settings = msgspec.structs.replace(
-                self.settings, join=address, join_token=token, merge=merge
-            )
+            join_settings = replace(self.settings, join=address, join_token=token, merge=merge)
             return await self._join_remote_cluster(join_settings, dial, remote, request)
 
     async def _join_remote_cluster(
@@ -194,7 +193,7 @@ class Joiner:
             raise BadRequestError(
                 "an AeorDB node does not support start_time; nothing was changed on this node"
             )
-        granted = msgspec.structs.replace(granted, settled=self.settings.join, terms=terms)
+        granted = replace(granted, settled=self.settings.join, terms=terms)
         warning = await blocking.run(lockout_warning, repository) or UNSET
         await blocking.run(folder.save_granted_join, granted)
         self._has_joined = True
@@ -215,7 +214,7 @@ class Joiner:
         """
         now = SystemClock().now_ms() // 1000
         address, terms = remote.connection.address, _requested_peer_settings(request)
-        own_address = own_url(msgspec.structs.replace(self.settings, join=address), self.port)
+        own_address = own_url(replace(self.settings, join=address), self.port)
         join_request = JoiningRequest(
             address=own_address,
             key=tokens.mint(self.data.key, ROOT, issued=now, expires=now + _JOIN_TOKEN_LIFETIME_S),
@@ -226,7 +225,7 @@ class Joiner:
             direction=terms.direction and reverse_direction(terms.direction),
         )
         node_id = (await remote.probe_clock(0)).node_id
-        terms = msgspec.structs.replace(terms, start_time=UNSET)
+        terms = replace(terms, start_time=UNSET)
         async with self._provisional_peer_connection(address, terms, node_id):
             response = await remote.connection.call(
                 "POST", "/sync/joining", msgspec.json.encode(join_request)
@@ -237,7 +236,7 @@ class Joiner:
         reply = JoiningReply(address, node_id, self.data.key.fingerprint, is_restarting=False)
         with suppress(*DECODE_ERRORS):
             warning = msgspec.json.decode(response, type=JoiningReply).warning
-            reply = msgspec.structs.replace(reply, warning=warning)
+            reply = replace(reply, warning=warning)
         return reply
 
     @asynccontextmanager

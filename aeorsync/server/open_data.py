@@ -15,7 +15,7 @@ from pathlib import Path
 from socket import gethostname
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER
@@ -188,7 +188,7 @@ async def _prepare_join(settings: Settings, address: str, dial: Dial) -> tuple[S
     """Establish trust in the node to join, and redeem an invitation code for a token."""
     name, secret = settings.name or gethostname(), settings.join_token or ""
     token, known = await redeem_code(address, secret, settings.fingerprint, name)
-    settings = msgspec.structs.replace(settings, join_token=token, fingerprint=known)
+    settings = replace(settings, join_token=token, fingerprint=known)
     return settings, await establish_join_trust(address, known, dial)
 
 

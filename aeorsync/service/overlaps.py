@@ -22,6 +22,7 @@ from pathlib import Path, PurePosixPath
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.values import config_error
@@ -51,7 +52,7 @@ def refuse_overlaps(
 ) -> None:
     """Refuse a folder that overlaps with one that is or was synced. Blocking."""
     # The record has no options before the first pass.
-    stored = msgspec.structs.replace(stored, options=StoredOptions(home=folder.home))
+    stored = replace(stored, options=StoredOptions(home=folder.home))
     here = volumes.physical_location(stored.local)
     mounts = mounts_around(own_record.state_directory, folder.local)
     for record, other in (*registry.all(), *mounts) if here else ():

@@ -15,7 +15,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from typing import Any, Final
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.config.folders import SyncFolder
 from aeorsync.folder.ledger.registry import (
@@ -62,7 +62,7 @@ class StatusWriter:
         )
         with self._lock:
             self.record = record
-            self.status_record = msgspec.structs.replace(
+            self.status_record = replace(
                 last.with_address(folder.remote.url, cluster),
                 local=str(folder.local),
                 profile=folder.profile,
@@ -112,7 +112,7 @@ class StatusWriter:
         with suppress(OSError):
             status_record = self.record.read()
             if status_record is not None and status_record.pid == os.getpid():
-                self.record.write(msgspec.structs.replace(status_record, started_at=0, pid=0))
+                self.record.write(replace(status_record, started_at=0, pid=0))
 
     def is_saved(self) -> bool:
         """Retry the last write if it failed, and return whether the status is saved. Blocking."""
@@ -193,7 +193,7 @@ class StatusWriter:
         self._changed.set()
 
     def _update(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
-        self.status_record = msgspec.structs.replace(self.status_record, **fields)
+        self.status_record = replace(self.status_record, **fields)
 
     async def write(self) -> None:
         """Write the status file now."""
@@ -231,7 +231,7 @@ class StatusWriter:
         )
         if self.status_record.started_at and not outcome.changes:
             with self._lock:
-                self._stored = self._stored and msgspec.structs.replace(
+                self._stored = self._stored and replace(
                     self._stored, last_pass=self.status_record.last_pass
                 )
 

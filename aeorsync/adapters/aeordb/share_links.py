@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 from uuid import UUID
 
 import msgspec
+from msgspec.structs import replace
 from starlette.requests import Request
 
 from aeorsync.api.accounts.key_visibility import manager_of
@@ -166,9 +167,7 @@ async def revoke_share_link(call: Call) -> Json[ShareLinkRevoked] | Json[Deleted
     found = [record for record in links if str(record.key_id) == name.lower()]
     if not found:
         scope = {**call.request.scope, "path_prefix": _FILES}
-        return await changes.delete(
-            msgspec.structs.replace(call, request=Request(scope, call.request.receive))
-        )
+        return await changes.delete(replace(call, request=Request(scope, call.request.receive)))
     key_id = found[0].key_id
     return await call.commit(
         lambda by: call.node.accounts.revoke([key_id], by),

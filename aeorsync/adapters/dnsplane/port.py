@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.adapters.dnsplane import messages as wire
 from aeorsync.adapters.dnsplane.messages import AdminChange, AdminFail, AdminOk
@@ -319,7 +319,7 @@ def apply_setting_overrides(settings: Settings, repository: Repository) -> Setti
     if held != changes:
         with suppress(AeorError):  # a full disk; the next start tries again
             _SETTING_OVERRIDES.write(repository, held)
-    return msgspec.structs.replace(settings, **{name: both[0] for name, both in held.items()})
+    return replace(settings, **{name: both[0] for name, both in held.items()})
 
 
 def save_setting_overrides(

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from uuid import UUID
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.accounts.key_visibility import (
     manager_of,
@@ -138,7 +139,7 @@ def _describe_revocation(
     if ends_key and device.kind == "login":
         has_password = accounts.has_valid_password(device.user_id)
         kept = ending.kept + describe_linked_account(node, device.user_id)
-        ending = msgspec.structs.replace(ending, kept=kept)
+        ending = replace(ending, kept=kept)
     return DeviceRevoked(
         revoked=not request.is_dry_run,
         id=device.key_id,
@@ -165,7 +166,7 @@ def _grants_of_person(node: Node, user_id: UUID, folder: paths.TreePath) -> Iter
         if route.record.is_share:
             yield route.record
         elif route.through == "rules":
-            yield msgspec.structs.replace(route.record, folder=folder)
+            yield replace(route.record, folder=folder)
 
 
 def _grants_of_folder(
@@ -209,11 +210,9 @@ def describe_ending(
             item = _describe(node, caller, key)
             person = names.get(key.user_id)
             if key.is_share:
-                item = msgspec.structs.replace(
-                    item, name=EVERYONE if key.user_id == ROOT else person
-                )
+                item = replace(item, name=EVERYONE if key.user_id == ROOT else person)
             elif key.user_id != implied_user:
-                item = msgspec.structs.replace(item, name=f"{item.name or item.id} ({person})")
+                item = replace(item, name=f"{item.name or item.id} ({person})")
             yield item
 
     made = tuple(describe(listed, user_id))

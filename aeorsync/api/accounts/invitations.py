@@ -19,6 +19,7 @@ from uuid import UUID
 
 import msgspec
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from aeorsync.api.accounts.bound_paths import bind_rules
 from aeorsync.api.accounts.key_visibility import manager_of, may_write
@@ -418,7 +419,7 @@ async def admit_guest(
                 key_id=terms.inviter_key_id,
             )
             return Admission(name, token, None)
-        record = msgspec.structs.replace(
+        record = replace(
             key_template(node, terms.user_id, unused_label(name, keys), terms.days),
             rules=terms.rules,
             made_on=terms.login_id or UNSET,

@@ -10,6 +10,7 @@ from typing import Literal
 from uuid import UUID
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.address_list import url_for_other_machines
 from aeorsync.api.request.permissions import has_visible_entry
@@ -154,10 +155,10 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
         downloads=request.downloads,
         space=request.space or DEFAULT_UPLOAD_BYTES,
     )
-    record = msgspec.structs.replace(record, label=record.label or title).with_public_link(link)
+    record = replace(record, label=record.label or title).with_public_link(link)
     may_write = request.hand_in or access.may(path, Op.CREATE)
     if created == IMPLICIT and path != ROOT and may_write:
-        by = msgspec.structs.replace(call.intent, observer=None)
+        by = replace(call.intent, observer=None)
         with suppress(ReadOnlyError):
             await blocking.await_result(
                 node.repository.commit(partial(_create_folder_entry, path), by)

@@ -10,6 +10,7 @@ from uuid import UUID
 
 import msgspec
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from aeorsync.api.accounts.bound_paths import followed_paths, read_bound_rules
 from aeorsync.api.accounts.device_revocation import describe_ending
@@ -120,8 +121,8 @@ async def update_user(call: Call) -> Json[UserReply]:
 
     def apply_changes(stored: UserRecord) -> UserRecord:
         old = call.node.accounts.bindings.current(stored)
-        new = msgspec.structs.replace(old, **changes)
-        new = msgspec.structs.replace(new, rules=keep_bindings(new.rules, old.rules))
+        new = replace(old, **changes)
+        new = replace(new, rules=keep_bindings(new.rules, old.rules))
         new = new.with_denials(denials)
         with suppress(BadRequestError):  # rules that cannot be read must stay replaceable
             reduced[:] = reduced_paths(old, new, shares)
@@ -130,7 +131,7 @@ async def update_user(call: Call) -> Json[UserReply]:
     return await call.commit(
         lambda by: users.update(user_id, apply_changes, by),
         lambda changed: json_response(
-            msgspec.structs.replace(_user_reply(changed, others), reduced=reduced or UNSET)
+            replace(_user_reply(changed, others), reduced=reduced or UNSET)
         ),
     )
 

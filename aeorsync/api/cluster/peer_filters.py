@@ -8,7 +8,7 @@ filters, and may run an older version.
 from collections.abc import Iterator, Sequence
 from typing import TypeVar
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.equivalent_paths import private_store_path, unicode_spellings
 from aeorsync.core.globs import escape, is_literal_path, literal_prefix
@@ -25,7 +25,7 @@ def with_stored_paths(repository: Repository, settings: T) -> T:
     stated = {"sync_paths": settings.sync_paths, "excludes": settings.excludes}
     with repository.view() as view:
         globs = {name: _extend_globs(view, one) for name, one in stated.items() if one}
-    return msgspec.structs.replace(settings, **globs)
+    return replace(settings, **globs)
 
 
 def _extend_globs(view: View, globs: Sequence[str]) -> list[str]:

@@ -6,6 +6,7 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 import msgspec
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from aeorsync import __version__
@@ -85,7 +86,7 @@ async def peer_states(node: Node) -> list[PeerState]:
 async def with_peer_names(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
     """Add the peers' names to the states of peer connections."""
     names = await blocking.run(node.member.node_names)
-    return [msgspec.structs.replace(peer, name=names.get(peer.node_id)) for peer in peers]
+    return [replace(peer, name=names.get(peer.node_id)) for peer in peers]
 
 
 @routes.add(

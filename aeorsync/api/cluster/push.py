@@ -6,7 +6,7 @@ processes them.
 
 from collections.abc import AsyncIterator
 
-import msgspec
+from msgspec.structs import replace
 from starlette.requests import ClientDisconnect
 
 from aeorsync.api.bodies.frames import MAX_CHUNK_FRAME
@@ -49,7 +49,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     if connection is not None and reply.receipt is not None and not reply.problem_count:
         connection.status.record_received_push()
     return json_response(
-        msgspec.structs.replace(reply, standing=await node.member.guarantees.vote.voting_status())
+        replace(reply, standing=await node.member.guarantees.vote.voting_status())
     )
 
 

@@ -18,6 +18,7 @@ from typing import Final
 from uuid import UUID
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.state.path_index import IndexEntry, PathIndex
@@ -133,7 +134,7 @@ class Locks:
             if not self._protects_path(lock, lock.path):
                 return None
             until_ms = self._now_ms + 1000 * timeout_s
-            refreshed = msgspec.structs.replace(lock, timeout_s=timeout_s, until_ms=until_ms)
+            refreshed = replace(lock, timeout_s=timeout_s, until_ms=until_ms)
             self._write(refreshed)
             return refreshed
 

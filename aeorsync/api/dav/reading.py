@@ -2,7 +2,7 @@
 
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 from starlette.responses import Response
 from starlette.types import Scope
 
@@ -114,7 +114,7 @@ def _response_and_read_record(
         undated = _without_date_conditions(headers)
         if undated != headers and version.vector and not client.has_read(found.path, version):
             headers = undated
-        request = msgspec.structs.replace(ReadRequest.read(call, path), headers=headers)
+        request = replace(ReadRequest.read(call, path), headers=headers)
         read = None
         # A key that cannot change the file needs no record of the read.
         if not request.is_head and any(access.may(found.path, op) for op in _WRITE_OPS):

@@ -16,7 +16,7 @@ from concurrent.futures import Future
 from itertools import islice
 from typing import Final, NamedTuple, TypeVar
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.state.caller_limits import MIN_INLINE_ROWS
 from aeorsync.api.web.endpoint import Call
@@ -58,7 +58,7 @@ async def commit_in_groups(
     while labels:
         count = await blocking.run(_count_first_group, call, extents)
         with call.node.limits.budget.new_reservation(call.memory.owner) as memory:
-            await commit_group(msgspec.structs.replace(call, memory=memory), labels[:count])
+            await commit_group(replace(call, memory=memory), labels[:count])
         del labels[:count], extents[:count]
 
 

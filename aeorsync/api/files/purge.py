@@ -5,6 +5,7 @@ from functools import partial
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.accounts.key_visibility import manager_of
 from aeorsync.api.accounts.people import require_person
@@ -274,7 +275,7 @@ def _visible_purges(call: Call, purges: list[Purge]) -> Iterator[Purge]:
                 node_id: left if left in {"", BYTES_DEFERRED} else "not finished"
                 for node_id, left in record.remaining_work.items()
             }
-            yield msgspec.structs.replace(record, remaining_work=work)
+            yield replace(record, remaining_work=work)
 
 
 def _build_purge_reply(

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Final, cast
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.cluster.members import register_calling_node, scope_of_caller
 from aeorsync.api.cluster.peers import peer_states
@@ -270,7 +271,7 @@ def _merge_ranked_lists(lists: Sequence[Sequence[Match]]) -> list[Match]:
             scores[path] = scores.get(path, 0) + 1 / (_RANK_FUSION_CONSTANT + rank)
             first.setdefault(path, match)
     best = sorted(scores, key=lambda path: (-scores[path], path))
-    return [msgspec.structs.replace(first[path], score=round(scores[path], 5)) for path in best]
+    return [replace(first[path], score=round(scores[path], 5)) for path in best]
 
 
 def _visible_matches(
@@ -284,7 +285,7 @@ def _visible_matches(
             if not may_find(node, search_request.access, to_key(path), match.found_in):
                 continue
             entry = current_item(node, view, path, search_request.access)
-            shown.append(match if entry is None else msgspec.structs.replace(match, entry=entry))
+            shown.append(match if entry is None else replace(match, entry=entry))
             if len(shown) == search_request.limit:
                 break
     return shown

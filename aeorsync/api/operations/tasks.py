@@ -4,6 +4,7 @@ from typing import Any
 
 import msgspec
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from aeorsync.api.operations.jobs import Cleaned, GcArgs, ReindexArgs, check_job, clean_up
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
@@ -260,7 +261,7 @@ async def update_scheduled_task(call: Call) -> Json[CronReply]:
     changes = supplied_fields(request)
 
     def change(store: ScheduleStore) -> CronItem:
-        item = msgspec.structs.replace(store.get(_id_from_url(call)), **changes)
+        item = replace(store.get(_id_from_url(call)), **changes)
         if changes.keys() & {"task_type", "args"}:  # older versions accepted unknown arguments
             check_job(item.task_type, item.args)
         store.update(item)

@@ -18,6 +18,7 @@ from collections.abc import Callable
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.bodies import media_types
 from aeorsync.api.files.listing import HIDDEN_PREFIX
@@ -195,13 +196,13 @@ async def _commit_upload(
         headers.get(b"content-type"), paths.name(link_visit.path), head
     )
     mtime = None if mtime_header is None else parse_mtime(mtime_header.decode("latin-1"))
-    intent = msgspec.structs.replace(call.intent, author=link_visit.call.caller.author_mark)
+    intent = replace(call.intent, author=link_visit.call.caller.author_mark)
     await call.stop_if_retry()
     # During the upload, the link may have expired or its folder may have moved.
     link_visit = await authenticate_visit(call)
     add_file = _AddFileOperation(link_visit, lambda: FileState(store(), content_type, mtime=mtime))
     try:
-        reply = await msgspec.structs.replace(link_visit.call, intent=intent).commit(
+        reply = await replace(link_visit.call, intent=intent).commit(
             lambda by: call.node.repository.commit(add_file, by),
             lambda size: json_response(HandedIn(handed_in=True, size=size), 201),
         )

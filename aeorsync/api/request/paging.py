@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, Self, TypeVar
 
-import msgspec
+from msgspec.structs import replace
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
@@ -92,7 +92,7 @@ def list_response(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L
     page_items: Any = [items[at] for _, at in page]
     if isinstance(reply, list):
         return json_response(page_items)
-    return json_response(msgspec.structs.replace(reply, items=page_items, next=last))
+    return json_response(replace(reply, items=page_items, next=last))
 
 
 class _LongWalkError(Exception):

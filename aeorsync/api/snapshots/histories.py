@@ -2,6 +2,7 @@
 
 import msgspec
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from aeorsync.api.past_versions import describe_past_version, missing_chunks
 from aeorsync.api.request import permissions
@@ -198,7 +199,7 @@ def _merged_sides(call: Call, known: History) -> set[Dot]:
 def _describe_retained_version(call: Call, one: PastVersion, merged: set[Dot]) -> RetainedVersion:
     node, version = call.node, one.version
     is_missing = version.is_file and bool(missing_chunks(node, version.content))
-    return msgspec.structs.replace(
+    return replace(
         describe_past_version(call.path, one),
         author=node.files.authors.author_of_version(version),
         content_missing=is_missing or UNSET,

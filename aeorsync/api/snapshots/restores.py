@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.past_versions import (
@@ -254,7 +255,7 @@ async def restore_subtree_at_time(
         _point_in_time_reply, path, when_ms, private, {one.path for one in blocked}
     )
     unrestorable = [one for one in found if not one.is_known or one.has_missing_content(absent)]
-    unknown = [msgspec.structs.replace(one, is_known=False) for one in (*unrestorable, *blocked)]
+    unknown = [replace(one, is_known=False) for one in (*unrestorable, *blocked)]
     if is_dry_run:
         disconnected = await _disconnected_peers(call) or UNSET
 
@@ -270,7 +271,7 @@ async def restore_subtree_at_time(
             with node.repository.view() as view:
                 earliest = earliest_restore_time(view, path, when_ms, found, access)
                 is_folder = view.is_folder(path) or len(found) > 1
-            return msgspec.structs.replace(
+            return replace(
                 build_reply(listed, rest, None, limit or _MAX_LISTED),
                 content_checked=is_checked or UNSET,
                 earliest=earliest or UNSET,

@@ -4,6 +4,7 @@ from typing import TypeVar
 
 import msgspec
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Call, Json, Routes, json_response
 from aeorsync.api.web.json_body import supplied_fields
@@ -52,4 +53,4 @@ async def update_lifecycle(call: Call) -> Json[Lifecycle]:
 
 
 def _apply_set_fields(old: T, request: msgspec.Struct, **fields: object) -> T:
-    return msgspec.structs.replace(old, **(supplied_fields(request) | fields))
+    return replace(old, **(supplied_fields(request) | fields))

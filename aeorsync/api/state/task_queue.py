@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeVar
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.errors import AeorError, ConflictError, UnavailableError
 from aeorsync.runtime import blocking
@@ -200,7 +200,7 @@ class TaskQueue:
             task = store.get(task_id)
             if not task.is_open:
                 return task
-            changed = msgspec.structs.replace(task, **changes)
+            changed = replace(task, **changes)
             await blocking.run(store.save, changed)
         self._on_change(changed)
         return changed

@@ -16,6 +16,7 @@ from typing import TypeAlias, TypeVar
 from urllib.parse import quote
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.device_names import device_of
 from aeorsync.api.files.change_groups import result_or_error
@@ -129,7 +130,7 @@ async def show_conflict(call: Call) -> Json[ConflictDetails]:
     checks_merge = call.query.flag(_CHECK_MERGE.name)
     conflict = await blocking.run(_get_conflict, call.node, call.path, call.caller.access)
     if checks_merge:
-        conflict = msgspec.structs.replace(conflict, merge=await check_merge(call, call.path))
+        conflict = replace(conflict, merge=await check_merge(call, call.path))
     return json_response(conflict)
 
 
@@ -162,7 +163,7 @@ def visible_conflict(node: Node, conflict: Conflict, access: rules.Access) -> Co
     with node.repository.view() as view:
         is_both = permissions.has_visible_entry(access, view, conflict.path)
     return (
-        msgspec.structs.replace(conflict, is_file_and_folder=is_both)
+        replace(conflict, is_file_and_folder=is_both)
         if conflict.visible.losers or is_both
         else None
     )
@@ -327,9 +328,7 @@ async def merge_decision(call: Call, path: TreePath, *, by_policy: bool) -> Deci
 
     def decide(draft: Draft) -> DecisionResult:
         version, sides = with_discarded_versions(draft, path, merge, call.caller.access)
-        return DecisionResult(
-            version, [msgspec.structs.replace(one, merged=True) for one in sides]
-        )
+        return DecisionResult(version, [replace(one, merged=True) for one in sides])
 
     return decide
 

@@ -20,6 +20,7 @@ from functools import partial
 
 import msgspec
 import zstandard
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from aeorsync import __version__
@@ -154,7 +155,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         # Only versionless peers send such a request. They must not receive this node's system
         # namespace, which they would treat as their own.
         host = call.request.client.host if call.request.client is not None else ""
-        public = msgspec.structs.replace(reader_filter, shows_system=False)
+        public = replace(reader_filter, shows_system=False)
         states = VersionlessPullRequest(since, request.current_root_hash, host, public)
         member = call.node.member
         outcome = await member.versionless.respond_to_pull(
@@ -166,9 +167,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
     root = call.node.repository.head.root.hex()
     if since == root and reader_filter.effective_access.is_unrestricted:
         reply = DiffReply(root_hash=root, changes=Changes(), cluster=call.node.cluster, items=True)
-        return json_response(
-            msgspec.structs.replace(reply, policies=_policies_digest(call.node, reader_filter))
-        )
+        return json_response(replace(reply, policies=_policies_digest(call.node, reader_filter)))
     inline = _inline_hashes(call, reader_filter)
     page = partial(
         _json_page,
@@ -442,13 +441,11 @@ def _json_page(
     reply = page.reply(
         token, more=not position.exact, full=base.is_full_listing, begins=base.is_first_page
     )
-    reply = msgspec.structs.replace(
-        reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter)
-    )
+    reply = replace(reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter))
     if not request.include_needed:
-        reply = msgspec.structs.replace(reply, chunk_hashes_needed=[])
+        reply = replace(reply, chunk_hashes_needed=[])
     if inline_hashes and (chunks := inline_chunks(repository, reply.changes, inline_hashes)):
-        reply = msgspec.structs.replace(reply, inline=chunks)
+        reply = replace(reply, inline=chunks)
     return encode_json(reply), page.referenced_chunks
 
 

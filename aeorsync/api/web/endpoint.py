@@ -23,6 +23,7 @@ from inspect import get_annotations, getdoc
 from typing import Any, Final, Generic, TypedDict, TypeVar, Unpack, get_args, get_origin
 
 import msgspec
+from msgspec.structs import replace
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Scope
@@ -237,7 +238,7 @@ class Call(msgspec.Struct, frozen=True):
             blocks: Whether ``begin`` is slow and must run in a thread.
         """
         stored = None if self.idempotency is None else self.idempotency.response_to_commit(reply)
-        intent = msgspec.structs.replace(self.intent, stored_response=stored)
+        intent = replace(self.intent, stored_response=stored)
         future = await blocking.run(begin, intent) if blocks else begin(intent)
         return reply(await blocking.await_result(future))
 

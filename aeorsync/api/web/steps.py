@@ -9,6 +9,7 @@ from concurrent.futures import Future
 from typing import Generic, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core.stored_responses import NONCE_SIZE, RecordedResponse, ResponseKey
@@ -51,9 +52,7 @@ class IdempotentSteps(Generic[T]):
         to_store = StoredResponse(
             key.name, record, lambda old: key.decrypt(old, now_ms) is not None
         )
-        return call.node.tree.commit(
-            operation, msgspec.structs.replace(call.intent, stored_response=to_store)
-        )
+        return call.node.tree.commit(operation, replace(call.intent, stored_response=to_store))
 
     def replay(self, label: str) -> "Future[T]":
         """Return a finished step's result through a commit, so replication can be awaited."""

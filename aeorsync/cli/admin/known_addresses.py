@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.node_requests import JsonResponse, error_text
@@ -32,7 +33,7 @@ def cached_address_list(node: TargetNode) -> "JsonOf[AddressList] | None":
     items = [*published.items, *_describe(known, (u for u in known.tried if u not in listed))]
     if not items:
         return None
-    reply: JsonResponse = msgspec.to_builtins(msgspec.structs.replace(published, items=items))
+    reply: JsonResponse = msgspec.to_builtins(replace(published, items=items))
     return cast("JsonOf[AddressList]", {**reply, "cached": True})
 
 
@@ -64,7 +65,7 @@ def verify_and_remember(node: TargetNode, url: str) -> JsonResponse:
     try:
         cache.remember(url, node_id)
         if published := found.published:
-            cache.update(lambda old: msgspec.structs.replace(old, published=published))
+            cache.update(lambda old: replace(old, published=published))
     except OSError as error:
         raise CommandError(f"cannot store the address: {error_text(error)}") from error
     reply: JsonResponse = msgspec.to_builtins(_describe(cache.read(), [url])[0])

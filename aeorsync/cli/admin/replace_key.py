@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-import msgspec
+from msgspec.structs import replace
 from rich.text import Text
 
 from aeorsync.cli.node_requests import print_response
@@ -104,7 +104,7 @@ def _save_key_in_identity_file(file: Path, key: SigningKey) -> str | None:
     """Save a signing key in an identity file. Return the root key if the file is new."""
     identity = read_identity(file)
     if identity is not None:
-        replace_identity(file, msgspec.structs.replace(identity, signing_key=key.to_text()))
+        replace_identity(file, replace(identity, signing_key=key.to_text()))
         return None
     text, record = new_root_key(SystemClock().now_ms())
     replace_identity(file, Identity(key.to_text(), record))

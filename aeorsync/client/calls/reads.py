@@ -14,7 +14,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from http import HTTPStatus
 from typing import Final, Self
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.client.call import (
     Backoff,
@@ -263,9 +263,7 @@ class ReadCalls(BaseCalls):
         Raises:
             AeorError: The server's error, including its message.
         """
-        async with self._connection.exchange(
-            msgspec.structs.replace(call, method="GET").request()
-        ):
+        async with self._connection.exchange(replace(call, method="GET").request()):
             pass  # The request now succeeds, so the caller uses the first response.
 
     async def exists(

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from urllib.parse import quote
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency, ItemsPage, url_path
 from aeorsync.client.calls.point_in_time import DryRunOptions, PointInTime, PointInTimeCalls
@@ -47,11 +47,11 @@ class VersionCalls(PointInTimeCalls):
             page = await self._request_json(call, History, consistency)
             rows = page.history if found is None else found.history + page.history
             kept = page.kept if found is None else found.kept + page.kept
-            found = msgspec.structs.replace(found or page, history=rows, kept=kept)
+            found = replace(found or page, history=rows, kept=kept)
             after = page.next
             if after is None or max(len(rows), len(kept)) >= limit:
                 versions = merge_versions(rows, kept)[:limit]
-                return msgspec.structs.replace(found, versions=versions)
+                return replace(found, versions=versions)
 
     async def restore(  # noqa: PLR0913  # all but the path are keywords
         self,

@@ -36,7 +36,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Final, Generic, TypeVar
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.connections.context import PeerConnectionContext
 from aeorsync.cluster.feed import has_relevant_changes
@@ -177,7 +177,7 @@ class PushLoop:
             if self._context.roster is not None:
                 await self._context.roster.admit(peer.connection.peer_id)
             now = loop_time()
-            peer = msgspec.structs.replace(
+            peer = replace(
                 peer,
                 own_node_id=None if self._offers_echo else peer.own_node_id,
                 wants_knowledge=now >= self._knowledge_due_at,

@@ -17,7 +17,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.connections.context import PeerConnectionContext
 from aeorsync.cluster.connections.loops import PushLoop, RepairLoop, ReportWaiters
@@ -111,7 +111,7 @@ class PeerConnection:
         state, auto_sync = self.status.to_peer_state(self.record), self.context.defaults.auto_sync
         is_waiting, silence = self.is_active and not auto_sync, self.presence.silence_s
         now_ms = self.context.wall.now_ms()
-        return msgspec.structs.replace(
+        return replace(
             state,
             reason=state.reason or (MANUAL_SYNC_REASON if is_waiting else None),
             auto_sync=auto_sync,
@@ -159,7 +159,7 @@ class PeerConnection:
     async def update_record(self, **changes: object) -> None:
         """Change fields of the record; durable on return. On an error nothing is changed."""
         async with self._record_lock:
-            record = msgspec.structs.replace(self.record, **changes)
+            record = replace(self.record, **changes)
             await blocking.run(self._store.save, record)
             self.record = record
             self._partial_cursor = None

@@ -28,6 +28,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.connections.context import PeerConnectionContext
 from aeorsync.cluster.connections.peer_connection import (
@@ -359,7 +360,7 @@ class PeerConnectionRegistry:
             node_id=node_id,
             added_at=self._context.wall.now_ms(),
         )
-        record = msgspec.structs.replace(record, **changes)
+        record = replace(record, **changes)
         await blocking.run(self._store.save, record)
         connection = self._create_connection(record)
         self._start_connection(connection)

@@ -28,6 +28,7 @@ from functools import partial
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.connections.status import HEARTBEAT_AFTER_RESPONSE_S
@@ -248,7 +249,7 @@ class NodeSession:
     def _push_context(self) -> PeerContext:
         """Return the context for a new push cycle."""
         connection = self._context.rights.for_outgoing(self._connection.record)
-        return msgspec.structs.replace(self._pull_context(), connection=connection)
+        return replace(self._pull_context(), connection=connection)
 
     # Node id and clock
 
@@ -379,7 +380,7 @@ class NodeSession:
         now = loop_time()
         asks_knowledge = ahead is None and now >= self._knowledge_due_at
         self._remote.encoding = self._connection.compression
-        peer = msgspec.structs.replace(
+        peer = replace(
             self._pull_context(),
             # This database may have been restored from a backup, and lack changes that this node
             # once wrote itself. So until one cycle has taken everything, those are requested, too.
@@ -398,11 +399,9 @@ class NodeSession:
                 self._knowledge_due_at = loop_time() + context.knowledge_interval_s
         if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
             acknowledgement = await context.acknowledge(peer.connection, report)
-            acknowledgement = msgspec.structs.replace(
-                acknowledgement, hears=sorted(context.direct_sources())
-            )
+            acknowledgement = replace(acknowledgement, hears=sorted(context.direct_sources()))
             self._reporter.queue_acknowledgement(acknowledgement, is_awaited=is_awaited)
-        return msgspec.structs.replace(report, is_comparable=not peer.connection.is_filtered)
+        return replace(report, is_comparable=not peer.connection.is_filtered)
 
     async def _pull_records(self) -> None:
         """Pull keys, users and other cluster records, but no files.
@@ -413,8 +412,8 @@ class NodeSession:
         if context.roster is not None:
             await context.roster.admit(peer.connection.peer_id)
         cursor = self._records_at or await recorded_cursor(peer)
-        connection = msgspec.structs.replace(peer.connection, sync_paths=None, excludes=("/**",))
-        peer = msgspec.structs.replace(peer, connection=connection)
+        connection = replace(peer.connection, sync_paths=None, excludes=("/**",))
+        peer = replace(peer, connection=connection)
         cycle = partial(run_cycle, peer, cursor, lists_all=cursor is None)
         report = await context.stats.run_and_record(
             connection, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.report_to_peer

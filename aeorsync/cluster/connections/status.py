@@ -17,7 +17,7 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerState, SyncStatus
 from aeorsync.core.replication.failure_detector import (
@@ -148,7 +148,7 @@ class PeerConnectionStatus:
     def record_attempt(self) -> None:
         """Record the start of a cycle or connection, which may miss later changes."""
         self._change_reported_at = None
-        self.cycles = msgspec.structs.replace(
+        self.cycles = replace(
             self.cycles,
             last_attempt_at=self._wall.now_ms(),
             total_syncs=self.cycles.total_syncs + (not self._is_trying),
@@ -160,7 +160,7 @@ class PeerConnectionStatus:
         self._is_trying = False
         self.synced_at = self._wall.now_ms()
         self.behind_since = self._change_reported_at
-        self.cycles = msgspec.structs.replace(
+        self.cycles = replace(
             self.cycles, last_success_at=self.synced_at, last_error=None, consecutive_failures=0
         )
 
@@ -168,7 +168,7 @@ class PeerConnectionStatus:
         """Record that a cycle left something out, or that the connection broke."""
         self._is_trying = False
         self.behind_since = self.behind_since or self._wall.now_ms()
-        self.cycles = msgspec.structs.replace(
+        self.cycles = replace(
             self.cycles,
             last_error=text,
             consecutive_failures=self.cycles.consecutive_failures + 1,

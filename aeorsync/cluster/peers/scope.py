@@ -35,6 +35,7 @@ from typing import Final
 
 import msgspec
 from blake3 import blake3
+from msgspec.structs import replace
 
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.core.auth import access
@@ -200,9 +201,7 @@ def _restrict_record_to_rights(
         return connection
     said = (connection.sync_paths, connection.effective_excludes)
     paths, excludes = intersect_filters((connection.sync_paths, connection.excludes), rights)
-    return msgspec.structs.replace(
-        connection, sync_paths=paths, excludes=excludes, said_filters=said
-    )
+    return replace(connection, sync_paths=paths, excludes=excludes, said_filters=said)
 
 
 @lru_cache(64)

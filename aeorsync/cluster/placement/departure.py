@@ -22,6 +22,7 @@ from math import inf
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
 from aeorsync.cluster.acknowledgements.voters import Nodes
@@ -129,7 +130,7 @@ class Departure:
         files = self._files
         if not self._state.leaving or self._state.done:
             return self._state
-        return msgspec.structs.replace(
+        return replace(
             self._state,
             files=files.files,
             bytes=files.size,
@@ -176,7 +177,7 @@ class Departure:
         # The connection closes during this request.
         async with self._dial(connection.record.address) as remote:
             response = await remote.connection.call("DELETE", f"/sync/members/{self._node_id}")
-        self._state = msgspec.structs.replace(self._state, removed=True)
+        self._state = replace(self._state, removed=True)
         return response
 
     async def _set_leaving(self, by: Intent, *, leaving: bool | None) -> None:

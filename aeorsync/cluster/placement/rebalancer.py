@@ -17,6 +17,7 @@ from itertools import islice
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.placement.confirmations import HISTORY_FETCHED_FOR, StorageConfirmations
@@ -123,7 +124,7 @@ class Rebalancer:
         therefore not complete until `rebalance` has checked the new set.
         """
         if self._checked_failed != self._placement.failed:
-            return msgspec.structs.replace(self._moves, is_complete=False)
+            return replace(self._moves, is_complete=False)
         return self._moves
 
     async def run(self) -> None:
@@ -143,7 +144,7 @@ class Rebalancer:
         (digest, before), owes = await blocking.run(self._read_placement_state)
         is_whole = digest == before
         if self._reported_digest not in {None, digest}:
-            self._moves = msgspec.structs.replace(self._moves, is_complete=is_whole)
+            self._moves = replace(self._moves, is_complete=is_whole)
             self.on_change(digest, self._moves)
         self._reported_digest, self._checked_failed = digest, failed
         if not is_whole or owes:
@@ -196,7 +197,7 @@ class Rebalancer:
         size = sum(content.size for content in found.lacking)
         self._holdings.has_surplus |= bool(found.surplus)
         keys = (key for key in found.lacking.values() if not is_system_key(key))
-        self._moves = msgspec.structs.replace(
+        self._moves = replace(
             self._moves,
             is_complete=not found.lacking,
             lacking=len(found.lacking),
@@ -218,7 +219,7 @@ class Rebalancer:
             "fetching files that are assigned to this node", files=len(found.lacking), bytes=size
         )
         if not self._has_peers:
-            self._moves = msgspec.structs.replace(self._moves, problem=_NO_SOURCE)
+            self._moves = replace(self._moves, problem=_NO_SOURCE)
             return False
         is_whole = True
         for group in group_by_size(found.lacking, _GROUP_BYTES):
@@ -248,7 +249,7 @@ class Rebalancer:
         brought = len(contents) - len(left)
         size = sum(one.size for one in contents) - sum(one.size for one in left)
         moves = self._moves
-        self._moves = msgspec.structs.replace(
+        self._moves = replace(
             moves,
             lacking=moves.lacking - brought,
             lacking_bytes=moves.lacking_bytes - size,

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord, PeerConnectionStore
@@ -88,7 +89,7 @@ class CycleReport(msgspec.Struct, frozen=True):
         self, complete: ApplicablePlan, applied: MergeCounts, entries_sent: int
     ) -> "CycleReport":
         """Return this report with the results of one more page added."""
-        return msgspec.structs.replace(
+        return replace(
             self,
             entries_sent=self.entries_sent + entries_sent,
             skipped=self.skipped
@@ -108,9 +109,7 @@ class CycleReport(msgspec.Struct, frozen=True):
     def with_problem(self, problem: Problem) -> "CycleReport":
         """Return this report with a problem added at the front."""
         problems = (problem, *self.problems)[:MAX_PROBLEMS]
-        return msgspec.structs.replace(
-            self, problems=problems, problem_count=self.problem_count + 1
-        )
+        return replace(self, problems=problems, problem_count=self.problem_count + 1)
 
 
 NOTHING_PULLED: Final = CycleReport()
@@ -181,7 +180,7 @@ async def run_cycle(
                 await _record_page(context, page.end, cursor)
             cursor = page.end.cursor
             header = page.header
-            report = msgspec.structs.replace(
+            report = replace(
                 report,
                 final_cursor=cursor,
                 root=page.end.root_hash,

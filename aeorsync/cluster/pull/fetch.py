@@ -24,6 +24,7 @@ from itertools import islice
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
 from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
@@ -238,7 +239,7 @@ class _GroupDownload:
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
         found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (needs_data or found.are_pieces)):
-            return msgspec.structs.replace(found, wanted={}), {}, None
+            return replace(found, wanted={}), {}, None
         bases = find_delta_bases(self.repository, found.completable, self.pasts, found.wanted)
         hashes = None
         if not found.are_pieces and any(map(has_multiple_chunks, found.completable)):
@@ -342,7 +343,7 @@ def find_missing_that_fit(
     if not misfits:
         return found
     rest = find_missing(repository, [c for c in found.completable if c not in misfits], lost)
-    return msgspec.structs.replace(rest, failed=found.failed | misfits | rest.failed)
+    return replace(rest, failed=found.failed | misfits | rest.failed)
 
 
 def _failure_reason(

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cluster.feed import NO_FILTER, key_matches_filter
 from aeorsync.cluster.pull.fetch import MIN_DELTA_FILE_SIZE, FailedFiles
@@ -196,7 +197,7 @@ def _classify_entry(
     news = _to_incoming(key, entry, ours, fresh)
     if not news.contents or repository.placement.is_placed_here(key):
         return news
-    return msgspec.structs.replace(news, contents=(), elsewhere=news.contents, delta_base=None)
+    return replace(news, contents=(), elsewhere=news.contents, delta_base=None)
 
 
 def _to_incoming(

@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from uuid import UUID
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT
@@ -45,7 +45,7 @@ def inherit_parent_limits(record: KeyRecord, parent_key: KeyRecord | None) -> Ke
         return record
     changes: dict[str, object] = {"made_by": parent_key.key_id}
     if parent_key.login:
-        return msgspec.structs.replace(record, **changes, leans_on_user=True)
+        return replace(record, **changes, leans_on_user=True)
     if parent_key.is_limited:
         lists = (*parent_key.bounds, parent_key.rules)
         bounds = tuple(dict.fromkeys(rules for rules in lists if rules))
@@ -55,7 +55,7 @@ def inherit_parent_limits(record: KeyRecord, parent_key: KeyRecord | None) -> Ke
         changes["expires_at"] = min(record.expires_at, parent_key.expires_at)
     if parent_key.user_id != ROOT and (parent_key.leans_on_user or not parent_key.is_limited):
         changes["leans_on_user"] = True
-    return msgspec.structs.replace(record, **changes)
+    return replace(record, **changes)
 
 
 def check_inherited_match_cost(record: KeyRecord, parent_key: KeyRecord) -> None:

@@ -20,9 +20,9 @@ from dataclasses import dataclass
 from typing import Final, Protocol
 from uuid import UUID
 
-import msgspec
 from blake3 import blake3
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from aeorsync.core.auth.access import Access, Op, subtree_rules
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, RuleList
@@ -69,12 +69,12 @@ def grant_id_prefix(device_id: UUID) -> bytes:
 
 def as_device_key(record: KeyRecord) -> KeyRecord:
     """Convert the record of a new key into that of a device."""
-    return msgspec.structs.replace(record, device=record.key_id, rules=NO_RIGHTS)
+    return replace(record, device=record.key_id, rules=NO_RIGHTS)
 
 
 def as_grant(record: KeyRecord, device_id: UUID, folder: TreePath) -> KeyRecord:
     """Convert the record of a new key for ``folder`` into a grant of a device."""
-    return msgspec.structs.replace(
+    return replace(
         record,
         key_id=UUID(bytes=grant_id_prefix(device_id) + record.key_id.bytes[8:]),
         key_hash=_NO_SECRET,
@@ -110,17 +110,17 @@ def effective_record(
     if record.device and record.kind == "grant":
         device = stored.get(record.device)
         if device is None or device.is_revoked or device.user_id != record.user_id:
-            return msgspec.structs.replace(record, is_revoked=True)
+            return replace(record, is_revoked=True)
         expires_at = min(record.expires_at, device.expires_at)
-        record = msgspec.structs.replace(record, expires_at=expires_at)
+        record = replace(record, expires_at=expires_at)
     elif not record.login and (record.is_device or record.rules == NO_RIGHTS):
         grants = stored.grants(record.key_id)
         if record.is_device or grants:  # an older node drops `device` when it changes the key
             last = max((one.expires_at for one in grants), default=record.created_at)
             expires_at = min(record.expires_at, last)
-            record = msgspec.structs.replace(record, device=record.key_id, expires_at=expires_at)
+            record = replace(record, device=record.key_id, expires_at=expires_at)
     if not record.is_revoked and has_ended_origin(record, stored, cleared):
-        return msgspec.structs.replace(record, is_revoked=True)
+        return replace(record, is_revoked=True)
     return record
 
 

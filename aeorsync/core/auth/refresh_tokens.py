@@ -36,6 +36,7 @@ from uuid import UUID
 import msgspec
 from blake3 import blake3
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from aeorsync.core.auth.api_keys import Digest, JsonRecord
 from aeorsync.errors import UnauthorizedError
@@ -182,7 +183,7 @@ def rotate(
     # Using the previous token again does not extend the time in which it is valid.
     is_again = old.digest == chain.previous
     rotated_at = chain.rotated_at if is_again else now_ms
-    return msgspec.structs.replace(renewed, previous=old.digest, rotated_at=rotated_at)
+    return replace(renewed, previous=old.digest, rotated_at=rotated_at)
 
 
 def merge_records(versions: Sequence[LoginSession]) -> LoginSession:
@@ -191,11 +192,11 @@ def merge_records(versions: Sequence[LoginSession]) -> LoginSession:
     Nodes that received the same token all returned the same next token. Any other difference means
     that a token was reused, and the session is revoked.
     """
-    joined = msgspec.structs.replace(
+    joined = replace(
         versions[0],
         rotated_at=min(chain.rotated_at for chain in versions),
         expires_at=min(chain.expires_at for chain in versions),
     )
     if len({(chain.previous, chain.current, chain.is_revoked) for chain in versions}) == 1:
         return joined
-    return msgspec.structs.replace(joined, is_revoked=True)
+    return replace(joined, is_revoked=True)

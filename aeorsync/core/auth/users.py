@@ -10,7 +10,7 @@ from itertools import takewhile
 from typing import final
 from uuid import UUID
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.auth.access import LETTERS
 from aeorsync.core.auth.api_keys import (
@@ -76,8 +76,8 @@ class UserRecord(JsonRecord, frozen=True, kw_only=True):
         if not denials:
             return self
         if self.rules:
-            return msgspec.structs.replace(self, rules=(*denials, *self.rules))
-        return msgspec.structs.replace(self, bounds=((*denials, *first), *others))
+            return replace(self, rules=(*denials, *self.rules))
+        return replace(self, bounds=((*denials, *first), *others))
 
 
 def merge_records(versions: Sequence[UserRecord]) -> UserRecord:
@@ -94,7 +94,7 @@ def merge_records(versions: Sequence[UserRecord]) -> UserRecord:
     granted = winner.rules if all(one.rules for one in versions) else ()
     lists = [rules for one in versions for rules in one.rule_lists if rules]
     granted, *bounds = merge_rule_lists([granted, *lists])
-    return msgspec.structs.replace(
+    return replace(
         winner,
         is_active=all(one.is_active for one in versions),
         rules=granted,

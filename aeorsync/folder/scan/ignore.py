@@ -38,6 +38,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, Self
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.temporary_names import find_other_tool_data, is_desktop_trash
@@ -204,7 +205,7 @@ class Ignore(msgspec.Struct, frozen=True):
 
     def with_exclusions(self, paths: Iterable[str]) -> "Ignore":
         """Return the root's rules with the given paths excluded."""
-        return msgspec.structs.replace(self, exclusions=ExclusionTree.from_paths(paths))
+        return replace(self, exclusions=ExclusionTree.from_paths(paths))
 
     def for_subdirectory(self, name: str, folder: Directory | None) -> "Ignore":
         """Return the rules of a subdirectory. ``folder`` is None if it does not exist locally."""
@@ -213,7 +214,7 @@ class Ignore(msgspec.Struct, frozen=True):
         is_alike = is_in_git is self.is_in_git and trash_prefix == self.trash_prefix
         if is_alike and not (self.is_top or self.has_custom_rules):
             return self if folder is None else self.with_ignore_file(folder)
-        inner = msgspec.structs.replace(
+        inner = replace(
             self,
             is_top=False,
             is_in_git=is_in_git,
@@ -283,9 +284,9 @@ class Ignore(msgspec.Struct, frozen=True):
     def with_ignore_file(self, folder: Directory) -> "Ignore":
         """Return the rules with those of the folder's own ignore file."""
         if folder.settings.volume.has_mandatory_locks and not self.has_windows_entries:
-            return msgspec.structs.replace(self, has_windows_entries=True).with_ignore_file(folder)
+            return replace(self, has_windows_entries=True).with_ignore_file(folder)
         if not (folder.path or self.trash_prefix) and (prefix := _root_trash_prefix(folder)):
-            return msgspec.structs.replace(self, trash_prefix=prefix).with_ignore_file(folder)
+            return replace(self, trash_prefix=prefix).with_ignore_file(folder)
         only, excluded = None, self.excluded
         try:
             data = _read_ignore_file(folder, IGNORE_FILE_NAME)
@@ -316,9 +317,7 @@ class Ignore(msgspec.Struct, frozen=True):
         self.texts[folder.path] = texts
         where = content_hash(folder.path.encode())
         salt = content_hash(self.salt + where + digest + repr(only).encode())
-        return msgspec.structs.replace(
-            self, salt=salt, excluded=excluded, levels=levels, only_synced_name=only
-        )
+        return replace(self, salt=salt, excluded=excluded, levels=levels, only_synced_name=only)
 
     def with_texts(self, texts: Sequence[str]) -> "Ignore":
         """Return the rules with those of an ignore file that was read earlier; see `texts`."""
@@ -328,7 +327,7 @@ class Ignore(msgspec.Struct, frozen=True):
             _PatternLevel(patterns.parse(_ignore_file_lines(text), lambda *_: None))
             for text in texts
         )
-        return msgspec.structs.replace(
+        return replace(
             self,
             salt=content_hash(self.salt + repr(texts).encode()),
             excluded=(*copies, *self.excluded),

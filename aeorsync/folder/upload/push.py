@@ -34,6 +34,7 @@ from functools import partial
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.versions import MAX_TIME, Kind
 from aeorsync.errors import (
@@ -380,7 +381,7 @@ class _Push:
                 began = self._context.request_sizer.start_time()
                 request = build_request(batch, self._context.scope, op, self._cursor, modes)
                 reply = await self._context.server.commit(
-                    msgspec.structs.replace(request, origins=origins, expects=expects),
+                    replace(request, origins=origins, expects=expects),
                     chunks,
                     partial(read_all_chunks, self._context, whole) if whole else None,
                 )
@@ -438,10 +439,10 @@ class _Push:
             # The node may lack the other version's content, which is placed on another node.
             # Both versions are kept without restating that one; only the winner differs.
             uploads = [
-                msgspec.structs.replace(one, visible_version=None) if one.path == path else one
+                replace(one, visible_version=None) if one.path == path else one
                 for one in batch.uploads
             ]
-            return msgspec.structs.replace(batch, uploads=uploads)
+            return replace(batch, uploads=uploads)
         self._handle_rejection(batch, path, error)
         kept_path = batch.moves.get(path, path)
         if batch.find_delete(kept_path):
@@ -486,7 +487,7 @@ class _Push:
         modes = await blocking.run(read_modes, self._context.root, paths)
         if modes is None:
             uploads = [one.with_mode(None, self._sources.get(one.path)) for one in batch.uploads]
-            return msgspec.structs.replace(batch, uploads=uploads), None
+            return replace(batch, uploads=uploads), None
         self._vanished |= set(paths) - modes.keys()
         left_out = {
             upload.path: StaleError("it no longer exists")
@@ -502,7 +503,7 @@ class _Push:
             )
             for one in batch.uploads
         ]
-        batch = msgspec.structs.replace(batch, uploads=uploads)
+        batch = replace(batch, uploads=uploads)
         return self._without_failed(batch, left_out), modes
 
     def _find_replaced_paths(self, uploads: list[Upload]) -> set[str]:

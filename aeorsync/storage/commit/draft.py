@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core import dots, hlc
 from aeorsync.core.merge import VisibleVersions, join, maximal_versions, visible_versions
@@ -583,7 +584,7 @@ class Draft:
         dead = merkle.edit(before.tombstone_root, cache.read, tombstones, self._dead_leaves)
         cache.add(live)
         cache.add(dead)
-        after = msgspec.structs.replace(
+        after = replace(
             before,
             root=live.root,
             tombstone_root=dead.root,

@@ -1,6 +1,7 @@
 """The state of a path without its history: as it is to be written, and as readers see it."""
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.versions import NO_CONTENT, UNMERGED_BASE, Content, Entry, Kind, Version
@@ -40,7 +41,7 @@ def state_of(version: Version, **changes: object) -> PathState:
         version.base,
         version.author if changes.get("deleted", version.deleted) == version.deleted else None,
     )
-    return msgspec.structs.replace(state, **changes) if changes else state
+    return replace(state, **changes) if changes else state
 
 
 def recreated_side_base(side: Version) -> bytes:

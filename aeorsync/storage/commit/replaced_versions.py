@@ -35,7 +35,7 @@ from collections.abc import Callable, Collection, Iterator
 from itertools import islice
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.hlc import make_stamp
 from aeorsync.core.merge import decode_winner, is_purged, replaced_versions, visible_versions
@@ -199,9 +199,7 @@ def past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
         if one.end == "replaced":
             yield one
         else:  # its tombstone has only the time at which it ended
-            yield msgspec.structs.replace(
-                one, arrival=arrivals.find(to_key(path), one.version.dot)
-            )
+            yield replace(one, arrival=arrivals.find(to_key(path), one.version.dot))
 
 
 def _replaced_records(view: View, path: TreePath) -> Iterator[tuple[bytes, bytes]]:
@@ -230,7 +228,7 @@ def _past_versions(view: View, path: TreePath) -> Iterator[PastVersion]:
         # One client may have deleted the file while another concurrently wrote a new one.
         is_new = one == last or (last is not None and one.content not in {last.content, *contents})
         if one.deleted and not one.is_folder and is_new:
-            version = msgspec.structs.replace(one, deleted=False)
+            version = replace(one, deleted=False)
             yield PastVersion(version, one.updated, "deleted", since)
     # A restore may both retain the version that it replaces and resolve a conflict.
     yield from (one for one in list_discarded_versions(view, path) if one.version.dot not in known)
@@ -240,7 +238,7 @@ def list_replaced_versions(view: View, path: TreePath) -> Iterator[tuple[Version
     """Yield the replaced versions of a path, deletions included, each with its record."""
     for key, data in _replaced_records(view, path):
         if found := parse(key, data):
-            version = msgspec.structs.replace(found.version, deleted=found.end == "deleted")
+            version = replace(found.version, deleted=found.end == "deleted")
             yield version, decode_entry(data)
 
 
@@ -261,7 +259,7 @@ def parse(key: bytes, data: bytes, since: int = 0) -> PastVersion | None:
         return None
     stamp, node, incarnation, n, deleted_mark = name.groups()
     tombstone = decode_winner(data)
-    version = msgspec.structs.replace(
+    version = replace(
         tombstone,
         deleted=False,
         stamp=min(int(stamp, 16), tombstone.stamp),  # a peer's name cannot set a future stamp

@@ -38,6 +38,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, Literal, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.merge import (
     conflict_resolutions,
@@ -305,7 +306,7 @@ def list_resolved_sides(
 def version_from_tombstone(tombstone: Version, version_id: str) -> Version:
     """Return the version that a tombstone stores, with its original id."""
     incarnation, n = _dot_from_id(version_id)
-    return msgspec.structs.replace(tombstone, deleted=False, incarnation=incarnation, n=n)
+    return replace(tombstone, deleted=False, incarnation=incarnation, n=n)
 
 
 def _dot_from_id(version_id: str) -> Dot:
@@ -317,7 +318,7 @@ def with_stamp_from_name(tombstone: Version, name: re.Match[str], **changes: obj
     """Return the version in a tombstone, with the stamp and node encoded in its name."""
     # Prevent a peer from introducing a future stamp through a name.
     stamp = min(int(name["stamp"], 16), tombstone.stamp)
-    return msgspec.structs.replace(tombstone, stamp=stamp, node=int(name["node"], 16), **changes)
+    return replace(tombstone, stamp=stamp, node=int(name["node"], 16), **changes)
 
 
 def list_history_records(

@@ -21,6 +21,7 @@ from contextlib import contextmanager, suppress
 from typing import Any, Final, TypeAlias, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.equivalent_paths import KDF_KEY_ENDING
 from aeorsync.core.paths import TreePath, to_key
@@ -375,7 +376,7 @@ class Writer:
             if not rows:
                 break
             last = rows[-1].seq
-            self._notify(Committed(msgspec.structs.replace(head, seq=last), rows))
+            self._notify(Committed(replace(head, seq=last), rows))
 
     def _notify(self, committed: Committed) -> None:
         system = (change for change in committed.changes if is_system_key(change.key))
@@ -409,7 +410,7 @@ class Writer:
             ]
             commit = draft.build_commit(self._cache)
         if responses:
-            commit = msgspec.structs.replace(commit or Commit(head, head), responses=responses)
+            commit = replace(commit or Commit(head, head), responses=responses)
         if commit is None:
             self._store.flush()
             return results

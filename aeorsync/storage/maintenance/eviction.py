@@ -24,6 +24,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.plurals import format_count
 from aeorsync.core.times import DAY_MS, HOUR_MS, utc_datetime
@@ -242,7 +243,7 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
     files, size = len(plan.blocking), sum(one.size for one in plan.blocking)
     if files:
         _log.warning("the disk is full; last good versions are kept", files=files, bytes=size)
-    report = msgspec.structs.replace(
+    report = replace(
         report, blocking=files, blocking_bytes=size, blocking_at=now_ms if files else 0
     )
     if report != before:

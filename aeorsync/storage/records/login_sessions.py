@@ -6,7 +6,7 @@
 from concurrent.futures import Future
 from uuid import UUID
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.auth import refresh_tokens
 from aeorsync.core.auth.refresh_tokens import LoginSession, RefreshToken, TokenStatus
@@ -47,7 +47,7 @@ class LoginSessions:
             _evict_oldest_sessions(sessions, key_id, in_browser=in_browser)
             session = refresh_tokens.begin_session(token, key_id, sessions.draft.now_ms, until_ms)
             if in_browser:
-                session = msgspec.structs.replace(session, in_browser=True)
+                session = replace(session, in_browser=True)
             sessions.put(token.name, session)
             return token
 
@@ -74,7 +74,7 @@ class LoginSessions:
                     sessions.put(token.name, rotated)
                 return following
             if what is TokenStatus.REUSED:
-                sessions.put(token.name, msgspec.structs.replace(chain, is_revoked=True))
+                sessions.put(token.name, replace(chain, is_revoked=True))
             return None
 
         return self.records.commit(operation)
@@ -90,7 +90,7 @@ class LoginSessions:
             chain = sessions.get(token.name)
             if chain is not None and refresh_tokens.is_renewal_due(chain, now):
                 renewed = refresh_tokens.begin_session(token, chain.key_id, now, until_ms)
-                sessions.put(token.name, msgspec.structs.replace(renewed, in_browser=True))
+                sessions.put(token.name, replace(renewed, in_browser=True))
 
         return self.records.commit(operation)
 
@@ -98,7 +98,7 @@ class LoginSessions:
         """Permanently revoke the login session of a valid token on all nodes."""
         sessions = self.records.edit(draft)
         if (session := sessions.get(token.name)) is not None:
-            sessions.put(token.name, msgspec.structs.replace(session, is_revoked=True))
+            sessions.put(token.name, replace(session, is_revoked=True))
 
     def remove_all(self, draft: Draft, key_id: UUID) -> None:
         """Remove the login sessions of a key."""

@@ -21,6 +21,7 @@ from operator import itemgetter
 from typing import Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.labels import is_label, unique_names
@@ -138,7 +139,7 @@ class NodeMetadataStore:
         if own is not None and (before := self._stored.current().metadata.get(self._node_id)):
             # A node that has already joined a mesh does not need to join again.
             has_joined = (own.topology, before.topology) == (Topology.JOINING, Topology.MESH)
-            self.own = msgspec.structs.replace(
+            self.own = replace(
                 own,
                 addresses=_valid_addresses((*own.addresses, *before.addresses)),
                 topology=before.topology if has_joined else own.topology,
@@ -155,7 +156,7 @@ class NodeMetadataStore:
         """Update this node's metadata, if it has any. `publish` publishes the change."""
         if self.own is None or all(getattr(self.own, key) == changes[key] for key in changes):
             return
-        self.own = msgspec.structs.replace(self.own, **changes)
+        self.own = replace(self.own, **changes)
 
     def record_reachable_address(self, address: str) -> None:
         """Record an address at which another node has just reached this node.

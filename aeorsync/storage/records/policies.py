@@ -20,6 +20,7 @@ from itertools import islice
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.equivalent_paths import split_store_path, unicode_forms, unicode_spellings
 from aeorsync.core.hashing import short_hash
@@ -140,7 +141,7 @@ class Policies:
                     f"the policy of {folder} cannot be read on this node; nothing was "
                     "changed. Set the policy on another node, or remove it first"
                 )
-            new = msgspec.structs.replace(old or Policy(folder=stated), **values)
+            new = replace(old or Policy(folder=stated), **values)
             check_writer_policies(_build_table(draft.view, [*table.configured.values(), new]))
             self._put(draft, new)
             return new
@@ -166,7 +167,7 @@ class Policies:
         for policy in self.table.configured.values():
             if like in (policy.writers or ()):
                 writers = tuple(sorted({*(policy.writers or ()), node_id}))
-                self._put(draft, msgspec.structs.replace(policy, writers=writers))
+                self._put(draft, replace(policy, writers=writers))
 
     def _follow_moves(self, draft: Draft) -> None:
         """Give the folders that an operation has moved their policies at their new paths."""
@@ -190,7 +191,7 @@ class Policies:
                 continue
             with suppress(BadRequestError):  # not every name can have a policy
                 there = policies.get(target) or Policy(folder=parse_folder(target))
-                copy = msgspec.structs.replace(policy, **msgspec.to_builtins(there))
+                copy = replace(policy, **msgspec.to_builtins(there))
                 check_writer_policies(_build_table(draft.view, [*policies.values(), copy]))
                 policies[target] = copy
         for folder in sorted(before.keys() - policies.keys()):
@@ -202,12 +203,12 @@ class Policies:
     def _left_behind(self, policy: Policy) -> Policy:
         """Return a policy without the fields that would discard versions of the next folder."""
         if policy.conflicts == "newest":
-            policy = msgspec.structs.replace(policy, conflicts=None)
+            policy = replace(policy, conflicts=None)
         inherited_s = self.at(parent(policy.folder)).keep_versions
         if inherited_s is None:
             inherited_s = self._keep_versions_s
         if policy.keep_versions is not None and policy.keep_versions < inherited_s:
-            policy = msgspec.structs.replace(policy, keep_versions=None)
+            policy = replace(policy, keep_versions=None)
         return policy
 
     def _put(self, draft: Draft, policy: Policy) -> None:

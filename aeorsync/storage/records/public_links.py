@@ -13,7 +13,7 @@ from functools import cached_property
 from typing import Final
 from uuid import UUID
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core import temporary_names
 from aeorsync.core.auth.access import Access, Op
@@ -102,7 +102,7 @@ class PublicLinks:
                 continue
             has_moved = bound_rules.follow_link(record, link, draft) != record
             if not has_moved and access.may(link.path, Op.DELETE):
-                suspended = msgspec.structs.replace(link, thing_created=NO_ITEM)
+                suspended = replace(link, thing_created=NO_ITEM)
                 keys.put(record.key_id, record.with_public_link(suspended))
 
     def total_usage(self, key_id: UUID) -> LinkUsage:

@@ -14,6 +14,7 @@ from itertools import product, starmap
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import VisibleVersions
@@ -135,7 +136,7 @@ class Roles:
                         "takes precedence; change it there. Nothing was changed"
                     )
             old = self._read_settings_at(draft, _role_record_path(node_id))
-            self._put(draft, _role_record_path(node_id), msgspec.structs.replace(old, **settings))
+            self._put(draft, _role_record_path(node_id), replace(old, **settings))
 
         return self._repository.commit(operation, by)
 

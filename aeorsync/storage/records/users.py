@@ -4,7 +4,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from uuid import UUID
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.auth import users
 from aeorsync.core.auth.users import UserRecord, are_confusable, normalize_username
@@ -62,7 +62,7 @@ class Users:
             old = found.get(user_id)
             if old is None:
                 raise user_not_found_error()
-            new = msgspec.structs.replace(change(old), updated_at=found.draft.now_ms)
+            new = replace(change(old), updated_at=found.draft.now_ms)
             if normalize_username(new.username) != normalize_username(old.username):
                 _require_free_name(found, new)
             found.put(user_id, new)

@@ -33,6 +33,7 @@ from collections.abc import Collection
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.storage_ownership import (
     StorageOwnership,
@@ -313,7 +314,7 @@ def record_location(store: LocalRecordStore, postgres: Postgres) -> None:
     known, now = _RECORDED_LOCATION.read(store), _detect_location(postgres)
     if known is not None and known.server == now.server:
         others = (one for one in known.addresses if one not in now.addresses)
-        now = msgspec.structs.replace(now, addresses=(*now.addresses, *others)[:_MAX_ADDRESSES])
+        now = replace(now, addresses=(*now.addresses, *others)[:_MAX_ADDRESSES])
     if now != known:
         _RECORDED_LOCATION.write(store, now)
 

@@ -23,7 +23,7 @@ from heapq import merge
 from itertools import groupby
 from operator import attrgetter, itemgetter
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import visible_versions
@@ -339,7 +339,7 @@ def _to_live_fork_data(data: bytes) -> bytes | None:
 def _to_fork_version(version: Version) -> Version:
     if version.content_type != DELETION_MARKER_TYPE:
         return version
-    return msgspec.structs.replace(version, deleted=True, content_type="")
+    return replace(version, deleted=True, content_type="")
 
 
 def _overlay_key(folder: bytes, key: bytes) -> bytes:

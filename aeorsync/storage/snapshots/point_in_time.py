@@ -27,6 +27,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.auth.former_paths import is_in_moved_share
@@ -464,7 +465,7 @@ def _write_past_versions(
             # A move may have given the item a new identity, which its records name.
             then = Reference(difference.source or path, version.created)
             if items.locate(draft.view, then).reference == (path, difference.now.created):
-                state = msgspec.structs.replace(state, created=difference.now.created)
+                state = replace(state, created=difference.now.created)
         draft.write(path, state, () if entry is None else entry.context)
     draft.mark_possible_collision(path)
 

@@ -6,6 +6,7 @@ from itertools import chain, islice
 from typing import Final, TypeAlias
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.merge import visible_versions
@@ -195,7 +196,7 @@ def preview_purge(
 def _as_shown(record: Snapshot | Fork, access: Access) -> Snapshot | Fork:
     if access.may_know_exists(ROOT):
         return record
-    return msgspec.structs.replace(record, name=record.id)
+    return replace(record, name=record.id)
 
 
 def _no_record_error(view: View, path: TreePath, access: Access) -> NotFoundError:

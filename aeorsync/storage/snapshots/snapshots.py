@@ -11,6 +11,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.hlc import EARLIEST_MS
 from aeorsync.core.paths import TreePath
@@ -162,7 +163,7 @@ def rename_snapshot(repository: Repository, draft: Draft, text: str, name: str) 
     chosen = find_record(known, text, "snapshot")
     if any(other.name == name and other.id != chosen.id for other in known):
         raise ConflictError(f"a snapshot named {name} already exists")
-    _save(repository, draft, msgspec.structs.replace(chosen, name=name))
+    _save(repository, draft, replace(chosen, name=name))
     return chosen
 
 
@@ -181,7 +182,7 @@ def replace_trees(
     repository.retain_all_tree_nodes()
     repository.trees.put({**live.new_bodies, **dead.new_bodies})
     root, tombstone_root = live.root.hex(), dead.root.hex()
-    _save(repository, draft, msgspec.structs.replace(record, root=root, graves=tombstone_root))
+    _save(repository, draft, replace(record, root=root, graves=tombstone_root))
 
 
 def delete_snapshot(repository: Repository, draft: Draft, text: str) -> Snapshot:
@@ -235,7 +236,7 @@ def promote_fork(
     if promoted.private:  # deleting the fork would lose its changes to private folders
         return fork, before, promoted
     # The record's tombstone shows that the fork was promoted, not abandoned.
-    _save(repository, draft, msgspec.structs.replace(fork, is_promoted=True))
+    _save(repository, draft, replace(fork, is_promoted=True))
     forking.discard(draft, fork)
     return fork, before, promoted
 

@@ -16,7 +16,7 @@ from concurrent.futures import Future, wait
 from functools import partial
 from typing import Final
 
-import msgspec
+from msgspec.structs import replace
 
 from aeorsync.core.hashing import node_id
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
@@ -148,7 +148,7 @@ class StoreMove:
         rest = self._source.metadata()
         notes = {name: value for name, value in rest.notes.items() if name[0] != MOVE}
         notes[ARRIVED.key] = ARRIVED.encoding.encode(rest.head)
-        return msgspec.structs.replace(rest, notes=notes)
+        return replace(rest, notes=notes)
 
     def _copy_chunks(self, progress: Progress) -> int:
         """Copy all chunks; return the number of damaged ones."""

@@ -13,6 +13,7 @@ from typing import Any, Final, Self
 
 import msgspec
 from blake3 import blake3
+from msgspec.structs import replace
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.merge import VisibleVersions, visible_versions
@@ -220,7 +221,7 @@ class View:
 
     def for_trees(self, root: bytes, tombstone_root: bytes = EMPTY_ROOT) -> "View":
         """Return a view of historical trees. Close either that view or this one, not both."""
-        head = msgspec.structs.replace(self.head, root=root, tombstone_root=tombstone_root)
+        head = replace(self.head, root=root, tombstone_root=tombstone_root)
         return View(head, self.cache, self._release)
 
     def live_data(self, key: bytes) -> bytes | None:
