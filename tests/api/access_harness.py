@@ -94,10 +94,16 @@ def login_caller(here: RunningNode) -> Caller:
 def build_initial_tree(draft: Draft) -> None:
     """Build the tree that every request starts from."""
     for top in ("open", "secret"):
+        for folder in map(parse, (f"/{top}", f"/{top}/d", f"/{top}/d/y")):
+            if (visible := draft.live(folder)) and not visible.winner.is_folder:
+                _ensure_absent(draft, folder)
         for name in ("a.txt", "b", "d/x", "d/y/z"):
             _ensure_file(draft, parse(f"/{top}/{name}"), name.encode())
         for name in ("new", "far/below", "far", "moved", "made", "another"):
             _ensure_absent(draft, parse(f"/{top}/{name}"))
+        for leaf in map(parse, (f"/{top}/link", f"/{top}/clash")):
+            if (visible := draft.live(leaf)) and visible.winner.is_folder:
+                _ensure_absent(draft, leaf)
         link = SymlinkState("a.txt", _content(b"a.txt"))
         operations.put_symlink(draft, parse(f"/{top}/link"), link)
         gone = parse(f"/{top}/gone")
