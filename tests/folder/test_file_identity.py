@@ -342,29 +342,62 @@ def test_a_recreated_file_that_is_replaced_on_a_lagging_node_stays_in_the_histor
 
 
 @pytest.mark.parametrize("inside", [[], ["plan/inside"]])
-def test_a_file_clashes_with_a_directory_from_another_node_until_it_is_renamed(tmp_path, inside):
-    with pair(tmp_path) as (here, there):
-        a = Person(tmp_path / "ada", here, "/docs", NO_DELETE_LIMIT)
-        b = Person(tmp_path / "bob", there, "/docs", NO_DELETE_LIMIT)
-        here.put("/docs/menu", b"menu")
-        await_idle(here, there)
-        pause(here, there, is_paused=True)
-        a.create_files("plan")
-        (b.path / "plan").mkdir()
-        b.create_files(*inside)
-        sync(a, b)
-        pause(here, there, is_paused=False)
-        await_idle(here, there)
+class TestClashAcrossNodes:
+    @pytest.fixture
+    def people(self, tmp_path, inside):
+        """Ada has created the file ``plan``, and Bob a directory of that name on another node."""
+        with pair(tmp_path) as (here, there):
+            a = Person(tmp_path / "ada", here, "/docs", NO_DELETE_LIMIT)
+            b = Person(tmp_path / "bob", there, "/docs", NO_DELETE_LIMIT)
+            here.put("/docs/menu", b"menu")
+            await_idle(here, there)
+            pause(here, there, is_paused=True)
+            a.create_files("plan")
+            (b.path / "plan").mkdir()
+            b.create_files(*inside)
+            sync(a, b)
+            pause(here, there, is_paused=False)
+            await_idle(here, there)
+            yield a, b
+
+    def test_it_lasts_until_the_file_is_renamed(self, people, inside):
+        a, b = people
         for _ in range(2):
             reasons = {problem.path: problem.why.value for problem in a.sync().problems}
             assert reasons.get("plan") == "clash"
         a.move("plan", "my plan")
         assert not a.sync().problems
-        await_idle(here, there)
-        assert there.request_json("GET", "/sync/conflicts")["items"] == []
+        await_idle(a.node, b.node)
+        assert b.node.request_json("GET", "/sync/conflicts")["items"] == []
         assert [who.sync().conflicts for who in (a, b)] == [0, 0]
         expected = {"menu": "menu", "my plan": "plan"} | {path: path for path in inside}
         assert (a.texts, b.texts, (a.path / "plan").is_dir()) == (expected, expected, True)
+
+    @pytest.mark.parametrize("route", ["delete", "rename", "HTTP"])
+    def test_the_file_outlasts_the_directory(self, people, route):
+        a, b = people
+        sync(a, b)
+        if route == "delete":
+            b.delete("plan")
+        elif route == "rename":
+            b.move("plan", "plans")
+        else:
+            b.root_request("DELETE", "/files/docs/plan?recursive=true")
+        b.sync()
+        await_idle(a.node, b.node)
+        for who in (a, b):
+            outcome = who.sync()
+            assert (who.texts.get("plan"), outcome.conflicts, outcome.problems) == ("plan", 0, ())
+
+    def test_the_file_outlasts_a_deletion_of_the_parent(self, people, tmp_path):
+        a, _ = people
+        c = Person(tmp_path / "cy", a.node, "/", NO_DELETE_LIMIT)
+        c.create_files("other")
+        c.sync()
+        c.delete("docs")
+        c.sync()
+        assert c.sync().problems == ()
+        assert c.texts == {"other": "other", "docs/plan": "plan"}
 
 
 def test_a_link_follows_an_empty_directory(a: Person) -> None:

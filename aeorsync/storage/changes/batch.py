@@ -26,6 +26,7 @@ from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.errors import AeorError, BadRequestError, PreconditionError, StaleError
 from aeorsync.storage.changes.conditions import Conditions, find_matching_version
 from aeorsync.storage.changes.conflict_deletes import (
+    clashing_files,
     delete_seen_versions,
     extend_base,
     is_already_deleted,
@@ -168,7 +169,7 @@ def _delete(draft: Draft, batch: Batch, change: DeleteChange) -> Done:
             if has_visible_entries(draft, path, batch.access):
                 raise BadRequestError(f"{path} is not empty; nothing was changed")
         _reject_stale_base(batch, visible, base, path)
-        version = delete_entry(draft, path, base)
+        version = delete_entry(draft, path, base, clashing_files(visible))
         if version is None:
             left = draft.live(path)
             return Done(path, is_conflict=left is not None and bool(left.losers))

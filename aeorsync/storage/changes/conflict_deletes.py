@@ -23,7 +23,7 @@ else.
 from collections.abc import Sequence
 from functools import reduce
 
-from aeorsync.core.merge import is_same_state, visible_versions
+from aeorsync.core.merge import VisibleVersions, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.replication.knowledge import is_subset, merge_vectors
 from aeorsync.core.versions import Entry, Vector, Version, covers
@@ -84,6 +84,12 @@ def delete_seen_versions(draft: Draft, path: TreePath, entry: Entry, base: Vecto
     kept = keep_only_versions(draft, path, entry, remaining, base)
     draft.write_tombstones([former_id_record(to_key(path), kept, remaining[0])])
     return True
+
+
+def clashing_files(visible: VisibleVersions | None) -> list[Version]:
+    """Return the files and symlinks that a folder hides, because they are in conflict with it."""
+    losers = visible.losers if visible and visible.winner.is_folder else ()
+    return [version for version in losers if not (version.deleted or version.is_folder)]
 
 
 def keep_only_versions(

@@ -6,7 +6,7 @@ that the client may perform the operation on the path. Functions that traverse a
 entry in it (`storage.changes.permissions`).
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TypeAlias
 
 import msgspec
@@ -40,9 +40,11 @@ from aeorsync.storage.changes.conditions import (
     find_matching_version,
 )
 from aeorsync.storage.changes.conflict_deletes import (
+    clashing_files,
     delete_seen_versions,
     extend_base,
     is_already_deleted,
+    keep_only_versions,
 )
 from aeorsync.storage.changes.permissions import (
     has_visible_entries,
@@ -289,7 +291,8 @@ def delete(
         base = extend_base(draft, one, bases.get(one), deletes=True) if bases else None
         delete_entry(draft, one, base)
     if visible is not None:
-        delete_entry(draft, path, extend_base(draft, path, conditions.base, deletes=True))
+        base = extend_base(draft, path, conditions.base, deletes=True)
+        delete_entry(draft, path, base, clashing_files(visible))
     return _kind_at_path(visible)
 
 
@@ -310,8 +313,9 @@ def rename(
 ) -> Kind:
     """Move a file, a symlink, or a folder with its contents. No chunks are copied.
 
-    Conflicting versions also move, and remain in conflict. The move is rejected if it would let
-    the client read anything that it could not read before.
+    Conflicting versions also move, and remain in conflict, but a file that clashes with the
+    folder itself stays. The move is rejected if it would let the client read anything that it
+    could not read before.
 
     ``replaces`` and ``seen`` apply to the entry at the destination (see `_clear_destination`).
 
@@ -360,7 +364,10 @@ def move_entries(
         if (here := draft.live(source)) is not None
     ]
     for move, following in zip(moves, (*inside, ROOT), strict=True):
-        _move_entry(draft, move, seen if move.source == path else None, policies)
+        if move.source == path:
+            _move_entry(draft, move, seen, policies, clashing_files(visible))
+        else:
+            _move_entry(draft, move, None, policies, ())
         if has_hidden or is_inside(following, move.source):
             # A path that was both a file and a folder is also both at the destination.
             draft.mark_possible_collision(move.target)
@@ -532,11 +539,14 @@ def _mtime_or_now(draft: Draft, mtime: int | None) -> int:
     return draft.now_ms * 1_000_000 if mtime is None else mtime
 
 
-def delete_entry(draft: Draft, path: TreePath, base: Vector | None) -> Version | None:
+def delete_entry(
+    draft: Draft, path: TreePath, base: Vector | None, kept: Sequence[Version] = ()
+) -> Version | None:
     """Delete the live entry at a path, but nothing below it.
 
-    Versions that ``base`` does not cover remain (see `keep_only_versions`). None covers all
-    versions. Returns the deletion, or None if another version takes the place of the deleted one.
+    Versions that ``base`` does not cover remain (see `keep_only_versions`), or else those in
+    ``kept``. None covers all versions. Returns the deletion, or None if another version takes the
+    place of the deleted one.
     """
     entry, visible = draft.entry_at(path), draft.live(path)
     if entry is None or visible is None:
@@ -544,6 +554,9 @@ def delete_entry(draft: Draft, path: TreePath, base: Vector | None) -> Version |
     if is_already_deleted(draft, path, entry, base) or delete_seen_versions(
         draft, path, entry, base
     ):
+        return None
+    if kept:
+        keep_only_versions(draft, path, entry, kept)
         return None
     version = edited_version(entry, base)
     gone = version or visible.winner
@@ -554,7 +567,11 @@ def delete_entry(draft: Draft, path: TreePath, base: Vector | None) -> Version |
 
 
 def _move_entry(
-    draft: Draft, move: Move, seen: Vector | None, policies: PolicyTable | None
+    draft: Draft,
+    move: Move,
+    seen: Vector | None,
+    policies: PolicyTable | None,
+    staying: Sequence[Version],
 ) -> None:
     source, target = move.source, move.target
     entry, visible = draft.entry_at(source), draft.live(source)
@@ -571,7 +588,7 @@ def _move_entry(
         if target_entry is not None and move.is_save
         else None
     )
-    sides = visible.sides
+    sides = [side for side in visible.sides if side not in staying]
     has_shared_base = bool(visible.losers) and len({side.base for side in sides}) == 1
     # Using one context for all versions preserves any conflict between them.
     for version in sorted(sides, key=lambda version: version.rank):
@@ -591,7 +608,7 @@ def _move_entry(
         draft.write(
             target, state if saved is None else _inherit_permissions(saved, state), context
         )
-    delete_entry(draft, source, None)
+    delete_entry(draft, source, None, staying)
 
 
 def _inherit_permissions(saved: Version, state: PathState) -> PathState:
