@@ -34,6 +34,7 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
         moved_ms: When it was moved to its current path, in milliseconds since the Unix epoch.
         successor: The identity of what has its old path now, if it has moved.
         is_share: Whether it is shared itself. Set only with ``successor``.
+        is_private: Whether it is gone from a path that belongs to a private folder, or did so.
     """
 
     state: Literal["live", "unseen", "gone"]
@@ -43,6 +44,7 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
     moved_ms: int = 0
     successor: Identity | None = None
     is_share: bool = False
+    is_private: bool = False
 
 
 class LocateReply(msgspec.Struct, frozen=True):

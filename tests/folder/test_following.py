@@ -650,3 +650,34 @@ class TestNamesakes:
         b.create_files("trip/diary")
         assert b.sync().problems == ()
         assert visit("diary") == "trip/diary"
+
+
+@pytest.mark.parametrize("route", ["move", "successor", "namesake", "renamed invitation"])
+def test_unsent_work_is_withheld_from_a_guest_who_has_yet_to_accept(a, b, route):
+    create_and_sync(a, b, "list", *["trip/plan"] * (route != "namesake"))
+    b.write("trip/diary", "secret")
+    if route == "successor":
+        a.delete("trip")
+        a.sync()
+    shared = "trip" if route in {"successor", "namesake"} else "public"
+    a.create_files(f"{shared}/readme")
+    a.sync()
+    a.root_request("POST", "/invitations", json={"path": f"{a.remote}/{shared}"})
+    if route == "renamed invitation":
+        move_on_server(a, shared, "guests")
+        move_on_server(a, "trip", "guests/trip")
+    elif route == "move":
+        move_on_server(a, "trip", "public/trip")
+    assert {problem.why for problem in b.sync().problems} == {ProblemReason.WITHHELD}
+    a.sync()
+    assert "secret" not in a.all_contents
+
+
+def test_unsent_work_follows_a_directory_that_has_an_open_invitation(a, b):
+    create_and_sync(a, b, "trip/plan")
+    b.create_files("trip/diary")
+    a.root_request("POST", "/invitations", json={"path": f"{a.remote}/trip"})
+    move_on_server(a, "trip", "norway")
+    assert b.sync().problems == ()
+    a.sync()
+    assert a.texts.keys() == {"norway/plan", "norway/diary"}

@@ -193,6 +193,14 @@ class Invitations:
         self._by_number[number] = invitation
         return invitation
 
+    def open_terms(self, now: float) -> list[InvitationTerms]:
+        """Return the terms of the codes whose guests may yet get a key."""
+        return [
+            invitation.terms
+            for invitation in self._by_number.values()
+            if invitation.state(now) == "open"
+        ]
+
     def get(self, number: int) -> Invitation:
         """Return the invitation with this number, even if it has expired.
 

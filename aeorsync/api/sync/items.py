@@ -9,6 +9,8 @@ from functools import cache, partial
 
 from msgspec.structs import replace
 
+from aeorsync.api.accounts.new_devices import key_template
+from aeorsync.api.accounts.open_invitations import Invitations
 from aeorsync.api.cluster.members import require_may_sync
 from aeorsync.api.files.changes import prepare_move
 from aeorsync.api.request import permissions
@@ -28,14 +30,15 @@ from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.errors import ConflictError, ItemMovedError, NotFoundError, TooLargeError
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.changes.expectations import is_newer_than_tree
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records import readers
 from aeorsync.storage.records.bindings import shared_paths
-from aeorsync.storage.records.reach import find_routes
+from aeorsync.storage.records.reach import find_routes, route_of
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Fate, Reference
+from aeorsync.storage.tree.private_folders import has_private_store
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.items import (
@@ -67,7 +70,9 @@ async def locate_items(call: Call) -> Json[LocateReply]:
     await require_may_sync(call)
     request = await call.body(LocateRequest, limits.MAX_BLOBS_JSON)
     _check_count(request.items)
-    return json_response(await blocking.run(_locate_all, call.node, call.caller, request.items))
+    invited = _invited_keys(call.node)
+    reply = await blocking.run(_locate_all, call.node, call.caller, request.items, invited)
+    return json_response(reply)
 
 
 @routes.add(
@@ -83,7 +88,9 @@ async def find_exposing_moves(call: Call) -> Json[ExposureReply]:
     await require_may_sync(call)
     request = await call.body(ExposureRequest, limits.MAX_BLOBS_JSON)
     _check_count(request.moves)
-    return json_response(await blocking.run(_find_exposing, call.node, call.caller, request.moves))
+    invited = _invited_keys(call.node)
+    reply = await blocking.run(_find_exposing, call.node, call.caller, request.moves, invited)
+    return json_response(reply)
 
 
 @routes.add(
@@ -150,6 +157,14 @@ def _check_count(listed: Sized) -> None:
         raise TooLargeError(f"a request may list at most {MAX_LOCATED} items")
 
 
+def _invited_keys(node: Node) -> list[KeyRecord]:
+    """Return a record of the key that each open invitation to a folder would create."""
+    return [
+        replace(key_template(node, terms.user_id, ""), key_id=randomness.uuid(), rules=terms.rules)
+        for terms in node.feature_state(Invitations).open_terms(node.wall.monotonic())
+    ]
+
+
 def _permitted_copies(
     access: rules.Access, request: CopiesRequest
 ) -> list[tuple[TreePath, Reference, bool]]:
@@ -163,7 +178,9 @@ def _permitted_copies(
     return permitted
 
 
-def _find_exposing(node: Node, caller: Caller, moves: Mapping[str, str]) -> ExposureReply:
+def _find_exposing(
+    node: Node, caller: Caller, moves: Mapping[str, str], invited: list[KeyRecord]
+) -> ExposureReply:
     access = caller.access
     sources: dict[TreePath, TreePath] = {}
     unknown: list[str] = []
@@ -180,15 +197,18 @@ def _find_exposing(node: Node, caller: Caller, moves: Mapping[str, str]) -> Expo
         others = [
             route for route in find_routes(node.accounts) if not _holds(caller, route.record)
         ]
+        others += filter(None, (route_of(node.accounts, key) for key in invited))
         exposing = readers.find_exposing_moves(view, others, sources)
     return ExposureReply([*exposing, *unknown])
 
 
-def _locate_all(node: Node, caller: Caller, wanted: Mapping[str, int]) -> LocateReply:
+def _locate_all(
+    node: Node, caller: Caller, wanted: Mapping[str, int], invited: list[KeyRecord]
+) -> LocateReply:
     located = dict[str, ItemLocation]()
     access = caller.access
     with node.repository.view() as view:
-        shared_with_others = cache(partial(_shared_with_others, node, caller, view))
+        shared_with_others = cache(partial(_shared_with_others, node, caller, view, invited))
         for text, created in wanted.items():
             old_path = paths.parse(text)
             location = _locate(view, access, Reference(old_path, created))
@@ -214,7 +234,14 @@ def _locate(view: View, access: rules.Access, reference: Reference) -> ItemLocat
     ):
         return ItemLocation("live", path, created, moved_ms=location.arrived_ms)
     is_unseen = _may_see(access, reference.path) and is_newer_than_tree(view, reference, location)
-    return ItemLocation("unseen" if is_unseen else "gone")
+    if is_unseen:
+        return ItemLocation("unseen")
+    is_private = (
+        _may_see(access, reference.path)
+        and _may_see(access, path)
+        and any(has_private_store(view, root) for root in (path, *paths.ancestors(path)))
+    )
+    return ItemLocation("gone", is_private=is_private)
 
 
 def _knows_former_path(view: View, access: rules.Access, former: TreePath, path: TreePath) -> bool:
@@ -240,13 +267,16 @@ def _holds(caller: Caller, key: KeyRecord) -> bool:
     return (key.device or key.key_id) in {caller.key_id, caller.user if caller.login else None}
 
 
-def _shared_with_others(node: Node, caller: Caller, view: View) -> set[TreePath]:
+def _shared_with_others(
+    node: Node, caller: Caller, view: View, invited: list[KeyRecord]
+) -> set[TreePath]:
     """Return the shared paths that the caller may see, without those of deleted items."""
     users = [node.accounts.bindings.current(user) for user in node.accounts.users.all()]
     now_ms = node.wall.now_ms()
     keys = [
         key for key in node.accounts.all() if key.is_usable(now_ms) and not _holds(caller, key)
     ]
+    keys += map(node.accounts.bindings.current, invited)
     shared = set[TreePath]().union(*map(shared_paths, keys), *map(shared_paths, users))
     deleted = {path for path in shared if view.entry_at(path) and not view.live_entry(path)}
     return {path for path in shared - deleted if _may_see(caller.access, path)}

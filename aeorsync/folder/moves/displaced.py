@@ -123,9 +123,14 @@ class DisplacedItems:
         }
 
     @property
+    def made_private(self) -> set[str]:
+        """The old paths of the items that a private folder has replaced."""
+        return {path for path, location in self.locations.items() if location.is_private}
+
+    @property
     def paths_to_scan(self) -> set[str]:
         """The paths whose local changes decide what happens to the located items."""
-        if self.former_scope is not None or self.deselected_targets:
+        if self.former_scope is not None or self.deselected_targets or self.made_private:
             return {""}
         shared = {path for path, at in self.locations.items() if at.is_successor_shared}
         return shared | {p for p, target in self.targets.items() if p != target and p in self.rows}

@@ -11,7 +11,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChanges, LocalMoves
-from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.model.remote import is_file, is_folder
 from aeorsync.folder.moves import detection, requests, selection, unsent
 from aeorsync.folder.moves.displaced import DisplacedItems
 from aeorsync.folder.moves.on_disk import Rename
@@ -106,6 +106,32 @@ def release_parents(context: PassContext, items: DisplacedItems, moved: LocalMov
     }
     context.ledger.items.adopt(deleted)
     return deleted
+
+
+def withhold_made_private(
+    context: PassContext, items: DisplacedItems, changes: LocalChanges, moved: LocalMoves
+) -> set[str]:
+    """Withhold the unsent work in items that became private, and forget their identities.
+
+    The private folder may have left their path since, so that no marker stops the upload. Return
+    the paths of these items. Blocking.
+    """
+    if not items.made_private:
+        return set()
+    present = {path: change for path, change in changes.items() if change.fingerprint}
+    converted = {
+        path for path in items.made_private if path in present or not is_file(items.rows.get(path))
+    }
+    on_disk = {moved.get(path) or path for path in converted}
+    work = {
+        path: change
+        for path, change in present.items()
+        if "" in on_disk or local.is_within(path, on_disk)
+    }
+    with context.ledger.transaction():
+        unsent.withhold_left_behind(context, work, [""])
+        context.ledger.items.adopt(converted)
+    return converted
 
 
 def _find_copies(

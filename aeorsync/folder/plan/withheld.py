@@ -48,8 +48,8 @@ _MESSAGE: Final = (
 
 
 _LEFT_BEHIND_MESSAGE: Final = (
-    "its folder has changed on the server, and more people may be able to read it there, so it is"
-    " not uploaded. Move it to where it belongs. To upload it here: {command}"
+    "its folder on the server was made private, or may have other readers now, so it is not"
+    " uploaded. Move it to where it belongs. To upload it here, unencrypted: {command}"
 )
 
 

@@ -262,3 +262,61 @@ def test_the_recommended_purges_keep_the_files_that_have_taken_an_old_name(run, 
         run(*shlex.split(line.partition(": aeorsync ")[2], comments=True), "--yes")
     assert client.read(reused) == b"unrelated"
     assert len(client.history(reused).versions) == 1
+
+
+@pytest.mark.parametrize("synced", ["parent", "itself", "subfolder"])
+@pytest.mark.parametrize("fate", ["renamed before", "renamed", "deleted", "replaced"])
+def test_unsent_work_stays_off_the_node_if_the_converted_folder_leaves_its_path(
+    run, node, client, docs, here, synced, fate
+):
+    taxes = f"{docs}/taxes"
+    client.put(f"{taxes}/2026/form", taxes.encode())
+    remote = {"parent": docs, "itself": taxes, "subfolder": f"{taxes}/2026"}[synced]
+    run("sync", "laptop", node.url + remote)
+    (form,) = (here / "laptop").rglob("form")
+    unsent = {form: seeded_bytes(64), form.with_name("receipt"): seeded_bytes(64)}
+    for file, content in unsent.items():
+        file.write_bytes(content)
+    if fate == "renamed before":
+        client.move(taxes, f"{docs}/vault")
+        run("private", "convert", "vault", f"{docs}/vault", "--yes", code=Exit.PROBLEMS)
+    else:
+        run("private", "convert", "vault", taxes, "--yes")
+        run(*(("rm", "-ry", taxes) if fate == "deleted" else ("mv", taxes, f"{docs}/vault")))
+    if fate == "replaced":
+        client.put(f"{taxes}/2026/readme", b"moved to the vault")
+
+    for _ in range(2):
+        run("sync", "laptop", node.url + remote, code=Exit.PROBLEMS)
+        assert not any(is_on_disk(node, content) for content in unsent.values())
+    assert {file: file.read_bytes() for file in unsent} == unsent
+    run("sync", "release", "--withheld", "laptop")
+    run("sync", "laptop", node.url + remote)
+    assert all(is_on_disk(node, content) for content in unsent.values())
+
+
+def test_a_directory_that_was_renamed_here_and_converted_there_is_not_uploaded(
+    run, node, client, docs, here
+):
+    secret = seeded_bytes(64)
+    client.put(f"{docs}/taxes/form", secret)
+    run("sync", "docs", node.url + docs)
+    (here / "docs/taxes").rename(here / "docs/tax returns")
+    run("private", "convert", "vault", f"{docs}/taxes", "--yes")
+    for _ in range(2):
+        run("sync", "docs", node.url + docs, code=Exit.PROBLEMS)
+    assert not is_on_disk(node, secret)
+    assert (here / "docs/tax returns/form").read_bytes() == secret
+
+
+def test_an_edit_of_a_file_that_was_moved_in_before_the_conversion_is_not_uploaded(
+    run, node, client, docs, here
+):
+    edit = seeded_bytes(64)
+    (here / "docs/run").write_bytes(edit)
+    client.move(f"{docs}/run", f"{docs}/empty/run")
+    run("private", "convert", "vault", f"{docs}/empty", "--yes", code=Exit.PROBLEMS)
+    for _ in range(2):
+        run("sync", "docs", node.url + docs, code=Exit.PROBLEMS)
+    assert not is_on_disk(node, edit)
+    assert (here / "docs/run").read_bytes() == edit
