@@ -467,6 +467,35 @@ class TestRestoredNode:
         assert not [text for text in c.all_contents if text.startswith("hr/")]
         assert visit("plan") is visit("new") is None
 
+    @pytest.mark.parametrize("first", ["renamer", "follower"])
+    @pytest.mark.parametrize("change", ["swap", "archive", "refill"])
+    def test_an_old_copy_that_reappears_gets_no_new_readers(self, node, a, b, c, change, first):
+        create_and_sync(a, b, "hr/pay", "hr/plan", "public/plan", "public/flyer", "menu")
+        deny(c, "hr")
+        visit = create_public_link(a, "public")
+        backup = back_up_node(node)
+        if change == "refill":
+            a.move("hr/plan", "hr/2025")
+            a.write("hr/plan", "hr/next")
+            a.move("public/plan", "public/2025")
+            sync(a, b)
+            swap(a, "hr", "public")
+        elif change == "swap":
+            swap(a, "hr", "public")
+            a.delete("hr/plan")
+        else:
+            a.move("hr", "archive")
+            a.move("public", "hr")
+            a.delete("hr/plan")
+        sync(a, b)
+        expected = a.texts
+        restore_node(node, backup)
+        sync(a if first == "renamer" else b, c, a, b, c)
+        assert expected.items() <= a.texts.items()
+        assert c.read("menu") == "menu"
+        seen = [*c.all_contents, *filter(None, map(visit, ("plan", "pay", "2025")))]
+        assert not [text for text in seen if text.startswith("hr/")]
+
     @pytest.mark.parametrize("name", ["hr", "staff"])
     def test_a_denial_covers_the_copy_of_a_synced_path_whose_move_was_lost(self, node, a, c, name):
         a.options = Options(configured_path=a.remote)
