@@ -70,6 +70,7 @@ from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.command_lines import quote_posix
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import new_key
+from aeorsync.storage.tree import items
 from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.invitations import (
@@ -195,6 +196,7 @@ async def create_invitation(call: Call) -> Json[InvitationMade]:
         terms, person, is_new = await _sign_in_terms(call, request, person)
     else:
         terms = await _folder_terms(call, request, person)
+    terms = await blocking.run(_with_identity, node, terms)
     created = node.feature_state(Invitations).create(terms, node.wall.monotonic())
     browser_url = (request.address is None and node.own_addresses.public_url) or url
     reply = InvitationMade(
@@ -337,12 +339,13 @@ async def redeem_invitation(call: Call) -> Json[RedeemReply]:
     guest = parse_body(plain, Invitee, is_lenient=True)
     machine = Machine(guest.name, guest.device_keys)
     admission = await admit_guest(node, found, guest, machine, by=request.exchange)
+    terms = await blocking.run(_with_current_path, node, found.terms, admission.record)
     grant = InvitationGrant(
         key=admission.key,
         key_id=None if admission.record is None else admission.record.key_id,
         label=admission.label,
-        path=found.terms.path,
-        may_write=await blocking.run(_may_write, node, found.terms, admission.record),
+        path=terms.path,
+        may_write=await blocking.run(_may_write, node, terms, admission.record),
         cluster=node.cluster,
         authority=(await blocking.run(get_cluster_ca, node.signing_key)).certificate,
         addresses=tuple(dict.fromkeys(filter(None, (base_url(call.request.scope), node.address)))),
@@ -451,6 +454,23 @@ async def _admit_device(
         await blocking.run(node.accounts.add_grant, grant, new_device, terms.parent_key_id, by)
     )
     return Admission(device.label or machine_name(machine.name), text, device)
+
+
+def _with_identity(node: Node, terms: InvitationTerms) -> InvitationTerms:
+    with node.repository.view() as view:
+        return replace(terms, created=items.identity_at(view, terms.path))
+
+
+def _with_current_path(
+    node: Node, terms: InvitationTerms, record: KeyRecord | None
+) -> InvitationTerms:
+    """Follow the renames of the invitation's folder, if the guest can list it there. Blocking."""
+    access = record and node.accounts.access(record)
+    if not (access and terms.created):
+        return terms
+    with node.repository.view() as view:
+        path = items.locate(view, items.Reference(terms.path, terms.created)).reference.path
+    return replace(terms, path=path) if access.may_list(path) else terms
 
 
 def _may_write(node: Node, terms: InvitationTerms, record: KeyRecord | None) -> bool:

@@ -49,6 +49,7 @@ class InvitationTerms(msgspec.Struct, frozen=True):
     login_id: UUID | None = None  # the inviter's key, if that is a login
     signs_in: bool = False  # whether the machine becomes a login; `path` is then only synced
     is_for_other: bool = False  # whether an administrator signs in another person
+    created: int | None = None  # the identity of the folder at `path`, which may be renamed
 
     @property
     def parent_key_id(self) -> UUID | None:

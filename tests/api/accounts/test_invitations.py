@@ -238,3 +238,23 @@ def test_invitation_stays_open_while_its_key_is_being_created(
     monkeypatch.setattr(invitations.blocking, "await_result", asked_first)
     guest.accept_invitation()
     assert [told["state"] for told in meanwhile] == ["open"]
+
+
+@pytest.mark.parametrize("terms", [{}, {"person": "Bo", "sign_in": True}], ids=["guest", "person"])
+def test_an_invitation_leads_to_the_new_path_of_its_renamed_folder(call, terms):
+    put(call.repository, "/trip/plan", b"by train")
+    code = invite(call, path="/trip", **terms)["code"]
+    call.json("PATCH", "/files/trip", json={"to": "/norway"})
+    put(call.repository, "/trip/plan", b"another trip")
+    grant = Guest(call, code).accept_invitation()
+    assert (grant["path"], grant["may_write"]) == ("/norway", True)
+    assert call.read("/norway/plan", token=grant["key"]) == b"by train"
+    assert call.read("/trip/plan", token=grant["key"]) is None
+
+
+def test_an_invitation_does_not_name_a_path_that_its_key_cannot_see(call):
+    put(call.repository, "/team/trip/plan", b"by train")
+    key = call.here.make_key(rules=(KeyRule("/team/**", "crudl---"),))[0]
+    code = invite(call, key, path="/team/trip")["code"]
+    call.json("PATCH", "/files/team/trip", json={"to": "/secret"})
+    assert Guest(call, code).accept_invitation()["path"] == "/team/trip"
