@@ -34,7 +34,8 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
         moved_ms: When it was moved to its current path, in milliseconds since the Unix epoch.
         successor: The identity of what has its old path now, if it has moved.
         is_share: Whether it is shared itself. Set only with ``successor``.
-        is_private: Whether it is gone from a path that belongs to a private folder, or did so.
+        may_be_private: Whether it is gone from the path of a present or former private folder, or
+            is a purged folder, which may have been moved and converted before.
     """
 
     state: Literal["live", "unseen", "gone"]
@@ -44,7 +45,7 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
     moved_ms: int = 0
     successor: Identity | None = None
     is_share: bool = False
-    is_private: bool = False
+    may_be_private: bool = False
 
 
 class LocateReply(msgspec.Struct, frozen=True):

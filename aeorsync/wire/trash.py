@@ -50,6 +50,7 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
         is_purged: Whether the path or its history was purged, so that versions are missing. An
             existing path is listed only in that case.
         versions: The latest 100 retained versions, the latest first.
+        private_root: If it was purged, the present or former private folder that the path is in.
     """
 
     path: str
@@ -57,6 +58,7 @@ class DeletedPath(msgspec.Struct, frozen=True, omit_defaults=True):
     is_directory: bool = False
     is_purged: bool = False
     versions: list[DeletedVersion] = []
+    private_root: str | None = None
 
 
 class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):

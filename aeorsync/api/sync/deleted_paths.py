@@ -37,6 +37,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.history import is_version_hidden, readable_past
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.move_records import winning_version
+from aeorsync.storage.tree.private_folders import enclosing_private_root
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.trash import (
@@ -102,12 +103,15 @@ class _DeletedPathFinder:
         # The record of a purge outlasts its tombstones.
         ancestors = (path, *paths.ancestors(path)) if self._history_purged else ()
         is_history_purged = not self._history_purged.isdisjoint(ancestors)
+        root = enclosing_private_root(self._view, path) if is_history_purged else None
         if tombstone := next(self._tombstones(path), None):
             at, last = tombstone
             is_directory = last.is_folder and not last.is_purge
             kept = () if last.is_folder else readable_past(self._view, at, self._access)
             latest = sorted(kept, key=lambda one: one.until, reverse=True)[:_VERSIONS_PER_PATH]
-            item = DeletedPath(text, at, is_directory, last.is_purge or is_history_purged)
+            item = DeletedPath(
+                text, at, is_directory, last.is_purge or is_history_purged, private_root=root
+            )
             if self._view.live_entry(path) is None:
                 return _DeletedPathVersions(item, [one.version for one in latest])
         if not is_history_purged:
@@ -116,7 +120,7 @@ class _DeletedPathFinder:
             not self._purged.isdisjoint(ancestors) or self._view.live_entry(path) is not None
         )
         return (
-            _DeletedPathVersions(DeletedPath(text, path, is_purged=True), [])
+            _DeletedPathVersions(DeletedPath(text, path, is_purged=True, private_root=root), [])
             if is_purged
             else None
         )

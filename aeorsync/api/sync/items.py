@@ -38,7 +38,8 @@ from aeorsync.storage.records.bindings import shared_paths
 from aeorsync.storage.records.reach import find_routes, route_of
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Fate, Reference
-from aeorsync.storage.tree.private_folders import has_private_store
+from aeorsync.storage.tree.move_records import winning_version
+from aeorsync.storage.tree.private_folders import enclosing_private_root
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.items import (
@@ -236,21 +237,34 @@ def _locate(view: View, access: rules.Access, reference: Reference) -> ItemLocat
     is_unseen = _may_see(access, reference.path) and is_newer_than_tree(view, reference, location)
     if is_unseen:
         return ItemLocation("unseen")
-    is_private = (
-        _may_see(access, reference.path)
-        and _may_see(access, path)
-        and any(has_private_store(view, root) for root in (path, *paths.ancestors(path)))
+    may_be_private = _may_be_converted(view, path) and all(
+        _knows_former_path(view, access, former) for former in (reference.path, path)
     )
-    return ItemLocation("gone", is_private=is_private)
+    return ItemLocation("gone", may_be_private=may_be_private)
 
 
-def _knows_former_path(view: View, access: rules.Access, former: TreePath, path: TreePath) -> bool:
-    """Whether the caller may see a former path, or could before its share of ``path`` moved."""
+def _may_be_converted(view: View, path: TreePath) -> bool:
+    """Whether a path is in a private folder, or is a folder whose moves a purge has erased.
+
+    Someone who converts a renamed folder is told to purge its old path.
+    """
+    last = winning_version(view, paths.to_key(path))
+    is_purged_folder = last is not None and last.is_purge and any(view.tombstones(path))
+    return is_purged_folder or enclosing_private_root(view, path) is not None
+
+
+def _knows_former_path(
+    view: View, access: rules.Access, former: TreePath, path: TreePath | None = None
+) -> bool:
+    """Whether the caller may see a former path, or could before its share of ``path`` moved.
+
+    Without a ``path``, any of its shares counts.
+    """
     return _may_see(access, former) or any(
         is_inside(former, move.source)
         and _may_see(access, TreePath(share + former.removeprefix(move.source)))
         for share in _shares_of(access)
-        if is_inside(path, share)
+        if path is None or is_inside(path, share)
         for move in readers.moves_to(view, share)
     )
 

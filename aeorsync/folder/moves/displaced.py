@@ -124,8 +124,8 @@ class DisplacedItems:
 
     @property
     def made_private(self) -> set[str]:
-        """The old paths of the items that a private folder has replaced."""
-        return {path for path, location in self.locations.items() if location.is_private}
+        """The old paths of the items that a private folder may have replaced."""
+        return {path for path, location in self.locations.items() if location.may_be_private}
 
     @property
     def paths_to_scan(self) -> set[str]:

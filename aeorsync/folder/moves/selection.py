@@ -12,7 +12,7 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory_ids import read_ids
 from aeorsync.folder.ledger import deselected
 from aeorsync.folder.ledger.journal import Journal
-from aeorsync.folder.moves import unsent
+from aeorsync.folder.plan import unsent
 
 _PLAIN_PATH: Final = re.compile(r"/((?:[^*?\[\\]|\\.)+?)/?")
 _ESCAPE: Final = re.compile(r"\\(.)")

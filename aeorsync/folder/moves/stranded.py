@@ -12,11 +12,12 @@ from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChanges, LocalMoves
 from aeorsync.folder.model.remote import is_file, is_folder
-from aeorsync.folder.moves import detection, requests, selection, unsent
+from aeorsync.folder.moves import detection, requests, selection
 from aeorsync.folder.moves.displaced import DisplacedItems
 from aeorsync.folder.moves.on_disk import Rename
 from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.pair import SyncPair
+from aeorsync.folder.plan import unsent
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemCopy, ItemLocation
 
@@ -130,6 +131,7 @@ def withhold_made_private(
     }
     with context.ledger.transaction():
         unsent.withhold_left_behind(context, work, [""])
+        unsent.withhold_directories(context, converted & items.deselected.keys())
         context.ledger.items.adopt(converted)
     return converted
 

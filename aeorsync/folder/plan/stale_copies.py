@@ -10,6 +10,7 @@ asks the server about the paths that exist only locally:
       and can restore it
     has a deleted directory there, and the local one        is a stale copy
       contains only stale copies
+    has converted its folder to a private one               is withheld
     has purged the path                                     is uploaded, with a notice
     has anything else, or is too old to tell                is uploaded
 
@@ -45,7 +46,7 @@ from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, LocalCh
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import PendingChanges, is_folder
 from aeorsync.folder.model.waits import Wait
-from aeorsync.folder.plan import withheld
+from aeorsync.folder.plan import unsent, withheld
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.scan import program_files
 from aeorsync.runtime import blocking, command_lines
@@ -126,6 +127,7 @@ class StaleCopyFinder:
         )
         stale = await self._confirm_stale({path: deleted[path] for path in new if path in deleted})
         if is_fresh:
+            await blocking.run(self._withhold_converted, deleted)
             await blocking.run(self._record_stale_copies, stale)
         purged = sorted(path for path, one in deleted.items() if one.is_purged)
         if purged and self._options.direction is not Direction.PULL:
@@ -396,6 +398,14 @@ class StaleCopyFinder:
         options = self._options
         is_released = self._journal.folder_hold is Release.RELEASED
         return options.max_delete.is_unlimited or files <= options.confirmed_paths or is_released
+
+    def _withhold_converted(self, deleted: dict[str, DeletedPath]) -> None:
+        """Withhold what is left of folders that became private, and drop it from ``deleted``."""
+        roots = {path: item.private_root for path, item in deleted.items() if item.private_root}
+        directories = {self._context.scope.relative(root) or "" for root in roots.values()}
+        unsent.withhold_left_behind(self._context, self._local_changes, directories)
+        for path in roots:
+            del deleted[path]
 
     def _outside_private_folders(self, paths: list[str]) -> list[str]:
         """Return the paths whose upload no private folder on the server blocks."""

@@ -29,8 +29,8 @@ from aeorsync.folder.local_checks.state_reset import read_contents, unversioned_
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.local import LocalChanges, SyncedState, is_within
 from aeorsync.folder.model.remote import RemoteState, is_file, is_folder
-from aeorsync.folder.moves import unsent
 from aeorsync.folder.pair import SyncPair
+from aeorsync.folder.plan import unsent
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.runtime import blocking

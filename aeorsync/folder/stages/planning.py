@@ -22,7 +22,7 @@ from aeorsync.folder.model.local import Content, LocalChange, SyncedState
 from aeorsync.folder.model.remote import PendingChanges
 from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.model.waits import Step, Wait, subtree_test, waiting_paths
-from aeorsync.folder.moves import repeats, unsent
+from aeorsync.folder.moves import repeats
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     reread_for_upload,
@@ -34,6 +34,7 @@ from aeorsync.folder.plan import (
     ignore_files_first,
     restoring,
     shared_folders,
+    unsent,
     unstorable,
     withheld,
 )

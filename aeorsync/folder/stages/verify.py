@@ -26,14 +26,13 @@ from aeorsync.folder.local_checks.conflict_copies import adopt_conflict_copies
 from aeorsync.folder.model import local
 from aeorsync.folder.model.remote import PendingChanges
 from aeorsync.folder.model.waits import subtree_test
-from aeorsync.folder.moves import unsent
 from aeorsync.folder.observe.changes import RemoteReport
 from aeorsync.folder.observe.unseen import (
     VersionStatus,
     query_version_status,
 )
 from aeorsync.folder.pair import ScanScope, SyncPair
-from aeorsync.folder.plan import stale_copies
+from aeorsync.folder.plan import stale_copies, unsent
 from aeorsync.folder.stages.collect import Changes, LocalScan
 from aeorsync.folder.stages.former_state import FormerStates
 from aeorsync.runtime import blocking

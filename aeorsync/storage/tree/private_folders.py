@@ -31,6 +31,11 @@ def has_private_store(view: View, root: TreePath) -> bool:
     return view.entry_at(TreePath(f"{private_store_path(root)}/{KDF_FILE}")) is not None
 
 
+def enclosing_private_root(view: View, path: TreePath) -> TreePath | None:
+    """Return the present or former private folder that a plaintext path is, or is in."""
+    return next(filter(partial(has_private_store, view), (path, *ancestors(path))), None)
+
+
 def is_private_part(view: View, path: TreePath, version: Version | None) -> bool:
     """Whether an entry is the marker file of a private folder, its store, or in the store."""
     if version is not None and is_marker_type(version.media_type):

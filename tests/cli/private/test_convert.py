@@ -3,6 +3,7 @@
 import asyncio
 import shlex
 import sys
+from functools import partial
 
 import pytest
 
@@ -320,3 +321,39 @@ def test_an_edit_of_a_file_that_was_moved_in_before_the_conversion_is_not_upload
         run("sync", "docs", node.url + docs, code=Exit.PROBLEMS)
     assert not is_on_disk(node, edit)
     assert (here / "docs/run").read_bytes() == edit
+
+
+@pytest.mark.parametrize(
+    "route", ["old path purged", "share moved", "forgotten", "deselected", "deselected and moved"]
+)
+def test_a_computer_that_cannot_trace_a_converted_folder_uploads_no_plaintext(
+    run, node, client, docs, here, route
+):
+    taxes, vault = f"{docs}/taxes", f"{docs}/vault"
+    form, receipt = seeded_bytes(64), seeded_bytes(64)
+    client.put(f"{taxes}/form", form)
+    rules = [{docs: "crudl---"}, {f"{docs}/**": "crudl---"}]
+    key = node.post("/auth/keys", rules=rules, follow=[docs])["key"]
+    sync = partial(run, "sync", "laptop", node.url + docs, AEORSYNC_KEY=key)
+    sync()
+    if route.startswith("deselected"):
+        sync("--exclude", "/taxes/")
+    (here / "laptop/taxes/receipt").write_bytes(receipt)
+    if route in {"old path purged", "deselected and moved"}:
+        client.move(taxes, vault)
+        run("private", "convert", "vault", vault, "--yes", code=Exit.PROBLEMS)
+        run("purge", taxes, "--yes")
+    else:
+        run("private", "convert", "vault", taxes, "--yes")
+        run("mv", taxes, vault)
+    if route == "share moved":
+        client.move(docs, f"{docs}-2026")
+    elif route == "forgotten":
+        run("sync", "forget", "laptop")
+    elif route.startswith("deselected"):
+        sync("--exclude", "/taxes/")
+
+    for _ in range(2):
+        sync(code=Exit.PROBLEMS)
+    assert (is_on_disk(node, form), is_on_disk(node, receipt)) == (False, False)
+    assert (here / "laptop/taxes/receipt").read_bytes() == receipt
