@@ -27,6 +27,7 @@ from functools import cached_property
 from itertools import groupby, islice
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from aeorsync.api.web.sse import format_event
 from aeorsync.core.batches import split_into_batches
@@ -81,14 +82,14 @@ class EventEntry(msgspec.Struct, frozen=True, omit_defaults=True):
     """
 
     path: TreePath
-    entry_type: str | msgspec.UnsetType = msgspec.UNSET
-    content_type: str | msgspec.UnsetType | None = msgspec.UNSET
-    size: int | msgspec.UnsetType = msgspec.UNSET
-    hash: str | msgspec.UnsetType = msgspec.UNSET
-    created_at: int | msgspec.UnsetType = msgspec.UNSET
-    updated_at: int | msgspec.UnsetType = msgspec.UNSET
-    mode: str | msgspec.UnsetType = msgspec.UNSET
-    moved_to: TreePath | msgspec.UnsetType = msgspec.UNSET
+    entry_type: str | UnsetType = UNSET
+    content_type: str | UnsetType | None = UNSET
+    size: int | UnsetType = UNSET
+    hash: str | UnsetType = UNSET
+    created_at: int | UnsetType = UNSET
+    updated_at: int | UnsetType = UNSET
+    mode: str | UnsetType = UNSET
+    moved_to: TreePath | UnsetType = UNSET
 
 
 class EntriesPayload(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -118,8 +119,8 @@ class EventVersion(msgspec.Struct, frozen=True, omit_defaults=True):
     name: str
     version_type: str
     root_hash: str
-    id: str | msgspec.UnsetType = msgspec.UNSET
-    created_at: int | msgspec.UnsetType = msgspec.UNSET
+    id: str | UnsetType = UNSET
+    created_at: int | UnsetType = UNSET
 
 
 class VersionsPayload(msgspec.Struct, frozen=True):
@@ -212,9 +213,9 @@ class FileEvent:
 
 
 def _without_hidden_target(entry: EventEntry, is_wanted: Callable[[TreePath], bool]) -> EventEntry:
-    if entry.moved_to is msgspec.UNSET or is_wanted(entry.moved_to):
+    if entry.moved_to is UNSET or is_wanted(entry.moved_to):
         return entry
-    return msgspec.structs.replace(entry, moved_to=msgspec.UNSET)
+    return msgspec.structs.replace(entry, moved_to=UNSET)
 
 
 # Reading the feed
@@ -324,7 +325,7 @@ def _file_item(view: View, repository: Repository, row: Change) -> _RowItem | No
         if not row.was:
             return None
         move = moved_to(view, path)
-        target = msgspec.UNSET if move is None else move.target
+        target = UNSET if move is None else move.target
         return _RowItem(row.seq, DELETED, EventEntry(path, kind_name(row.was), moved_to=target))
     entry = view.entry(row.key)
     visible = (
@@ -349,7 +350,7 @@ def _event_entry(path: TreePath, version: Version) -> EventEntry:
         hash=version.content.hash.hex(),
         created_at=version.created,
         updated_at=version.updated,
-        mode=msgspec.UNSET if version.is_symlink else f"{version.mode:o}",
+        mode=UNSET if version.is_symlink else f"{version.mode:o}",
     )
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from aeorsync.cluster.connections.peer_connection import (
     PeerConnection,
@@ -35,10 +36,10 @@ class PeerResult(msgspec.Struct, frozen=True, kw_only=True):
 
     node_id: int
     ok: bool
-    changes_applied: bool | msgspec.UnsetType = msgspec.UNSET
-    operations_applied: int | msgspec.UnsetType = msgspec.UNSET
-    conflicts_detected: int | msgspec.UnsetType = msgspec.UNSET
-    error: str | msgspec.UnsetType = msgspec.UNSET
+    changes_applied: bool | UnsetType = UNSET
+    operations_applied: int | UnsetType = UNSET
+    conflicts_detected: int | UnsetType = UNSET
+    error: str | UnsetType = UNSET
 
 
 class PeerSkipped(msgspec.Struct, frozen=True):
@@ -140,7 +141,7 @@ async def _run_sync_cycle(connection: PeerConnection, *, is_push: bool) -> PeerR
         changes_applied=report.changed > 0,
         operations_applied=report.changed,
         conflicts_detected=report.conflicts,
-        error=msgspec.UNSET if report.problem_summary is None else report.problem_summary,
+        error=UNSET if report.problem_summary is None else report.problem_summary,
     )
 
 
@@ -189,5 +190,5 @@ async def _repair_with_peer(connection: PeerConnection) -> RepairResult:
         conflicts_detected=pulled.conflicts,
         chunks_fetched=pulled.chunks,
         peer_asked=report.asked_peer,
-        error=msgspec.UNSET if pulled.problem_summary is None else pulled.problem_summary,
+        error=UNSET if pulled.problem_summary is None else pulled.problem_summary,
     )

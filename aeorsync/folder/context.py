@@ -5,6 +5,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 import msgspec
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from aeorsync.core.versions import MAX_SIZE, Kind
@@ -283,7 +284,7 @@ class PassContext(msgspec.Struct):
                 journal.cursor = cursor
 
     def _record_identities(self, sent: Iterable[str], reply: CommitReply) -> None:
-        if reply.created is msgspec.UNSET:
+        if reply.created is UNSET:
             self.ledger.items.remove(sent)  # the server reports them with its next changes
             return
         identities = {

@@ -17,6 +17,7 @@ from collections.abc import Iterable
 from typing import Annotated, Any, Literal
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from aeorsync.moved import add_released_names, schema_name
 from aeorsync.wire.bodies import RequestBody
@@ -310,7 +311,7 @@ class CommitReply(msgspec.Struct, frozen=True, kw_only=True):
     links: list[CommittedPath] = []
     root_hash: str = ""
     above: tuple[str, ...] = ()
-    created: dict[str, int] | msgspec.UnsetType = msgspec.UNSET
+    created: dict[str, int] | UnsetType = UNSET
 
 
 add_released_names(__name__)

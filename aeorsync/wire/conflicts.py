@@ -7,6 +7,7 @@ stated otherwise. Hashes are hex. Fields that an older server does not send have
 from typing import Literal
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from aeorsync.moved import add_released_names, schema_name
 from aeorsync.wire.bodies import RequestBody
@@ -45,7 +46,7 @@ class Author(msgspec.Struct, frozen=True, kw_only=True):
     username: str | None = None
     label: str | None = None
     key_id: str
-    is_link: bool | msgspec.UnsetType = msgspec.UNSET
+    is_link: bool | UnsetType = UNSET
 
 
 class ConflictVersion(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,7 +152,7 @@ class ConflictDetails(msgspec.Struct, frozen=True, kw_only=True):
     versions: list[VersionMeta]
     etag: str
     base: Ancestor | None = None
-    merge: MergeCheck | msgspec.UnsetType = msgspec.UNSET
+    merge: MergeCheck | UnsetType = UNSET
 
 
 @schema_name("Kept")
@@ -188,8 +189,8 @@ class RetainedVersion(msgspec.Struct, frozen=True, kw_only=True):
     end: str = "given up"
     restore: str = ""
     author: Author | None = None
-    content_missing: bool | msgspec.UnsetType = msgspec.UNSET
-    merged: bool | msgspec.UnsetType = msgspec.UNSET
+    content_missing: bool | UnsetType = UNSET
+    merged: bool | UnsetType = UNSET
 
 
 class ConflictsReply(msgspec.Struct, frozen=True):

@@ -14,7 +14,7 @@ removing a connection     `LeaveRequest`, `LeaveReply`
 from typing import Annotated, Literal
 
 import msgspec
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
 from aeorsync.moved import add_released_names, schema_name
 from aeorsync.wire.bodies import RequestBody
@@ -72,7 +72,7 @@ class JoiningReply(msgspec.Struct, frozen=True):
     node_id: int
     cluster: str
     is_restarting: bool
-    warning: str | msgspec.UnsetType = msgspec.UNSET
+    warning: str | UnsetType = UNSET
 
 
 class ClockRequest(RequestBody):
@@ -267,14 +267,14 @@ class PeerSettings(RequestBody, kw_only=True, omit_defaults=True):
             (the default) syncs all files.
     """
 
-    label: str | msgspec.UnsetType | None = msgspec.UNSET
-    sync_paths: list[str] | msgspec.UnsetType | None = msgspec.UNSET
-    excludes: list[str] | msgspec.UnsetType | None = msgspec.UNSET
-    direction: str | msgspec.UnsetType = msgspec.UNSET
-    enabled: bool | msgspec.UnsetType = msgspec.UNSET
-    compression: str | msgspec.UnsetType | None = msgspec.UNSET
-    bandwidth_limit: int | msgspec.UnsetType | None = msgspec.UNSET
-    start_time: str | int | msgspec.UnsetType | None = msgspec.UNSET
+    label: str | UnsetType | None = UNSET
+    sync_paths: list[str] | UnsetType | None = UNSET
+    excludes: list[str] | UnsetType | None = UNSET
+    direction: str | UnsetType = UNSET
+    enabled: bool | UnsetType = UNSET
+    compression: str | UnsetType | None = UNSET
+    bandwidth_limit: int | UnsetType | None = UNSET
+    start_time: str | int | UnsetType | None = UNSET
 
 
 class PeerRequest(PeerSettings, frozen=True, kw_only=True, omit_defaults=True):
@@ -296,7 +296,7 @@ class PeerPatch(PeerSettings, frozen=True, kw_only=True, omit_defaults=True):
         address: The peer's new base URL.
     """
 
-    address: str | msgspec.UnsetType = msgspec.UNSET
+    address: str | UnsetType = UNSET
 
 
 class JoiningRequest(PeerSettings, frozen=True, kw_only=True, omit_defaults=True):

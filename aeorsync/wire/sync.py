@@ -13,6 +13,7 @@ the Unix epoch. Every field has the same name in Python and on the wire.
 from typing import Annotated, TypeAlias
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from aeorsync.core.encoders import encode_msgpack
 from aeorsync.moved import add_released_names, schema_name
@@ -322,7 +323,7 @@ class DiffReply(msgspec.Struct, frozen=True, kw_only=True):
     begins: bool = False
     cluster: str = ""
     policies: str = ""
-    inline: list[InlineChunk] | msgspec.UnsetType = msgspec.UNSET
+    inline: list[InlineChunk] | UnsetType = UNSET
     items: bool = False
 
 

@@ -9,6 +9,7 @@ Hashes and times are written as in `wire.sync`.
 """
 
 import msgspec
+from msgspec import UNSET, UnsetType
 
 from aeorsync.core.hashing import parse_hash
 from aeorsync.moved import add_released_names, schema_name
@@ -115,7 +116,7 @@ class RepairResult(msgspec.Struct, frozen=True, kw_only=True):
     conflicts_detected: int = 0
     chunks_fetched: int = 0
     peer_asked: bool = False
-    error: str | msgspec.UnsetType = msgspec.UNSET
+    error: str | UnsetType = UNSET
 
 
 @schema_name("PeerAside")

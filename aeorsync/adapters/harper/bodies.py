@@ -6,7 +6,7 @@ A database is a top-level folder, and a table is a folder inside a database.
 from typing import Annotated
 
 import msgspec
-from msgspec import Meta
+from msgspec import UNSET, Meta, UnsetType
 
 from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.limits import MAX_FILTERS
@@ -25,9 +25,9 @@ class Subscription(RequestBody, kw_only=True):
         publish: Whether files are sent to the other node.
     """
 
-    database: str | msgspec.UnsetType = msgspec.UNSET
-    table: str | msgspec.UnsetType = msgspec.UNSET
-    path: str | msgspec.UnsetType = msgspec.UNSET
+    database: str | UnsetType = UNSET
+    table: str | UnsetType = UNSET
+    path: str | UnsetType = UNSET
     subscribe: bool = False
     publish: bool = False
 

@@ -10,6 +10,7 @@ from typing import Literal
 from uuid import UUID
 
 import msgspec
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from aeorsync.api.address_list import url_for_other_machines
@@ -85,7 +86,7 @@ class PublicLinkMade(msgspec.Struct, frozen=True, kw_only=True):
     rules: RuleList
     user_id: UUID
     created_at: int
-    warnings: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    warnings: tuple[str, ...] | UnsetType = UNSET
 
 
 class PublicLinkItem(msgspec.Struct, frozen=True, kw_only=True):

@@ -16,6 +16,7 @@ from functools import partial
 from typing import Annotated, Any, Literal
 
 import msgspec
+from msgspec import UNSET, UnsetType
 from starlette.responses import Response, StreamingResponse
 
 from aeorsync.api.bodies.streaming import (
@@ -183,7 +184,7 @@ class FailedItem(msgspec.Struct, frozen=True):
     status: int
     error: str
     code: str
-    id: str | int | msgspec.UnsetType = msgspec.UNSET
+    id: str | int | UnsetType = UNSET
 
 
 def _any_of(*kinds: type) -> msgspec.Meta:
@@ -457,7 +458,7 @@ def _stream_paths_response(
     for planned in plan:
         yield before + encode_json(planned.item.path) + b":"
         if isinstance(planned, _PlanningFailure):
-            yield encode_json(_to_failed_item(planned, msgspec.UNSET))
+            yield encode_json(_to_failed_item(planned, UNSET))
         else:
             version = planned.version
             metadata = FetchedFile(
@@ -495,7 +496,7 @@ def _stream_items_response(
     yield b'],"has_errors":' + encode_json(has_errors) + b"}"
 
 
-def _to_failed_item(failed: _PlanningFailure, name: str | int | msgspec.UnsetType) -> FailedItem:
+def _to_failed_item(failed: _PlanningFailure, name: str | int | UnsetType) -> FailedItem:
     error = failed.error
     return FailedItem(failed.item.path, error.status, error.message, error.code, name)
 

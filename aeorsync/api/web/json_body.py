@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
-from msgspec import inspect
+from msgspec import UNSET, inspect
 
 from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.core.text import decode_text
@@ -58,7 +58,7 @@ def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
 def supplied_fields(request: msgspec.Struct) -> dict[str, Any]:
     """Return the fields of a request that are not `UNSET`, by name."""
     fields = msgspec.structs.asdict(request)
-    return {name: value for name, value in fields.items() if value is not msgspec.UNSET}
+    return {name: value for name, value in fields.items() if value is not UNSET}
 
 
 def convert_json(

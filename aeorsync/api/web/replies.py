@@ -139,7 +139,7 @@ class TokenReply(msgspec.Struct, frozen=True):
 
     token: str
     expires_in: int
-    refresh_token: str | msgspec.UnsetType = msgspec.UNSET
+    refresh_token: str | UnsetType = UNSET
 
 
 class FileReply(msgspec.Struct, frozen=True):

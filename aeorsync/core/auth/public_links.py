@@ -20,6 +20,7 @@ from uuid import UUID
 
 import msgspec
 from blake3 import blake3
+from msgspec import UNSET, UnsetType
 
 from aeorsync.core import paths
 from aeorsync.core.auth.access import subtree_rules
@@ -54,9 +55,9 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     # 0 for a folder without its own entry, such as the root.
     thing_created: int
     # See `BoundItem.merged`. Absent in the links of older nodes, which accept any merged folder.
-    merged: tuple[int, ...] | msgspec.UnsetType = msgspec.UNSET
+    merged: tuple[int, ...] | UnsetType = UNSET
     # Hash of what the item held when it was deleted, once another item has taken its path.
-    deleted_digest: str | msgspec.UnsetType = msgspec.UNSET
+    deleted_digest: str | UnsetType = UNSET
     title: str
     hand_in: bool = False  # whether this is an upload link, which shows no files
     # Hash of the password (`runtime.passwords`); None if there is none.

@@ -5,7 +5,7 @@ See `storage.changes.expectations` for what the server does with them.
 
 from collections.abc import Collection, Iterable
 
-import msgspec
+from msgspec import UNSET
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local
@@ -36,7 +36,7 @@ class Expectations:
 
     def update(self, reply: CommitReply) -> None:
         """Take over the identities that a commit has assigned, before they are recorded."""
-        if self._identities is not None and reply.created is not msgspec.UNSET:
+        if self._identities is not None and reply.created is not UNSET:
             for remote_path, created in reply.created.items():
                 if (path := self._context.scope.relative(remote_path)) is not None:
                     self._identities[path] = created
