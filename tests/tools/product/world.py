@@ -283,9 +283,11 @@ class World:
         content, path = version
         drafts = self.model.contents.drafts.values()
         merges = [one.merge for one in drafts if one.merge and version in one.sides]
-        if not (merges or ("policies" in self.features and self.is_in_newest_folder(path))):
-            return False
-        history = self.site.observer(node).get(quote(f"/versions/history{TOP}/{path}")).text
+        history = "".join(
+            self.site.observer(node).get(quote(f"/versions/history{TOP}/{later}")).text
+            for later in self.model.later_paths(path)
+            if merges or ("policies" in self.features and self.is_in_newest_folder(later))
+        )
         return all(one in history for one in (content, *merges))
 
     # Secrecy
