@@ -48,8 +48,9 @@ _MESSAGE: Final = (
 
 
 _LEFT_BEHIND_MESSAGE: Final = (
-    "its folder on the server may have other readers now, or was made private or purged, so it is"
-    " not uploaded. Move it to where it belongs. To upload it here, unencrypted: {command}"
+    "its folder on the server may be open to more people now, or was made private or purged, so it"
+    " is not uploaded. Move it to where it belongs; this sync does not encrypt it. To upload it"
+    " here: {command}"
 )
 
 
