@@ -372,8 +372,12 @@ def _wrong_refusal(answer: httpx.Response) -> Iterator[str]:
             yield "a refusal without error and code"
     elif not isinstance(problem.get("error"), str) or not problem["error"]:
         yield "a refusal that does not say why"
-    if leak := _LEAKS.search(answer.content):
-        yield f"a refusal that tells of the inside: {leak[0]!r}"
+    for leak in _LEAKS.findall(answer.content):
+        # A refusal may quote the header that it refuses.
+        if not any(
+            leak in value and value in answer.content for _, value in answer.request.headers.raw
+        ):
+            yield f"a refusal that tells of the inside: {leak!r}"
 
 
 def needs(method: str, route: str) -> frozenset[str]:
