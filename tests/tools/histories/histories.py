@@ -85,6 +85,7 @@ class Explanation:
     ended: set[Place] = field(default_factory=set)
     unsure: set[Place] = field(default_factory=set)
     contested: set[Place] = field(default_factory=set)
+    overwritten: set[Place] = field(default_factory=set)
     known: set[str] = field(default_factory=set)
     renames: list[tuple[str, str, str]] = field(default_factory=list)
 
@@ -99,6 +100,8 @@ class Explanation:
                 sources.add(source)
                 if (content, source) in self.alive:
                     self.alive ^= {(content, source), place}
+                    if (renamed, source) in self.overwritten:  # an edit of the renamed version
+                        self.unsure.add((renamed, path))
                     return
 
     def born(self, place: Place) -> None:
@@ -113,6 +116,8 @@ class Explanation:
         self.follow(place)
         self.alive.discard(place)
         self.ended.add(place)
+        if not is_deleted:
+            self.overwritten.add(place)
         here = {(content, path) for content, path in self.alive if path == place[1]}
         if is_deleted and here:
             self.contested |= here | {one for one in self.ended if one[1] == place[1]}
