@@ -32,6 +32,7 @@ from contextlib import suppress
 from typing import Any, Final, Literal
 
 from aeorsync.cluster.pull.fetch import fetch_contents, is_missing_chunk_reason
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import PeerClient
@@ -195,7 +196,7 @@ class ContentFetcher:
         """
         unasked = [name for name in dict.fromkeys(names) if name not in self._in_flight]
         lacking = await blocking.run(self._find_missing_chunks, unasked)
-        return {name: stays for name, stays in lacking.items() if name not in self._in_flight}
+        return without_keys(lacking, self._in_flight)
 
     def _find_missing_chunks(self, names: Iterable[bytes]) -> dict[bytes, bool]:
         repository = self._repository

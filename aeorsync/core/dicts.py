@@ -1,6 +1,6 @@
 """Builds, bounds and filters dictionaries."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import TypeVar
 
 K = TypeVar("K")
@@ -16,6 +16,11 @@ def evict_oldest(items: dict[K, V], limit: int) -> None:
 def without_none(items: Mapping[K, V | None]) -> dict[K, V]:
     """Return the items whose value is not None."""
     return {key: value for key, value in items.items() if value is not None}
+
+
+def without_keys(items: Mapping[K, V], keys: Container[K]) -> dict[K, V]:
+    """Return the items whose key is not among ``keys``."""
+    return {key: value for key, value in items.items() if key not in keys}
 
 
 def group_pairs(pairs: Iterable[tuple[K, V]]) -> dict[K, list[V]]:

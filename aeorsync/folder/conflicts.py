@@ -26,6 +26,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.core.copy_names import conflict_copy_name, looks_like_copy_of
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.versions import Kind
 from aeorsync.errors import (
     AeorError,
@@ -160,7 +161,7 @@ class _ConflictCopyUpdater:
             for loser in filter(needs_copy, self._losers)
         ]
         unseen = [path for path, copy in obsolete.items() if await self._keep_unseen(path, copy)]
-        superseded = {path: copy for path, copy in obsolete.items() if path not in unseen}
+        superseded = without_keys(obsolete, unseen)
         is_done = await blocking.run(self._delete_obsolete_copies, superseded)
         is_done = is_done and all(names) and not unseen
         was_conflicted = await blocking.run(self._record_conflict, is_done=is_done)

@@ -28,6 +28,7 @@ from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.request.etag_headers import RANGE_HEADERS, READ_CONDITIONS, Headers
 from aeorsync.api.web.endpoint import Call, Routes
 from aeorsync.core.auth.access import Op
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath
 from aeorsync.storage.records.dav_reads import ReadRecord
@@ -139,7 +140,7 @@ def _without_date_conditions(headers: Headers) -> Headers:
     dropped = {b"if-modified-since"}
     if b"if-range" in headers and parse_date(headers[b"if-range"].decode("latin-1")) is not None:
         dropped |= {b"if-range", b"range"}
-    return {name: value for name, value in headers.items() if name not in dropped}
+    return without_keys(headers, dropped)
 
 
 def _holds_lock(call: Call, view: View, path: TreePath) -> bool:

@@ -17,7 +17,7 @@ from aeorsync.cli.output.text import (
     skipped_private_lines,
 )
 from aeorsync.config.values import CommandError
-from aeorsync.core.dicts import group_pairs
+from aeorsync.core.dicts import group_pairs, without_keys
 from aeorsync.core.plurals import format_count
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.redact import escape_unprintable
@@ -78,7 +78,7 @@ class RestoreFailures:
         lost = {path for path, reason in self.on_server.items() if reason != NOT_PERMITTED_REASON}
         if any(map(folder.exists_locally, lost & different.keys())):
             self.advice += _ONLY_COPY_ADVICE
-        own = {path: reason for path, reason in different.items() if path not in self.on_server}
+        own = without_keys(different, self.on_server)
         self.on_disk |= {str(folder.local_path(path)): reason for path, reason in own.items()}
         left_out = own.keys() & folder.left_out
         if own.keys() - left_out:

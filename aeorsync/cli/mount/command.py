@@ -22,6 +22,7 @@ from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.node_requests import KeyOption, ProfileOption
 from aeorsync.cli.sync_options import JsonEventsOption, MaxDeleteOption, PrivateOption, QuietOption
 from aeorsync.config.values import RawValue
+from aeorsync.core.dicts import without_keys
 
 _DEFAULT_CACHE_SIZE: Final = "10G"
 _SUBCOMMANDS: Final = ("status", "pin", "unpin", "release", "restore", "forget")
@@ -190,7 +191,7 @@ def _run_subcommand(
         else ["--delete-local", "--delete-remote"],
         "forget": ["--keep-files" if flags["--keep-files"] else "--discard-unsent"],
     }.get(name, [])
-    others = {given: value for given, value in flags.items() if given not in allowed}
+    others = without_keys(flags, allowed)
     reject_incompatible_flags(f"aeorsync mount {name}", others)
     takes_several = name in {"pin", "unpin"}
     if (not paths and name != "status") or (len(paths) > 1 and not takes_several):

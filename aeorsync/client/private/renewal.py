@@ -35,6 +35,7 @@ from aeorsync.client.private.store import EncryptedStore, map_concurrently, requ
 from aeorsync.client.private.writes import Change, deepest_first, delete_change
 from aeorsync.core import paths
 from aeorsync.core.chunks.chunking import Chunker
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.seals import (
@@ -265,9 +266,7 @@ class _Copier:
         for path in stale:
             del self._copied[path]
             self._sizes.pop(path, None)
-        await self._copy(
-            source, target, {p: one for p, one in now.items() if p not in self._copied}
-        )
+        await self._copy(source, target, without_keys(now, self._copied))
         self._copied = states
         return {
             one.path: merge_histories(MarkedId.parse(x.version).history for x in versions)

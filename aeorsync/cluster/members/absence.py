@@ -48,6 +48,7 @@ import msgspec
 from aeorsync.cluster.members.tombstones import scan_interval_s
 from aeorsync.cluster.peers.records import PeerConnectionStore
 from aeorsync.core.batches import batched
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.hlc import wall_ms
 from aeorsync.core.merge import visible_versions
@@ -316,7 +317,7 @@ class MissedDeletionGuard:
         if self._decide(Event.PEER_CONNECTED) is not Action.COMPARE:
             return  # another peer responded first
         system = {key: dots for key, dots in found.entries.items() if is_system_key(key)}
-        files = {key: dots for key, dots in found.entries.items() if key not in system}
+        files = without_keys(found.entries, system)
         if files:  # set now, so that no other peer's response ends the absence
             self._missed_deletions, self._was_offline = files, True
         try:

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.feed import NO_FILTER, key_matches_filter
 from aeorsync.cluster.pull.fetch import MIN_DELTA_FILE_SIZE, FailedFiles
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.merge import new_versions, visible_versions
@@ -153,7 +154,7 @@ def _blocking_failures(repository: Repository, plan: PullPlan, failed: FailedFil
         for content in item.contents
     }
     absent = {c for c in failed if c not in everywhere and _lacks_chunks(repository, c)}
-    return {content: reason for content, reason in failed.items() if content not in absent}
+    return without_keys(failed, absent)
 
 
 def _lacks_chunks(repository: Repository, content: Content) -> bool:

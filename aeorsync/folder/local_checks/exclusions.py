@@ -21,6 +21,7 @@ from typing import Final
 
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core import internal_files
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.internal_files import InternalFileKind
 from aeorsync.core.paths import TreePath, ancestors, path_to_literal_glob
@@ -93,7 +94,7 @@ def refresh(
             for path, _, text in problems
             if text == path + _LEGACY_MOUNT_MESSAGE
         }
-    record(ledger, {path: kind for path, kind in found.items() if path not in known})
+    record(ledger, without_keys(found, known))
     journal.knows_exclusions = True
     ended = [path for path, kind in known.items() if _has_ended(root, path, kind, is_private)]
     if ended:
@@ -177,7 +178,7 @@ def keep_parent_directories(
     kept = gone & local.ancestor_folders(excluded) if gone else gone
     if kept and (settled := kept - local.ancestor_folders(gone - kept)):
         ledger.forget(settled)
-    return {path: change for path, change in local_changes.items() if path not in kept}
+    return without_keys(local_changes, kept)
 
 
 def exclude_key_files(ledger: Ledger, read: Mapping[str, bytes]) -> list[Problem]:

@@ -5,7 +5,7 @@ Their unsent work stays covered by their denials, and is withheld from a shared 
 
 from contextlib import suppress
 
-from aeorsync.core.dicts import group_pairs
+from aeorsync.core.dicts import group_pairs, without_keys
 from aeorsync.errors import InvalidFieldError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import Identities
@@ -208,7 +208,7 @@ def _forget_identities(
         withheld = unsent.withhold_left_behind(context, changes, shared)
         items.remember_moves(adopted=moved.keys() & adopted)
         if ledger.is_mount:
-            by_others = {path: to for path, to in items.targets.items() if path not in moved}
+            by_others = without_keys(items.targets, moved)
             ledger.online.move_pins(PathMap(by_others).apply)
         ledger.items.store(here)
         ledger.items.adopt(adopted)

@@ -41,7 +41,7 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.core.dicts import group_pairs
+from aeorsync.core.dicts import group_pairs, without_keys
 from aeorsync.core.etags import is_successor
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.folder.context import PassContext
@@ -128,8 +128,8 @@ async def query_version_status(
         for path in filter(context.scope.is_shared, sorted(hidden)):
             if local.parent(path) not in hidden:
                 context.report(Noted(path, _HIDDEN_MESSAGE))
-        versions = {path: query for path, query in versions.items() if path not in hidden}
-        resurrected = {path: synced for path, synced in resurrected.items() if path not in hidden}
+        versions = without_keys(versions, hidden)
+        resurrected = without_keys(resurrected, hidden)
     late = versions.keys() & set(map(relative, reply.late))
     # Directories have no versions. A missing one was deleted, unless the node lags behind.
     folders = {path for path, query in versions.items() if not query.version}

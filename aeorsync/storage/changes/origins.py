@@ -15,6 +15,7 @@ from dataclasses import replace
 import msgspec
 
 from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.merge import visible_versions, was_emptied
 from aeorsync.core.paths import TreePath, ancestors, name, parent, to_key
 from aeorsync.core.versions import Kind, Vector, covers
@@ -68,7 +69,7 @@ def apply_batch_with_origins(
     # is new.
     for path in replaced:
         created[path] = file_identity.new_identity(draft, path)
-    directories = {path: identity for path, identity in created.items() if path not in puts}
+    directories = without_keys(created, puts)
     for path, identity in directories.items():
         file_identity.set_identity(draft, path, identity)
     for origin in of_files:

@@ -8,6 +8,7 @@ from itertools import starmap
 from typing import Final
 
 from aeorsync.core.batches import batch_by_size
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.storage_ownership import StorageOwnership, is_garbage, is_lost
 from aeorsync.errors import AeorError, DiskFullError
 from aeorsync.runtime.clock import WallClock
@@ -181,7 +182,7 @@ class SharedChunkStore(SharedRecords):
         self._packs.clear_cache()
         read, _ = self._packs.read(locations)
         intact.update(name for name, chunk in read.items() if is_intact(chunk))
-        damaged = {name: at for name, at in locations.items() if name not in intact}
+        damaged = without_keys(locations, intact)
         self._record_lost(
             damaged, [name for name in ids if name not in locations and name not in intact]
         )
@@ -231,7 +232,7 @@ class SharedChunkStore(SharedRecords):
             read, gone = self._packs.read(fresh)
             found.update(read)
             if not gone:
-                return found, {name: at for name, at in failed.items() if name not in found}
+                return found, without_keys(failed, found)
             failed.update((name, fresh[name]) for name in gone)
             ids = [name for name in ids if name not in found]
             if not ids:
@@ -460,7 +461,7 @@ class PackCompactor:
         found = dict(self._postgres.rows(_SELECT_EXPIRED_PACKS, (self._days,)))
         # Checked after the query: a reader may have just failed to read a pack's last chunks.
         spared = self._spared() if found else ()
-        return {number: size for number, size in found.items() if number not in spared}
+        return without_keys(found, spared)
 
     def _remove_expired_packs(self, done: CompactionResult) -> CompactionResult:
         """Delete the packs that are no longer needed and add them to the totals.

@@ -18,6 +18,7 @@ from pathlib import Path
 
 import msgspec
 
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.storage_ownership import is_garbage, is_lost
 from aeorsync.errors import CorruptError, StaleError, UnavailableError
 from aeorsync.runtime.clock import SystemClock, WallClock
@@ -427,7 +428,7 @@ class EmbeddedStore(EmbeddedRecords):
             # Compaction may have moved a chunk since its lookup; then it is read at its new place.
             now = self._locate(bad) if bad else {}
             failed |= {name: at for name, at in now.items() if at == locations[name]}
-            locations = {name: at for name, at in now.items() if name not in failed}
+            locations = without_keys(now, failed)
         return read, failed
 
     def _locate(self, ids: Collection[bytes]) -> dict[bytes, Location]:
