@@ -77,6 +77,7 @@ class Explanation:
         ended: Versions that another version has seen.
         unsure: Versions that were written twice. The two copies may end independently.
         contested: Versions at paths where one of several versions was discarded.
+        replaced: The contents that each version has overwritten, directly or not.
         known: All contents.
         renames: The content, old path and new path of each rename.
     """
@@ -85,7 +86,7 @@ class Explanation:
     ended: set[Place] = field(default_factory=set)
     unsure: set[Place] = field(default_factory=set)
     contested: set[Place] = field(default_factory=set)
-    overwritten: set[Place] = field(default_factory=set)
+    replaced: dict[Place, set[str]] = field(default_factory=dict)
     known: set[str] = field(default_factory=set)
     renames: list[tuple[str, str, str]] = field(default_factory=list)
 
@@ -100,7 +101,7 @@ class Explanation:
                 sources.add(source)
                 if (content, source) in self.alive:
                     self.alive ^= {(content, source), place}
-                    if (renamed, source) in self.overwritten:  # an edit of the renamed version
+                    if renamed in self.replaced.get((content, source), ()):
                         self.unsure.add((renamed, path))
                     return
 
@@ -111,15 +112,15 @@ class Explanation:
         self.known.add(place[0])
         self.alive.add(place)
 
-    def end(self, place: Place, *, is_deleted: bool = True) -> None:
+    def end(self, place: Place, successor: str | None = None) -> None:
         """Somebody who saw it deleted it, or replaced it by another one."""
         self.follow(place)
         self.alive.discard(place)
         self.ended.add(place)
-        if not is_deleted:
-            self.overwritten.add(place)
+        if successor is not None:
+            self.replaced[successor, place[1]] = {place[0], *self.replaced.get(place, ())}
         here = {(content, path) for content, path in self.alive if path == place[1]}
-        if is_deleted and here:
+        if successor is None and here:
             self.contested |= here | {one for one in self.ended if one[1] == place[1]}
 
     def wrong(self, seen: Seen, *, may_return: bool) -> list[str]:
@@ -262,7 +263,7 @@ class Folder:
         self.world.tell(f"folder {self.number}: {path} = {content[:8]}")
         while not move_new(made, self.path / path):
             if exchange(made, self.path / path):
-                self._end_all(made, path, is_deleted=False)
+                self._end_all(made, path, successor=content)
                 break
         self.world.truth.born((content, path))
 
@@ -270,11 +271,11 @@ class Folder:
         gone = self.aside / f"gone{next(self.world.numbers)}"
         return gone if move_new(self.path / path, gone) else None
 
-    def _end_all(self, gone: Path | None, path: str, *, is_deleted: bool = True) -> None:
+    def _end_all(self, gone: Path | None, path: str, successor: str | None = None) -> None:
         leaf = None if gone is None else leaf_at(gone)
         if leaf is not None:
             self.world.tell(f"folder {self.number}: {path} was {leaf.content[:8]}")
-            self.world.truth.end((leaf.content, path), is_deleted=is_deleted)
+            self.world.truth.end((leaf.content, path), successor)
 
     # Its client
 
