@@ -5,6 +5,7 @@ import pytest
 from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.plan.withheld import release_withheld
 from tests.folder.scenarios import Person, names_on_server
 
@@ -44,3 +45,13 @@ def test_work_for_a_private_folder_is_withheld_when_that_folder_goes_away(a, per
     b = person("b")
     b.sync()
     assert {"a secret edit", "a secret"} <= {*b.all_contents}
+
+
+def test_a_pass_that_has_not_scanned_the_directory_also_warns_of_a_rename(a: Person) -> None:
+    a.create_files("other", "vault/old")
+    a.sync()
+    a.root_request("DELETE", f"/files{a.remote}/vault?recursive=true")
+    a.root_request("PUT", f"/files{a.remote}/vault", content=MARKER_CONTENT)
+    a.create_files("vault/new")
+    [problem] = a.sync_scope(ScanScope("remote", frozenset())).problems
+    assert "would be uploaded unencrypted" in problem.message

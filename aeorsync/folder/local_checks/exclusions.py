@@ -70,8 +70,8 @@ _UNMOUNTED_MESSAGE: Final = (
     "was on a separate disk that is not mounted now. Nothing is read, written or deleted "
     "there. To sync it as a plain folder from now on: {}, then sync again; nothing is lost"
 )
-_MARKER_HASH: Final = content_hash(MARKER_CONTENT)
-_REMOTE_PRIVATE_MESSAGE: Final = (
+MARKER_HASH: Final = content_hash(MARKER_CONTENT)
+REMOTE_PRIVATE_MESSAGE: Final = (
     "the server has a private folder of this name, so nothing in this directory is uploaded. Move"
     " it out of the synced folder, then copy its files into the private folder. Do not just rename"
     " it: it would be uploaded unencrypted"
@@ -299,10 +299,10 @@ async def require_not_made_private(context: PassContext) -> None:
 
 def remote_private_folders(ledger: Ledger, candidates: Iterable[str]) -> set[str]:
     """Return the synced markers of private folders, and those pending at ``candidates``."""
-    markers = {path for path, _ in ledger.find_by_content(_MARKER_HASH)}
+    markers = {path for path, _ in ledger.find_by_content(MARKER_HASH)}
     for folder in candidates if ledger.has_pending() else ():
         state = ledger.pending_state(folder)
-        if state is not None and state.content == _MARKER_HASH:
+        if state is not None and state.content == MARKER_HASH:
             markers.add(folder)
     return markers
 
@@ -320,6 +320,6 @@ def block_uploads_to_private_folders(ledger: Ledger, plan: Plan) -> list[Wait]:
         for marker in markers.intersection(local.path_and_ancestors(upload.path)):
             blocked.setdefault(marker, []).append(upload.path)
     return [
-        Wait(waits.PRIVATE_ON_SERVER, marker, _REMOTE_PRIVATE_MESSAGE, blocked[marker])
+        Wait(waits.PRIVATE_ON_SERVER, marker, REMOTE_PRIVATE_MESSAGE, blocked[marker])
         for marker in sorted(blocked)
     ]
