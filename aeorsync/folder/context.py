@@ -8,12 +8,14 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from aeorsync.core.private.layout import IGNORE_FILE, SUFFIX
 from aeorsync.core.versions import MAX_SIZE, Kind
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Outcome, Phase, Problem, ProblemReason, Progress, Report
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.permissions import remembered
@@ -351,10 +353,7 @@ class PassContext(msgspec.Struct):
             if self.ledger.has_pending():
                 self.ledger.clear_pending(states.keys() - self.conflict_updates)
             gone = [path for path, synced in states.items() if synced is None]
-            deleted_states = [
-                (path, was) for path in gone if (was := self.ledger.synced_state(path)) is not None
-            ]
-            self.ledger.journal.tombstones.add(deleted_states, self.began_ns)
+            self._add_tombstones(gone)
             self.ledger.forget(gone)
             self.ledger.items.remove(gone)
             directories = {path for path, synced in states.items() if is_folder(synced)}
@@ -364,6 +363,21 @@ class PassContext(msgspec.Struct):
             self.ledger.record_synced(
                 directory_ids.add_directory_ids(self.root, self.ledger, states)
             )
+
+    def _add_tombstones(self, gone: list[str]) -> None:
+        """Remember deletions, except those of a conversion to a private folder.
+
+        A server that has lost the conversion lacks the encrypted files, and must keep these.
+        """
+        converted = set(filter(self._has_private_store, local.ancestor_folders(gone)))
+        deleted = (path for path in gone if not local.is_within(path, converted))
+        self.ledger.journal.tombstones.add(
+            self.ledger.synced_states(deleted).items(), self.began_ns
+        )
+
+    def _has_private_store(self, directory: str) -> bool:
+        ignore_file = f"{directory}{SUFFIX}/{IGNORE_FILE}"
+        return bool(self.ledger.pending_at(ignore_file) or self.ledger.synced_state(ignore_file))
 
 
 def synced_states_after_commit(

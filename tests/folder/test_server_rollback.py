@@ -14,6 +14,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Side
@@ -536,3 +537,24 @@ def test_a_conflict_copy_that_the_server_lost_is_uploaded_again(
     a.loop.run(a.host.restore_backup())
     sync(a, a, b, a, b)
     assert a.all_contents == b.all_contents == ["from a", "from b"]
+
+
+@pytest.mark.parametrize("has_unsent_work", [False, True])
+def test_a_server_restored_to_before_a_conversion_keeps_the_files(a, b, has_unsent_work):
+    async def convert() -> None:
+        async with a.client() as client:
+            await client.put("/taxes.private/.aeorsyncignore", b"*\n")
+            await client.delete("/taxes", recursive=True)
+            await client.put("/taxes", MARKER_CONTENT)
+
+    a.create_files("x", "y", "z", "taxes/form", "taxes/2026/form")
+    a.sync()
+    a.loop.run(a.host.back_up())
+    if has_unsent_work:
+        a.write("taxes/receipt", "secret")
+    a.loop.run(convert())
+    a.sync()
+    a.loop.run(a.host.restore_backup())
+    sync(a, a, b)
+    assert {"taxes/form", "taxes/2026/form"} <= b.texts.keys()
+    assert "secret" not in b.all_contents
