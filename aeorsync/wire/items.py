@@ -34,8 +34,7 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
         moved_ms: When it was moved to its current path, in milliseconds since the Unix epoch.
         successor: The identity of what has its old path now, if it has moved.
         is_share: Whether it is shared itself. Set only with ``successor``.
-        may_be_private: Whether it is gone from the path of a present or former private folder, or
-            is a purged folder, which may have been moved and converted before.
+        purged_at: The path whose purge has erased it, as a conversion to a private folder does.
     """
 
     state: Literal["live", "unseen", "gone"]
@@ -45,7 +44,7 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
     moved_ms: int = 0
     successor: Identity | None = None
     is_share: bool = False
-    may_be_private: bool = False
+    purged_at: str | None = None
 
 
 class LocateReply(msgspec.Struct, frozen=True):

@@ -4,8 +4,9 @@ A synced folder uses them to rename a directory as a whole, on its disk or on th
 learns only of moves between paths that it may see, and where a folder that is shared with it went.
 """
 
-from collections.abc import Mapping, Sized
+from collections.abc import Callable, Mapping, Sized
 from functools import cache, partial
+from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -35,11 +36,11 @@ from aeorsync.storage.changes.expectations import is_newer_than_tree
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records import readers
 from aeorsync.storage.records.bindings import shared_paths
+from aeorsync.storage.records.purges import Purge, read_purges
 from aeorsync.storage.records.reach import find_routes, route_of
 from aeorsync.storage.tree import items
-from aeorsync.storage.tree.items import Fate, Reference
+from aeorsync.storage.tree.items import Fate, Location, Reference
 from aeorsync.storage.tree.move_records import winning_version
-from aeorsync.storage.tree.private_folders import enclosing_private_root
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.items import (
@@ -54,6 +55,8 @@ from aeorsync.wire.items import (
     MoveItemReply,
     MoveItemRequest,
 )
+
+_PurgeReader: TypeAlias = Callable[[], list[Purge]]
 
 routes = Routes()
 
@@ -210,9 +213,10 @@ def _locate_all(
     access = caller.access
     with node.repository.view() as view:
         shared_with_others = cache(partial(_shared_with_others, node, caller, view, invited))
+        purges = cache(partial(read_purges, node.repository, view))
         for text, created in wanted.items():
             old_path = paths.parse(text)
-            location = _locate(view, access, Reference(old_path, created))
+            location = _locate(view, access, Reference(old_path, created), purges)
             has_left = location.path != old_path and location.state != "unseen"
             if has_left and (successor := items.identity_at(view, old_path)) is not None:
                 shared = shared_with_others()
@@ -226,7 +230,9 @@ def _locate_all(
     return LocateReply(located)
 
 
-def _locate(view: View, access: rules.Access, reference: Reference) -> ItemLocation:
+def _locate(
+    view: View, access: rules.Access, reference: Reference, purges: _PurgeReader
+) -> ItemLocation:
     location = items.locate(view, reference)
     path, created = location.reference
     is_visible = location.fate is Fate.LIVE and _may_see(access, path)
@@ -237,20 +243,31 @@ def _locate(view: View, access: rules.Access, reference: Reference) -> ItemLocat
     is_unseen = _may_see(access, reference.path) and is_newer_than_tree(view, reference, location)
     if is_unseen:
         return ItemLocation("unseen")
-    may_be_private = _may_be_converted(view, path) and all(
+    purged_at = _find_purged_path(view, location, purges)
+    is_known = purged_at is not None and all(
         _knows_former_path(view, access, former) for former in (reference.path, path)
     )
-    return ItemLocation("gone", may_be_private=may_be_private)
+    return ItemLocation("gone", purged_at=purged_at if is_known else None)
 
 
-def _may_be_converted(view: View, path: TreePath) -> bool:
-    """Whether a path is in a private folder, or is a folder whose moves a purge has erased.
+def _find_purged_path(view: View, location: Location, purges: _PurgeReader) -> TreePath | None:
+    """Return the path of the latest purge that has erased an item, or the record of its move.
 
-    Someone who converts a renamed folder is told to purge its old path.
+    A conversion to a private folder purges that folder, and recommends purging its old paths.
     """
+    path, created = location.reference
     last = winning_version(view, paths.to_key(path))
-    is_purged_folder = last is not None and last.is_purge and any(view.tombstones(path))
-    return is_purged_folder or enclosing_private_root(view, path) is not None
+    is_erased = last is not None and last.is_purge
+    if not is_erased and location.fate is not Fate.UNKNOWN:
+        return None
+    purged_paths = (
+        purge.path
+        for purge in purges()
+        if purge.current is None and is_inside(path, purge.path)
+        # If the path was reused, only the time shows whether the item came before the purge.
+        if is_erased or created <= purge.written.updated
+    )
+    return next(purged_paths, None)
 
 
 def _knows_former_path(

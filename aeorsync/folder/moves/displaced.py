@@ -8,7 +8,7 @@ from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.items import RememberedMove
 from aeorsync.folder.model.local import LocalChanges, LocalMoves, SyncedState
-from aeorsync.folder.model.remote import RemoteScope, is_folder
+from aeorsync.folder.model.remote import RemoteScope, is_file, is_folder
 from aeorsync.folder.moves import selection
 from aeorsync.folder.moves.carried import locate_carried_files
 from aeorsync.folder.moves.records import PathMap
@@ -123,14 +123,23 @@ class DisplacedItems:
         }
 
     @property
-    def made_private(self) -> set[str]:
-        """The old paths of the items that a private folder may have replaced."""
-        return {path for path, location in self.locations.items() if location.may_be_private}
+    def purged(self) -> set[str]:
+        """The old paths of the items that were purged, perhaps to make them private.
+
+        A file that was purged by its own name does not count. Its edit is uploaded with a notice.
+        """
+        absolute = self._context.scope.absolute
+        return {
+            path
+            for path, location in self.locations.items()
+            if location.purged_at
+            and not (is_file(self.rows.get(path)) and location.purged_at == absolute(path))
+        }
 
     @property
     def paths_to_scan(self) -> set[str]:
         """The paths whose local changes decide what happens to the located items."""
-        if self.former_scope is not None or self.deselected_targets or self.made_private:
+        if self.former_scope is not None or self.deselected_targets or self.purged:
             return {""}
         shared = {path for path, at in self.locations.items() if at.is_successor_shared}
         return shared | {p for p, target in self.targets.items() if p != target and p in self.rows}

@@ -109,21 +109,21 @@ def release_parents(context: PassContext, items: DisplacedItems, moved: LocalMov
     return deleted
 
 
-def withhold_made_private(
+def withhold_purged(
     context: PassContext, items: DisplacedItems, changes: LocalChanges, moved: LocalMoves
 ) -> set[str]:
-    """Withhold the unsent work in items that became private, and forget their identities.
+    """Withhold the unsent work in purged items, and forget their identities.
 
-    The private folder may have left their path since, so that no marker stops the upload. Return
+    They may be in a private folder at another path now, so that no marker stops the upload. Return
     the paths of these items. Blocking.
     """
-    if not items.made_private:
+    if not items.purged:
         return set()
     present = {path: change for path, change in changes.items() if change.fingerprint}
-    converted = {
-        path for path in items.made_private if path in present or not is_file(items.rows.get(path))
+    purged = {
+        path for path in items.purged if path in present or not is_file(items.rows.get(path))
     }
-    on_disk = {moved.get(path) or path for path in converted}
+    on_disk = {moved.get(path) or path for path in purged}
     work = {
         path: change
         for path, change in present.items()
@@ -131,9 +131,9 @@ def withhold_made_private(
     }
     with context.ledger.transaction():
         unsent.withhold_left_behind(context, work, [""])
-        unsent.withhold_directories(context, converted & items.deselected.keys())
-        context.ledger.items.adopt(converted)
-    return converted
+        unsent.withhold_directories(context, purged & items.deselected.keys())
+        context.ledger.items.adopt(purged)
+    return purged
 
 
 def _find_copies(

@@ -7,7 +7,7 @@
     unsent ones in a new directory                 the server has a shared one of that name
     unsent ones in a deselected directory          it has moved into a shared directory
     unsent ones at the path of a private folder    nothing stops them once that folder is gone
-    unsent ones in a directory that is converted   the private folder may be at another path
+    unsent ones in a directory that is purged      it may be a private folder at another path now
 
 `plan.withheld` reports them, and the user releases them.
 """

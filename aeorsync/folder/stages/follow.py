@@ -66,9 +66,7 @@ async def follow_moves(
         if needs_all or any(is_unscanned):
             return replace(again, paths=None if needs_all else scanned | wanted)
     follower = Follower(pair, context, items, changes.rules, local_changes)
-    changed = await blocking.run(
-        stranded.withhold_made_private, context, items, local_changes, moved
-    )
+    changed = await blocking.run(stranded.withhold_purged, context, items, local_changes, moved)
     if not changed:
         changed = await follower.follow(moved, sent)
     if not changed and may_send:

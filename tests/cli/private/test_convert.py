@@ -357,3 +357,43 @@ def test_a_computer_that_cannot_trace_a_converted_folder_uploads_no_plaintext(
         sync(code=Exit.PROBLEMS)
     assert (is_on_disk(node, form), is_on_disk(node, receipt)) == (False, False)
     assert (here / "laptop/taxes/receipt").read_bytes() == receipt
+
+
+@pytest.mark.parametrize("old_path", ["empty", "reused"])
+def test_work_stays_off_the_node_if_a_purge_has_left_no_deletions_at_the_old_path(
+    run, node, client, docs, here, old_path
+):
+    taxes, vault, receipt = f"{docs}/taxes", f"{docs}/vault", seeded_bytes(64)
+    (here / "docs/taxes").mkdir()
+    run("sync", "docs", node.url + docs)
+    (here / "docs/taxes/receipt").write_bytes(receipt)
+    client.move(taxes, vault)
+    client.put(f"{vault}/form", seeded_bytes(64))
+    run("private", "convert", "vault", vault, "--yes")
+    run("purge", taxes, "--yes")
+    if old_path == "reused":
+        client.put(f"{taxes}/readme", b"moved to the vault")
+
+    for _ in range(2):
+        run("sync", "docs", node.url + docs, code=Exit.PROBLEMS)
+    assert not is_on_disk(node, receipt)
+    assert (here / "docs/taxes/receipt").read_bytes() == receipt
+
+
+@pytest.mark.parametrize("fate", ["deleted", "replaced"])
+def test_a_plain_folder_at_a_formerly_private_path_syncs_like_any_other(
+    run, node, client, docs, here, fate
+):
+    taxes = f"{docs}/taxes"
+    client.put(f"{taxes}/form", seeded_bytes(64))
+    run("private", "convert", "vault", taxes, "--yes")
+    run("mv", taxes, f"{docs}/vault")
+    client.put(f"{taxes}/leaflet", b"public")
+    run("sync", "docs", node.url + docs)
+    (here / "docs/taxes/notes").write_bytes(b"also public")
+    client.delete(taxes, recursive=True)
+    if fate == "replaced":
+        client.put(f"{taxes}/readme", b"a new folder")
+
+    run("sync", "docs", node.url + docs)
+    assert client.read(f"{taxes}/notes") == b"also public"
