@@ -61,12 +61,12 @@ class FileIds:
         """Return the id of the item that has an identity at a path."""
         own = Reference(path, created)
         first = self._first_reference(own)
-        if first != own:
+        if items.moved_path(self.view, own) != path:
+            first = Reference(path, -created)  # an edit that stayed behind; the id has moved on
+        elif first != own:
             location = items.locate(self.view, first)
             if location.fate is Fate.LIVE and location.reference != own:
                 first = own  # there are two items now, as after a restore
-        elif items.moved_path(self.view, own) != path:
-            first = Reference(path, -created)  # an edit that stayed behind; the id has moved on
         digest = blake3(f"{first.created:x}{first.path}".encode(), key=self._key).digest(8)
         return int.from_bytes(digest) >> (64 - _ID_BITS) or 1
 
