@@ -55,6 +55,7 @@ from aeorsync.folder.model.local import (
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteState, RemoteStates
 from aeorsync.folder.model.steps import ConflictCopyEdit, Download, Upload
+from aeorsync.folder.observe.unseen import LAGGING_MESSAGE
 from aeorsync.folder.upload.batch import make_commit_file
 from aeorsync.folder.upload.large_files import report_rejected, upload_missing_chunks
 from aeorsync.runtime import blocking
@@ -167,7 +168,7 @@ class _ConflictCopyUpdater:
         was_conflicted = await blocking.run(self._record_conflict, is_done=is_done)
         if self._losers:
             self._context.report(Conflicted(self._path, tuple(sorted(filter(None, names)))))
-        elif was_conflicted:
+        elif was_conflicted and not unseen:
             self._context.report(Settled(self._path))
 
     async def _keep_unseen(self, path: str, copy: ConflictCopy) -> bool:
@@ -183,7 +184,9 @@ class _ConflictCopyUpdater:
         )
         if status.past or status.stands or status.hidden:
             return False
-        if not status.late:
+        if status.late:
+            context.report_problem(self._path, ProblemReason.UNHEARD, LAGGING_MESSAGE)
+        else:
             edited = replace(copy, content=b"", fingerprint=copy.fingerprint._replace(ctime_ns=0))
             await blocking.run(context.ledger.add_copy, path, edited)
             context.retry_later(path)

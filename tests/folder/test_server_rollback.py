@@ -17,7 +17,7 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.private.layout import MARKER_CONTENT
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Side
+from aeorsync.folder.model.events import Settled, Side
 from aeorsync.folder.model.local import path_and_ancestors
 from aeorsync.folder.model.options import Options, RestorePass, RestoreStep
 from aeorsync.folder.observe.changes import OtherClusterError
@@ -33,6 +33,8 @@ from tests.folder.scenarios import (
     PersonFactory,
     are_equal,
     create_and_sync,
+    edit_concurrently,
+    has_event,
     sync,
 )
 from tests.support.api.nodes import StandaloneMember
@@ -558,3 +560,18 @@ def test_a_server_restored_to_before_a_conversion_keeps_the_files(a, b, has_unse
     sync(a, a, b)
     assert {"taxes/form", "taxes/2026/form"} <= b.texts.keys()
     assert "secret" not in b.all_contents
+
+
+def test_a_conflict_that_a_node_has_not_received_yet_is_not_called_resolved(a, b, hosts):
+    first, late = a.host, hosts(2, member=LaggingMember())
+    edit_concurrently(a, b)
+    a.loop.run(pull(late, first))
+    sync(b, a)
+    a.host = late
+    a.write("f.txt", "edited again")
+    for _ in range(2):
+        assert [problem.path for problem in a.sync().problems] == ["f.txt"]
+        assert not has_event(a, Settled)
+    a.loop.run(pull(late, first))
+    assert a.sync().problems == ()
+    assert set(a.all_contents) == {"edited again", "by b"}

@@ -58,7 +58,7 @@ from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime import blocking
 from aeorsync.wire.sync import ClientVersion
 
-_LAGGING_MESSAGE: Final = (
+LAGGING_MESSAGE: Final = (
     "this server has not yet received the synced version from its cluster; both sides stay "
     "as they are, and it will be checked again"
 )
@@ -156,7 +156,7 @@ async def query_version_status(
         late -= needed
         not_seen -= needed
         emptied -= needed
-    lagging = [Wait(waits.SERVER_LAGS, path, _LAGGING_MESSAGE) for path in sorted(late)]
+    lagging = [Wait(waits.SERVER_LAGS, path, LAGGING_MESSAGE) for path in sorted(late)]
     # The report of a directory does not list the file that is in conflict with it.
     clashes = [
         Wait(waits.COLLIDING_NAME, path, _CLASH_MESSAGE)
