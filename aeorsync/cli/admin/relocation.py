@@ -70,7 +70,8 @@ def restore(
             print_warning(
                 f"This backup is from {format_time(origin.at_ms)}. Former passwords, and any "
                 "access that was withdrawn since then, will work again. The original node must "
-                "never run again: if it is on another machine or disk, remove its service."
+                "never run again: if it is on another machine or disk, remove its service. Repeat "
+                "later purges and conversions to private folders before other computers sync."
             )
             for path in originals:
                 print_warning(

@@ -51,7 +51,7 @@ _KEY_FILE_KINDS: Final = frozenset(
 )
 RECHECKED_KINDS: Final = _KEY_FILE_KINDS | {LINK, PRIVATE_EXCLUSION}
 """The kinds of exclusions that each pass checks again."""
-_PRIVATE_MESSAGE: Final = "is a private folder, so this sync skips it. To sync it here too: {}"
+_PRIVATE_MESSAGE: Final = "is a private folder, so this sync skips it. To sync it unencrypted: {}"
 _LEGACY_MOUNT_MESSAGE: Final = " is on another file system; sync that on its own"
 _REMOTE_KEYS_MESSAGE: Final = (
     "on the server belongs to aeorsync itself ({}) and contains keys, so it is not "
