@@ -76,7 +76,7 @@ _FORGET_AND_RESYNC_ADVICE: Final = (
     "If that is expected, run `{forget}`. Then sync it again with --private; both sides are "
     "merged, and nothing is lost. If it or a folder above it was moved, use the new path: the old "
     "one would become a second private folder. If a restored backup has made it unencrypted "
-    "again, run `aeorsync private convert` instead"
+    "again, run only `aeorsync private convert FOLDER PATH`"
 )
 
 
