@@ -34,7 +34,7 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
         moved_ms: When it was moved to its current path, in milliseconds since the Unix epoch.
         successor: The identity of what has its old path now, if it has moved.
         is_share: Whether it is shared itself. Set only with ``successor``.
-        purged_at: The path whose purge has erased it, as a conversion to a private folder does.
+        purged_path: The path whose purge has erased it, as a conversion to a private folder does.
     """
 
     state: Literal["live", "unseen", "gone"]
@@ -44,7 +44,7 @@ class ItemLocation(msgspec.Struct, frozen=True, omit_defaults=True):
     moved_ms: int = 0
     successor: Identity | None = None
     is_share: bool = False
-    purged_at: str | None = None
+    purged_path: str | None = None
 
 
 class LocateReply(msgspec.Struct, frozen=True):

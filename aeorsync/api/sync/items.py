@@ -243,11 +243,11 @@ def _locate(
     is_unseen = _may_see(access, reference.path) and is_newer_than_tree(view, reference, location)
     if is_unseen:
         return ItemLocation("unseen")
-    purged_at = _find_purged_path(view, location, purges)
-    is_known = purged_at is not None and all(
+    purged_path = _find_purged_path(view, location, purges)
+    is_known = purged_path is not None and all(
         _knows_former_path(view, access, former) for former in (reference.path, path)
     )
-    return ItemLocation("gone", purged_at=purged_at if is_known else None)
+    return ItemLocation("gone", purged_path=purged_path if is_known else None)
 
 
 def _find_purged_path(view: View, location: Location, purges: _PurgeReader) -> TreePath | None:

@@ -132,8 +132,8 @@ class DisplacedItems:
         return {
             path
             for path, location in self.locations.items()
-            if location.purged_at
-            and not (is_file(self.rows.get(path)) and location.purged_at == absolute(path))
+            if location.purged_path
+            and not (is_file(self.rows.get(path)) and location.purged_path == absolute(path))
         }
 
     @property
