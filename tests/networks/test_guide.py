@@ -252,7 +252,7 @@ def test_a_folder_syncs_ignores_files_holds_deletions_pauses_and_keeps_to_its_li
     client = page.start("--watch")
     upload(nas, "/docs/new.txt", "new")
     await_file(laptop, "docs/new.txt", "new")
-    assert_mentions(page.run("sync status"), f"docs <-> {URL}/docs", "watching")
+    assert_mentions(page.await_success("sync status"), f"docs <-> {URL}/docs", "watching")
 
     page.run(".aeorsyncignore")
     ignored = ["secret.key", "build/out", "logs/debug.log"]
@@ -532,7 +532,7 @@ def test_a_mount_shows_the_server_and_keeps_pinned_files_while_offline(
     internet.move(laptop, "home", LAPTOP_AT_HOME)
     assert "2026" in laptop.run("aeorsync mount status", code=None).stdout
     page.run("mount unpin")
-    assert "photos" in page.run("mount status")
+    assert "photos" in page.await_success("mount status")
     assert "2026" not in page.output.replace(time.strftime("%Y-"), "")
     page.run_inline("fusermount3")
     assert mount.wait() == 0

@@ -57,7 +57,7 @@ def test_accept_after_a_reinstall_fails_with_advice_that_works(
         assert new.read("/notes/old.txt") == b"old"
         assert (laptop.home / "notes/new.txt").read_text() == "new"
         assert_keeps_syncing(laptop, new)
-        laptop.run("sync", "status")
+        wait_until(lambda: status(laptop).returncode == Exit.OK)
 
 
 def test_each_folder_gets_its_own_new_login_after_a_reinstall(
@@ -104,7 +104,7 @@ def test_service_inherits_proxy_and_ca_variables_and_keeps_the_password_secret(
         assert f"SSL_CERT_FILE={authority}\n" in secret.read_text()
         if manager == "cron":  # as after a boot
             laptop.end()
-            wait_until(lambda: b"has exited" in status(laptop))
+            wait_until(lambda: b"has exited" in status(laptop).stdout)
             line = (laptop.home / "crontab").read_text().removeprefix("@reboot ").strip()
             home = {"HOME": str(laptop.home)}
             subprocess.run(["/bin/sh", "-c", f"{line} &"], env=home, check=True)
@@ -112,9 +112,9 @@ def test_service_inherits_proxy_and_ca_variables_and_keeps_the_password_secret(
         wait_until(lambda: laptop.run("cat", "/notes/one.txt") == "changed")
 
 
-def status(laptop: Machine) -> bytes:
+def status(laptop: Machine) -> subprocess.CompletedProcess[bytes]:
     words = [*COMMAND, "sync", "status", "--json"]
-    return subprocess.run(words, env=laptop.environment, capture_output=True, check=False).stdout
+    return subprocess.run(words, env=laptop.environment, capture_output=True, check=False)
 
 
 def test_accept_reports_the_reason_of_a_service_that_cannot_sync(
@@ -145,7 +145,7 @@ def test_invite_adds_the_missing_proxy_to_a_service_that_cannot_reach_its_server
         (laptop.home / ".config/aeorsync/service.env").unlink()
         restart = ["bash", "-c", "systemctl --user restart aeorsync-sync"]
         subprocess.run(restart, env=laptop.environment, check=True)
-        wait_until(lambda: b'"offline"' in status(laptop))
+        wait_until(lambda: b'"offline"' in status(laptop).stdout)
         (laptop.home / "notes/one.txt").write_text("changed")
         laptop.ask("invite", "~/notes")
         assert laptop.run("cat", "/notes/one.txt") == "changed"
@@ -171,7 +171,7 @@ def test_watcher_in_a_terminal_is_not_mistaken_for_the_service(
     words = [*COMMAND, "sync", "--all", "--watch", "--quiet"]
     with subprocess.Popen(words, env=laptop.environment) as watcher:
         try:
-            wait_until(lambda: b'"watching"' in status(laptop))
+            wait_until(lambda: b'"watching"' in status(laptop).stdout)
             said = flat(laptop.run("accept", nas.url, invited(nas), code=Exit.DATA_LOCKED))
         finally:
             watcher.terminate()

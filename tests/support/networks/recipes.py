@@ -135,6 +135,20 @@ class Recipe:
         self._perform(self.take(text), code)
         return self.output
 
+    def await_success(self, text: str) -> str:
+        """Like `run`, for a status command, which exits with 0 only between sync passes."""
+        step = self.take(text)
+
+        def succeeds() -> bool:
+            window = self._open_window(step)
+            code = window.wait()
+            self.output = window.output
+            return code == 0
+
+        self._machine(step).wait_until(succeeds)
+        self.transcript += self.output
+        return self.output
+
     def start(self, text: str) -> Window:
         """Like `run`, but leave the last command running in its terminal."""
         return self._open_window(self.take(text))
