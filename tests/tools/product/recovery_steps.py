@@ -47,6 +47,7 @@ def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
     if (mark := _mark_for(world, laptop, path, age)) is None or laptop.frozen_paths:
         return
     disk, server = laptop.tree(), world.trees[laptop.node]
+    old_modes = _file_modes(laptop)
     words = "restore", ".", "--at", mark.text, "--json"
     preview = laptop.account.run(*words, "--dry-run", cwd=laptop.folder / path)
     world.log_command(preview)
@@ -63,6 +64,7 @@ def roll_back(world: World, laptop: Laptop, path: str, age: str = "0") -> None:
         raise InvariantError("truth", "a restore is refused", str(reply))
     left_out = _paths(laptop, reply["not_restored"])
     changed = _changed(world, laptop, disk, server)
+    changed |= {file for file, _ in old_modes.items() ^ _file_modes(laptop).items()}
     protected = {one for content, one in versions_in(disk) if _is_protected(world, content)}
     others = changed_paths(disk, laptop.tree()) & protected
     if others := others | {one for one in changed if not touches(one, path)}:
@@ -110,6 +112,12 @@ def _changed(world: World, laptop: Laptop, disk: Seen, server: Seen) -> set[str]
         for path in changed_paths(before, after)
         if _is_file_in(path, before, after)
     }
+
+
+def _file_modes(laptop: Laptop) -> dict[str, str | None]:
+    """Return the permissions of the files on a laptop's disk."""
+    files = (path for path, leaf in laptop.tree().tree.items() if leaf.kind == "file")
+    return {path: laptop.mode_of(path) for path in files}
 
 
 def _is_file_in(path: str, *trees: Seen) -> bool:

@@ -281,12 +281,15 @@ class World:
         It has either lost under ``--conflicts newest``, or is part of the expected merge.
         """
         content, path = version
+        has_policy = "policies" in self.features
         drafts = self.model.contents.drafts.values()
         merges = [one.merge for one in drafts if one.merge and version in one.sides]
+        if has_policy and self.is_in_newest_folder(path):
+            merges = []  # the policy of the nearest folder applies
         history = "".join(
             self.site.observer(node).get(quote(f"/versions/history{TOP}/{later}")).text
             for later in self.model.later_paths(path)
-            if merges or ("policies" in self.features and self.is_in_newest_folder(later))
+            if merges or (has_policy and self.is_in_newest_folder(later))
         )
         return all(one in history for one in (content, *merges))
 
