@@ -239,7 +239,10 @@ class Person:
 
     def forget(self) -> None:
         """Follow the advice of a client that stopped: begin anew."""
-        code, _ = self.run("sync", "forget", str(self.folder), "--json")
+        code, output = self.run("sync", "forget", str(self.folder), "--json")
+        if "Specify one by its local path or its URL" in output:
+            url = self.servers.addresses.url(self.node) + self.top
+            code, _ = self.run("sync", "forget", url, "--json")
         self.tell(f"{self.name} forgets the folder: exit code {code}")
         self.truth.may_return = True
 
