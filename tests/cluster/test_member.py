@@ -8,6 +8,7 @@ import pytest
 from aeorsync.cluster import on_demand
 from aeorsync.cluster.connections import peer_connection as peer_connection_module
 from aeorsync.cluster.connections import registry, session
+from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import Direction, PeerConnectionStore
 from aeorsync.errors import BadRequestError, ConflictError, CorruptError, NotFoundError
 from aeorsync.storage.commit.draft import Draft
@@ -161,6 +162,46 @@ async def test_wake_reaches_the_named_peer_and_unidentified_peers(
         failures = member.peers()[1].sync_status.total_failures
         member.wake_peer_connection(44)
         await until(lambda: member.peers()[1].sync_status.total_failures > failures)
+
+
+async def send_requests(member: Member, node_id: int, *, seconds: int) -> None:
+    """Act as a node that sends one request each second."""
+    for _ in range(seconds):
+        member.connections.record_incoming_request(node_id)
+        await asyncio.sleep(1)
+
+
+@pytest.mark.parametrize("direction", ["both", "push"])
+async def test_request_from_a_returned_peer_ends_the_backoff_after_each_outage(
+    peer: FakePeer, network: Network, monkeypatch: pytest.MonkeyPatch, direction: str
+) -> None:
+    monkeypatch.setattr(session, "BACK_OFF_S", 1000)
+    async with network.member() as member:
+        await member.add_peer(B, PeerSettings(direction=direction))
+        for _ in range(4):
+            await asyncio.sleep(1)
+            peer.down = True
+            await peer.close_event_streams()
+            await until(lambda: state(member).state == "disconnected")
+            await send_requests(member, 2, seconds=2)  # the first attempts still fail
+            peer.down = False
+            await send_requests(member, 2, seconds=3)
+            assert state(member).state == "active"
+
+
+async def test_peer_that_sends_requests_but_cannot_be_reached_is_dialed_rarely(
+    peer: FakePeer, network: Network
+) -> None:
+    async with network.member(B) as member:
+        peer.down = True
+        await peer.close_event_streams()
+        await send_requests(member, 2, seconds=20)
+        early_failures = state(member).sync_status.total_failures
+        await send_requests(member, 2, seconds=20)
+        late_failures = state(member).sync_status.total_failures - early_failures
+    # The backoff and the interval between early attempts both double from 0.5 s.
+    assert early_failures <= 12
+    assert late_failures <= 2
 
 
 # Changes

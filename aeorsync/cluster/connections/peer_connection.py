@@ -39,6 +39,8 @@ from aeorsync.wire.compression import Encoding
 
 MIN_RETRY_S: Final = 0.25
 """Shortest pause between two attempts to connect, however often the peer wakes this node."""
+EARLY_RETRY_S: Final = 0.5
+"""Time after a request has ended the backoff until another may do so. It doubles each time."""
 DEBOUNCE_S: Final = 0.01
 """Pause after a cycle during which more changes were reported."""
 MANUAL_SYNC_REASON: Final = "files are exchanged only on request, since --auto-sync is off"
@@ -88,6 +90,8 @@ class PeerConnection:
         self._partial_cursor: str | None = None
         self._is_stopped = False
         self._retry_requested = asyncio.Event()
+        self._early_retry_at = 0.0  # loop time from which a request of the peer ends the backoff
+        self._early_retry_s = EARLY_RETRY_S
         self._waiters = ReportWaiters[CycleReport]("cycle")
         self._record_lock = asyncio.Lock()
 
@@ -135,6 +139,22 @@ class PeerConnection:
         would keep waking each other, and neither would ever back off.
         """
         self.changes_reported.set()
+        self._retry_requested.set()
+
+    def record_incoming_request(self) -> None:
+        """Record a request from the peer. It shows that the peer is online, and ends the backoff.
+
+        Requests do so ever more rarely until a cycle succeeds. Otherwise this node would dial
+        an unreachable peer after each push, and two failing nodes would keep each other dialing.
+        """
+        self.presence.record_incoming_request()
+        if self.status.state is not ConnectionState.DISCONNECTED:
+            return
+        now = loop_time()
+        if self._retry_requested.is_set() or now < self._early_retry_at:
+            return
+        self._early_retry_at = now + self._early_retry_s
+        self._early_retry_s *= 2
         self._retry_requested.set()
 
     def retry_now(self) -> None:
@@ -276,7 +296,7 @@ class PeerConnection:
             if not self.record.pulls:
                 timer.postpone()
                 waiters.fail(ConflictError("this peer connection only pushes; nothing was pulled"))
-                self.is_working.set()
+                self._reset_backoff()
                 continue
             if not (auto_sync or waiters):
                 timer.postpone()
@@ -341,6 +361,8 @@ class PeerConnection:
 
     def _reset_backoff(self) -> None:
         self.failures = 0
+        self._early_retry_at = 0.0
+        self._early_retry_s = EARLY_RETRY_S
         self.is_working.set()
 
     def _on_presence_change(self) -> None:

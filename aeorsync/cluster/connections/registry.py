@@ -144,7 +144,7 @@ class PeerConnectionRegistry:
     def record_incoming_request(self, node_id: int) -> None:
         """Record a request from a node, which shows that it is online even if unreachable."""
         if connection := self.by_node_id(node_id):
-            connection.presence.record_incoming_request()
+            connection.record_incoming_request()
 
     def record_peer_pull(self, node_id: int) -> None:
         """Record that a node pulls from this one by itself, so that nothing has to be pushed."""
