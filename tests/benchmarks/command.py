@@ -20,6 +20,8 @@ from tests.benchmarks.apps import APP_WORKS
 from tests.benchmarks.backup import BACKUP_WORKS
 from tests.benchmarks.client_time import CLIENT_WORKS
 from tests.benchmarks.cluster import CLUSTER_WORKS
+from tests.benchmarks.cluster_costs import CLUSTER_COST_WORKS
+from tests.benchmarks.cluster_lines import LINE_CASES
 from tests.benchmarks.comparison import CONTEST_WORKS
 from tests.benchmarks.deltas import DELTA_WORKS
 from tests.benchmarks.folder import FOLDER_WORKS
@@ -51,6 +53,7 @@ from tests.support.nodes import NodeProcess
 WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **NODE_WORKS,
     **CLUSTER_WORKS,
+    **CLUSTER_COST_WORKS,
     **LARGE_WORKS,
     **FOLDER_WORKS,
     **IDLE_WORKS,
@@ -118,18 +121,22 @@ def parse() -> argparse.Namespace:
         **words,
         help="workloads for `peers` (big,small,photos,write,tiny), `transfers` "
         "(big,big-tls,photos,big-chain,small-chain) or `slow-line` "
-        "(saved,large,edited,photos,small,random); default: all",
+        "(saved,large,edited,photos,small,random); for `cluster`, numbers of nodes (3,6,12,25) "
+        f"and lines ({','.join(LINE_CASES)}); default: all",
     )
     parser.add_argument(
-        "--tools", **words, help="tools for `peers`: nodes,rsync,... (default: all)"
+        "--tools",
+        **words,
+        help="tools for `peers` (nodes,rsync,...) or `cluster` (nodes, syncthing, or the "
+        "name of a baseline's directory); default: all",
     )
     parser.add_argument(
         "--baseline",
         type=Path,
         action="append",
         default=[],
-        help="for `transfers`, `client`, `idle`, `idle-watch`, `idle-disk` and `mount-first`: "
-        "a checkout to compare with; repeatable",
+        help="for `transfers`, `client`, `idle`, `idle-watch`, `idle-disk`, `mount-first` and "
+        "`cluster`: a checkout to compare with; repeatable",
     )
     parser.add_argument(
         "--scale", type=float, default=1.0, help="data size factor; use 0.01 for a smoke test"

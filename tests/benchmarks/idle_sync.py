@@ -17,7 +17,7 @@ from tests.benchmarks.measuring import Figures, NodeProcess
 from tests.tools.folders.clients import FolderProcess
 
 RUNS_PER_ROUND: Final = 4
-_CURRENT: Final = "this version"
+CURRENT_VERSION: Final = "this version"
 Results = dict[tuple[str, str], float]
 """The values of one round, by name and unit."""
 
@@ -39,7 +39,7 @@ def bench_idle(folder: Path, figures: Figures) -> None:
 
 def install_versions(folder: Path, figures: Figures) -> dict[str, Path]:
     """Install this version and each baseline, and return their directories by name."""
-    packages = {_CURRENT: _install(recording.ROOT, folder / "current")}
+    packages = {CURRENT_VERSION: _install(recording.ROOT, folder / "current")}
     for number, source in enumerate(figures.wanted.baselines):
         packages[source.resolve().name] = _install(source, folder / str(number))
     return packages
@@ -93,9 +93,9 @@ def add_comparison(
         values = list(samples.values())
         name, spread = f"{title}: {version}", (min(values), max(values))
         figures.add(name, statistics.median(values), unit, "", met=True, spread=spread)
-        if version != _CURRENT and all(values):
-            relative = ratio(versions[_CURRENT], samples)
-            name, spread = f"{title}: {_CURRENT} / {version}", (relative.low, relative.high)
+        if version != CURRENT_VERSION and all(values):
+            relative = ratio(versions[CURRENT_VERSION], samples)
+            name, spread = f"{title}: {CURRENT_VERSION} / {version}", (relative.low, relative.high)
             figures.add(name, relative.median, "", "", met=True, spread=spread)
 
 

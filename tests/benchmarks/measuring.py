@@ -54,6 +54,10 @@ class Wanted:
     tools: tuple[str, ...] = ()
     baselines: tuple[Path, ...] = ()
 
+    def includes(self, tool: str) -> bool:
+        """Return whether a tool is to be measured."""
+        return not self.tools or tool in self.tools
+
 
 class WrongError(Exception):
     """The measured operation failed or gave a wrong result, so there is no measurement."""

@@ -142,12 +142,12 @@ class RcloneLocal(Peer):
 class Syncthing(Peer):
     def start(self) -> None:
         self.sides = [
-            _Daemon(self, self.work / f"syncthing-{root.name}", root)
+            SyncthingDaemon(self, self.work / f"syncthing-{root.name}", root)
             for root in (self.source, self.target)
         ]
         for side, other in (self.sides, self.sides[::-1]):
             side.meet(other)
-        wait_until(lambda: self.sides[0].is_connected)
+        wait_until(self.sides[0].count_connections)
 
     def sync(self) -> None:
         self.sides[0].ask("POST", "/rest/db/scan?folder=work")
@@ -168,11 +168,12 @@ class Syncthing(Peer):
         return same and is_idle and other["needTotalItems"] == 0 and other["sequence"] > 0
 
 
-class _Daemon:
-    """One of the two Syncthing daemons."""
+class SyncthingDaemon:
+    """One Syncthing device, which other devices reach at ``host``."""
 
-    def __init__(self, peer: Peer, home: Path, root: Path) -> None:
+    def __init__(self, peer: Peer, home: Path, root: Path, host: str = "127.0.0.1") -> None:
         self._root = root
+        self._host = host
         self._gui, self._port = free_port(), free_port()
         self._key = "bench"
         command = ["syncthing", "generate", f"--home={home}", "--no-default-folder"]
@@ -205,26 +206,26 @@ class _Daemon:
 
     @property
     def address(self) -> str:
-        return f"tcp://127.0.0.1:{self._port}"
+        return f"tcp://{self._host}:{self._port}"
 
-    @property
-    def is_connected(self) -> bool:
-        found = self.ask("GET", "/rest/system/connections")["connections"]
-        return any(connection["connected"] for connection in found.values())
+    def count_connections(self) -> int:
+        connections = self.ask("GET", "/rest/system/connections")["connections"]
+        return sum(connection["connected"] for connection in connections.values())
 
-    def meet(self, other: "_Daemon") -> None:
-        """Know another side, and share the folder with it."""
-        device = {
-            "deviceID": other.device,
-            "addresses": [other.address],
-            "compression": "metadata",
-        }
-        self.ask("PUT", f"/rest/config/devices/{other.device}", device)
+    def meet(self, *others: "SyncthingDaemon") -> None:
+        """Add other devices, and share the folder with them."""
+        for other in others:
+            device = {
+                "deviceID": other.device,
+                "addresses": [other.address],
+                "compression": "metadata",
+            }
+            self.ask("PUT", f"/rest/config/devices/{other.device}", device)
         folder = {
             "id": "work",
             "path": str(self._root),
             "type": "sendreceive",
-            "devices": [{"deviceID": self.device}, {"deviceID": other.device}],
+            "devices": [{"deviceID": side.device} for side in (self, *others)],
             "fsWatcherEnabled": False,
             "fsWatcherDelayS": 1,
             "rescanIntervalS": 3600,

@@ -1,20 +1,30 @@
-"""Hosts on a private network whose links can be cut in one direction. Requires root."""
+"""Hosts on a private network whose links can be cut, limited and metered. Requires root."""
 
 import itertools
 import os
+import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Final
+from pathlib import Path
+from typing import Final, NamedTuple
 
 from tests.support.namespaces import in_namespace, ip
 
 _UNUSED_MAC: Final = "02:00:00:00:ff:ff"
 
 
+class Traffic(NamedTuple):
+    """The bytes that passed a host's link, with all headers. Loopback is not counted."""
+
+    sent: int
+    received: int
+
+
 class Network:
     """Hosts with the numbers 0, 1, 2 and so on, as network namespaces of this machine."""
 
     def __init__(self, size: int) -> None:
+        self.size = size
         self._hub = f"aeorsync-{os.getpid()}-hub"
         self._hosts = [f"aeorsync-{os.getpid()}-{number}" for number in range(size)]
 
@@ -48,6 +58,18 @@ class Network:
         for sender, receiver in itertools.permutations(range(len(self._hosts)), 2):
             self._set_neighbor_mac(sender, receiver, _mac(receiver))
 
+    def limit(self, number: int, uplink: int | None, downlink: int | None) -> None:
+        """Limit a host's link, in bytes per second. None removes a limit."""
+        _limit_sending(self._hosts[number], "wire", uplink)
+        _limit_sending(self._hub, f"to{number}", downlink)
+
+    def traffic(self, number: int) -> Traffic:
+        """Return the kernel's counters for a host's link."""
+        with self.at(number):
+            interfaces = Path("/proc/thread-self/net/dev").read_text()
+        counters = interfaces.partition("wire:")[2].split()
+        return Traffic(sent=int(counters[8]), received=int(counters[0]))
+
     def remove(self) -> None:
         """Remove the hosts."""
         for host in (*self._hosts, self._hub):
@@ -79,6 +101,15 @@ def on_a_network(size: int) -> Iterator[Network]:
 def address(number: int) -> str:
     """The address of a host."""
     return f"10.98.0.{number + 1}"
+
+
+def _limit_sending(namespace: str, interface: str, bytes_per_s: int | None) -> None:
+    if bytes_per_s is None:
+        queue = ["pfifo", "limit", "1000"]
+    else:
+        queue = ["tbf", "rate", f"{bytes_per_s}bps", "burst", "96kb", "latency", "50ms"]
+    command = ["tc", "-n", namespace, "qdisc", "replace", "dev", interface, "root", *queue]
+    subprocess.run(command, check=True)
 
 
 def _mac(number: int) -> str:
