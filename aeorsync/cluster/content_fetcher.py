@@ -29,15 +29,17 @@ from collections.abc import (
     Sized,
 )
 from contextlib import suppress
+from itertools import islice
 from typing import Any, Final, Literal
 
+from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.pull.fetch import fetch_contents, is_missing_chunk_reason
 from aeorsync.core.dicts import without_keys
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
-from aeorsync.runtime.concurrency.task_group import loop_time
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait, loop_time
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
@@ -55,6 +57,8 @@ MAX_RESTORE_PAUSE_S: Final = 3600.0
 """Maximum of that pause, which doubles while no node has any of the chunks."""
 RESTORE_BATCH_CHUNKS: Final = 200
 """Damaged chunks that are fetched at a time."""
+MAX_FILE_SOURCES: Final = 3
+"""Nodes that are asked at a time for files that this node is to store."""
 _PREFETCH_WINDOW: Final = 256
 """Maximum chunks in flight or waiting to be read; half as many are requested at a time."""
 _WAIT_BATCH: Final = 64
@@ -69,9 +73,15 @@ _log = get_logger(__name__)
 class ContentFetcher:
     """Fetches chunks and files from peers. Belongs to one event loop."""
 
-    def __init__(self, repository: Repository, peers: Callable[[], Sequence[PeerClient]]) -> None:
+    def __init__(
+        self,
+        repository: Repository,
+        peers: Callable[[], Sequence[PeerClient]],
+        downloads: Downloads | None = None,
+    ) -> None:
         """``peers`` returns the connections to the peers to query, nearest first."""
         self.peers = peers
+        self._downloads = downloads or Downloads()
         self._repository = repository
         self._in_flight: _PendingChunks = {}
         self._tasks: set[asyncio.Task[None]] = set()
@@ -121,29 +131,47 @@ class ContentFetcher:
     async def fetch_files(
         self, contents: Collection[Content], *, is_own: bool = False
     ) -> tuple[list[Content], str | None]:
-        """Fetch and store files, querying each node in turn for those that are still missing.
+        """Fetch and store files from several nodes, which divide the chunks among them.
 
-        With ``is_own``, the nodes send only content that they store themselves. Returns the files
-        that no node provided, and the last error other than a missing chunk.
+        When a node cannot complete the files, the next one is asked for those that are left. With
+        ``is_own``, the nodes send only content that they store themselves. Returns the files that
+        no node provided, and the last error other than a missing chunk.
         """
         left, problem = list(contents), None
-        for remote in self.peers():
-            if not left:
-                break
-            try:
-                fetched = await fetch_contents(self._repository, remote, left, is_own=is_own)
-            except AeorError as error:
-                _log.info(
-                    "files could not be fetched from a peer",
-                    peer=remote.address,
-                    reason=error.message,
-                )
-                problem = error.message
-                continue
-            left = list(fetched.failed)
-            reasons = (one for one in fetched.failed.values() if not is_missing_chunk_reason(one))
-            problem = next(reasons, problem)
+        remotes = iter(self.peers())
+        running: list[asyncio.Task[tuple[set[Content], str | None]]] = []
+        try:
+            while left:
+                for remote in islice(remotes, MAX_FILE_SOURCES - len(running)):
+                    fetch = self._fetch_files_from(remote, left, is_own=is_own)
+                    running.append(asyncio.create_task(fetch))
+                if not running:
+                    break
+                await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
+                for task in [task for task in running if task.done()]:
+                    running.remove(task)
+                    completed, error = task.result()
+                    left = [content for content in left if content not in completed]
+                    problem = error or problem
+        finally:
+            await cancel_and_wait(running)
         return left, problem
+
+    async def _fetch_files_from(
+        self, remote: PeerClient, contents: list[Content], *, is_own: bool
+    ) -> tuple[set[Content], str | None]:
+        """Return the files that are now complete, and an error other than a missing chunk."""
+        try:
+            fetched = await fetch_contents(
+                self._repository, remote, contents, downloads=self._downloads, is_own=is_own
+            )
+        except AeorError as error:
+            _log.info(
+                "files could not be fetched from a peer", peer=remote.address, reason=error.message
+            )
+            return set(), error.message
+        errors = (text for text in fetched.failed.values() if not is_missing_chunk_reason(text))
+        return set(contents) - fetched.failed.keys(), next(errors, None)
 
     # Chunks that a reader is waiting for
 

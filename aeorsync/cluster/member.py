@@ -60,12 +60,14 @@ from aeorsync.cluster.peers.sync_stats import CycleStopped, SyncStats
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
-from aeorsync.cluster.push import PushPolicy
+from aeorsync.cluster.pull.downloads import Downloads
+from aeorsync.cluster.push import PushPolicy, PushReceiver
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.paths import TreePath
 from aeorsync.core.policies import has_writer
 from aeorsync.core.replication.failure_detector import Presence
+from aeorsync.core.replication.topology import Topology
 from aeorsync.core.write_permissions import EVERYTHING
 from aeorsync.errors import AeorError, ConflictError, NotFoundError
 from aeorsync.remote.connection import TokenFactory
@@ -134,6 +136,8 @@ class Member:
                 repository, wall, tombstone_retention_s, stats.is_idle
             )
             knowledge_s = self._tombstones.interval_s
+        self.downloads = Downloads(self._has_several_sources)
+        self.push_receiver = PushReceiver(self.downloads)
         self._context = PeerConnectionContext(
             repository,
             self.node_id,
@@ -149,6 +153,7 @@ class Member:
             knowledge_s,
             defaults,
             self.rights,
+            self.downloads,
         )
 
         def connections() -> Mapping[int, PeerConnection]:
@@ -158,12 +163,14 @@ class Member:
             self._context, self.roster, connections, self.roles, terms
         )
         # Fetches chunks that a client reads and that are not stored locally.
-        self.content_fetcher = ContentFetcher(repository, self.active_peer_clients)
+        self.content_fetcher = ContentFetcher(repository, self.active_peer_clients, self.downloads)
         self.confirmations = StorageConfirmations(repository, connections, wall)
         self.rebalancer = Rebalancer(
             self.confirmations, self.content_fetcher, defaults.replace_after_s
         )
-        whole = ContentFetcher(repository, partial(self.active_peer_clients, is_whole=True))
+        whole = ContentFetcher(
+            repository, partial(self.active_peer_clients, is_whole=True), self.downloads
+        )
         # Fetches missing trees of snapshots, and base trees of forks, from the peers.
         self.snapshot_trees = SnapshotTreeFetcher(repository, whole)
         self.departure = Departure(
@@ -442,6 +449,12 @@ class Member:
             if connection.remote is not None
             and not (is_whole and self.rights.for_incoming(connection.record).is_filtered)
         ]
+
+    def _has_several_sources(self) -> bool:
+        """Return whether more than one peer may send files to this node, now or soon."""
+        own = self.roster.facts.own
+        is_joining_mesh = own is not None and own.topology is Topology.JOINING
+        return is_joining_mesh or len(self.connections.all) > 1
 
     def _reject_own_address(self, address: str) -> None:
         """Refuse an address that is this node's own."""

@@ -10,7 +10,8 @@ The receiver treats an *offer* like a page that it pulled. The same functions pl
 entries are rejected individually. The other entries are applied in one commit that names the
 sender as their origin, so that they are not sent back. Between two offers, the receiver remembers
 only which chunks it requested from each peer. It accepts no other chunks, because no entry would
-ever refer to them. Sending anything twice is harmless.
+ever refer to them. Sending anything twice is harmless. Peers that push the same files are asked
+for different chunks (`cluster.push_claims`).
 
 A rejected entry becomes a problem in the sender's report, and the position is not recorded past
 it. Each response has a *receipt*. A peer that does not recognize its own receipt was restored from
@@ -39,10 +40,8 @@ from aeorsync.cluster.feed import (
 from aeorsync.cluster.peers.records import PeerConnectionStore, PushRecord
 from aeorsync.cluster.peers.scope import intersect_scopes
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, CycleReport, PeerContext
+from aeorsync.cluster.pull.downloads import Downloads, FailedFiles
 from aeorsync.cluster.pull.fetch import (
-    BATCH_IDS,
-    MAX_BATCHES_IN_FLIGHT,
-    FailedFiles,
     SpaceCheck,
     find_missing_that_fit,
     group_by_size,
@@ -57,6 +56,8 @@ from aeorsync.cluster.pull.plan import (
     exclude_failed_files,
     make_plan,
 )
+from aeorsync.cluster.pull.transfer import BATCH_IDS, MAX_BATCHES_IN_FLIGHT
+from aeorsync.cluster.push_claims import PushClaims
 from aeorsync.core.dicts import evict_oldest
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
@@ -416,7 +417,9 @@ class Offer:
 class PushReceiver:
     """Receives offers and their chunks from all peers. Belongs to one event loop."""
 
-    def __init__(self) -> None:
+    def __init__(self, downloads: Downloads | None = None) -> None:
+        self._downloads = downloads or Downloads()
+        self._claims = PushClaims(self._downloads)
         self._expected: dict[int, frozenset[bytes]] = {}
 
     async def receive_offer(
@@ -444,7 +447,7 @@ class PushReceiver:
         plan = await blocking.run(
             lambda: make_plan(repository, offer.parts, Filter.parse(*filters))
         )
-        complete, lacking = await _split_applicable_plan(repository, plan, offer.missing)
+        complete, lacking = await self._request_or_complete(repository, plan, offer, policy)
         if lacking:
             self._record_expected_chunks(sender, lacking)
             return replace(reply, lacking=[name.hex() for name in lacking])
@@ -480,7 +483,9 @@ class PushReceiver:
             for frame in batch:
                 if buffer is None:
                     sender = parse_header([frame]).node_id
-                    buffer = _ChunkBuffer(repository, self._expected.get(sender, frozenset()))
+                    buffer = _ChunkBuffer(
+                        repository, self._downloads, self._expected.get(sender, frozenset())
+                    )
                 elif frame.kind is Kind.CHUNK:
                     buffer.add(parse_chunk(frame.payload))
                 elif frame.kind is not Kind.END:
@@ -491,6 +496,24 @@ class PushReceiver:
             raise BadRequestError("the chunks have no header")
         await buffer.store()
         return OfferedChunksReply(buffer.stored, [name.hex() for name in buffer.refused])
+
+    async def _request_or_complete(
+        self, repository: Repository, plan: PullPlan, offer: Offer, policy: PushPolicy
+    ) -> tuple[ApplicablePlan, list[bytes]]:
+        """Return the applicable part of a plan, or the chunks that the sender is to upload."""
+        sender = offer.header.node_id
+        source = self._claims.end(sender)
+        while True:
+            with self._downloads.begin() as download:
+                complete, wanted = await _split_applicable_plan(repository, plan, offer.missing)
+                # A peer that is pulled from uploads nothing unless a user asked for the push, so
+                # a claim for it would only delay the pull.
+                if not wanted or policy.pulls_from_peer:
+                    return complete, list(islice(wanted, limits.MAX_MISSING_CHUNKS))
+                download.expect(wanted)
+                offer_bytes = sum(map(len, offer.parts))
+                if claimed := await self._claims.claim(sender, download, source, offer_bytes):
+                    return complete, claimed
 
     def _record_expected_chunks(self, sender: int, names: Sequence[bytes]) -> None:
         self._expected.pop(sender, None)
@@ -539,6 +562,7 @@ class _ChunkBuffer:
     """Collects the chunks of one request. Belongs to one task."""
 
     repository: Repository
+    downloads: Downloads
     expected: frozenset[bytes]
     size: int = 0  # bytes that wait to be stored
     stored: int = 0
@@ -571,11 +595,12 @@ class _ChunkBuffer:
         )
         self.refused += received.bad
         self.stored += len(ready) - len(received.bad)
+        self.downloads.record_stored([chunk.id for chunk in ready if chunk.id not in received.bad])
 
 
 async def _split_applicable_plan(
     repository: Repository, plan: PullPlan, missing: Collection[bytes]
-) -> tuple[ApplicablePlan, list[bytes]]:
+) -> tuple[ApplicablePlan, dict[bytes, int]]:
     """Return the applicable part of a plan, or an empty plan and the missing chunks."""
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
     failed: FailedFiles = {}
@@ -584,11 +609,11 @@ async def _split_applicable_plan(
     for group in group_by_size(plan.needed_contents):
         found = await blocking.run(find_missing_that_fit, repository, group, lost, space)
         if found.wanted:
-            return ApplicablePlan([], []), list(islice(found.wanted, limits.MAX_MISSING_CHUNKS))
+            return ApplicablePlan([], []), found.wanted
         failed.update(found.failed)
         whole += found.completable
     held = plan.local_contents
     failed |= await verify_contents(
         repository, [content for content in whole if content not in held]
     )
-    return await blocking.run(exclude_failed_files, repository, plan, failed), []
+    return await blocking.run(exclude_failed_files, repository, plan, failed), {}

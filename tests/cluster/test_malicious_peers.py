@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from aeorsync.cluster.pull import plan
-from aeorsync.cluster.pull.fetch import BATCH_BYTES
 from aeorsync.cluster.pull.plan import make_plan
+from aeorsync.cluster.pull.transfer import BATCH_BYTES
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.versions import Content, Entry, Kind, Version, encode_entry, pack_references
@@ -334,7 +334,7 @@ def test_failure_of_one_worker_ends_the_cycle_with_its_error(
     error: type[AeorError],
     words: str,
 ) -> None:
-    monkeypatch.setattr("aeorsync.cluster.pull.fetch.BATCH_IDS", 1)
+    monkeypatch.setattr("aeorsync.cluster.pull.transfer.BATCH_IDS", 1)
     sent, honest = count(1), malicious_peer.chunk
     malicious_peer.chunk = lambda chunk: frame if next(sent) == 3 else honest(chunk)
     with pytest.raises(error, match=words):

@@ -44,7 +44,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     sender = offer.header.node_id
     policy = node.member.push_policy(sender)
     await node.member.connections.record_peer_filters(offer.header)
-    reply = await node.push_receiver.receive_offer(node.repository, offer, policy)
+    reply = await node.member.push_receiver.receive_offer(node.repository, offer, policy)
     connection = node.member.connections.by_node_id(sender)
     if connection is not None and reply.receipt is not None and not reply.problem_count:
         connection.status.record_received_push()
@@ -64,7 +64,7 @@ async def accept_chunks(call: Call) -> Json[OfferedChunksReply]:
     """Accept the chunks that the response to an offer requested."""
     frames = _read_frames(call, MAX_CHUNK_FRAME)
     return json_response(
-        await call.node.push_receiver.receive_chunks(call.node.repository, frames)
+        await call.node.member.push_receiver.receive_chunks(call.node.repository, frames)
     )
 
 

@@ -13,6 +13,7 @@ from aeorsync.cluster.peers.records import PeerConnectionDefaults, PeerConnectio
 from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.pull.cycle import CycleReport
+from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
@@ -41,6 +42,7 @@ class PeerConnectionContext:
     knowledge_interval_s: float = 3600.0
     defaults: PeerConnectionDefaults = field(default_factory=PeerConnectionDefaults)
     rights: WriteRights = UNRESTRICTED_WRITE_RIGHTS
+    downloads: Downloads = field(default_factory=Downloads)
     # Returns the acknowledgement to send after a cycle; None to send none.
     # `ConsistencyGuarantees` sets this callback and the next one, which need the peer connections.
     acknowledge: (

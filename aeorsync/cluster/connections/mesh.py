@@ -13,8 +13,9 @@ Nodes of the first release publish no metadata, so they keep their existing peer
 
 A peer connection that a user removed is not recreated until a user adds it again on either node. A
 peer notifies this node when it removes its peer connection, and when it has one again. A node that
-joins a cluster first downloads all files from one peer. The other nodes connect to it afterwards,
-when little is left to compare.
+joins a cluster first syncs with one peer. The other nodes connect to it afterwards, when little is
+left to compare. If that sync has much to download, they connect as soon as the node has the
+cluster's records, and send a part of the files.
 """
 
 import asyncio
@@ -183,13 +184,19 @@ class Mesh:
             if not connection.record.meshed:
                 connected_ids.add(node_id)
         topology = own.topology
-        if topology is Topology.JOINING and not self._is_in_first_sync():
+        if topology is Topology.JOINING and self._may_join_mesh():
             topology = Topology.MESH
         self._roster.facts.update_own(
             linked=tuple(sorted(connected_ids)), limited=tuple(sorted(limited)), topology=topology
         )
         if not self._roster.facts.is_published:
             await blocking.run(self._roster.facts.publish)
+
+    def _may_join_mesh(self) -> bool:
+        """Whether a joining node may now connect to the other members."""
+        if self._context.defaults.auto_sync and self._context.downloads.has_cluster_records:
+            return True
+        return not self._is_in_first_sync()
 
     def _is_in_first_sync(self) -> bool:
         """Whether this node's first complete sync is still pending and may finish soon."""

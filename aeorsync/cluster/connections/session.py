@@ -244,6 +244,7 @@ class NodeSession:
             context.wall.now_ms(),
             state=self._state,
             report_to_peer=self._reporter.add,
+            downloads=context.downloads,
         )
 
     def _push_context(self) -> PeerContext:

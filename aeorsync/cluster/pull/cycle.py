@@ -20,9 +20,11 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.inline import NO_INLINE, InlineFiles, store_inline
 from aeorsync.cluster.peers.records import CursorRecord, PeerConnectionRecord, PeerConnectionStore
 from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
+from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.pull.fetch import fetch_contents, fetch_manifests
 from aeorsync.cluster.pull.plan import (
     ApplicablePlan,
@@ -39,6 +41,7 @@ from aeorsync.remote.peer import DiffPage, PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import prefetch
 from aeorsync.storage.repository import MergeCounts, Repository
+from aeorsync.storage.tree.views import is_after_system_keys
 from aeorsync.wire.brief import StateDigest, state_digest
 from aeorsync.wire.peers import ReportedCycle
 from aeorsync.wire.sync import DiffEnd
@@ -46,6 +49,7 @@ from aeorsync.wire.sync import DiffEnd
 MAX_PROBLEMS: Final = 100
 """Problems that a report lists; any more are only counted."""
 _MAX_CURSOR: Final = 16_384
+_ONLY_RECORDS: Final = Filter.parse(None, ("/**",))
 
 
 class CycleReport(msgspec.Struct, frozen=True):
@@ -145,6 +149,7 @@ class PeerContext(msgspec.Struct, frozen=True):
     report_to_peer: Callable[[ReportedCycle], None] | None = None
     # Roots of peer trees that this node already has completely; None to use its own roots.
     merged_roots: tuple[bytes, bytes] | None = None
+    downloads: Downloads = msgspec.field(default_factory=Downloads)  # those of the whole node
 
     def check_peer(self, node_id: int, database: int) -> None:
         """Raise UnavailableError if a response is from an unexpected node or database."""
@@ -172,7 +177,8 @@ async def run_cycle(
     report = before
     # While one page is applied, the files of the next are fetched, and the peer reads a third.
     pages = prefetch(_iter_diff_pages(context, cursor))
-    async with aclosing(prefetch(_pages_with_content(context, pages))) as taken:
+    fetched_pages = _pages_with_content(context, pages, is_listing=cursor is None)
+    async with aclosing(prefetch(fetched_pages)) as taken:
         async for page, plan, complete in taken:
             applied = await apply_entries(context, complete.new_entries)
             report = report.with_page(complete, applied, plan.entries_sent)
@@ -202,7 +208,7 @@ async def _iter_diff_pages(
 
 
 async def _pages_with_content(
-    context: PeerContext, pages: AsyncGenerator[DiffPage, None]
+    context: PeerContext, pages: AsyncGenerator[DiffPage, None], *, is_listing: bool
 ) -> AsyncGenerator[tuple[DiffPage, PullPlan, ApplicablePlan], None]:
     """Yield each page once its files are here, with its plan and the entries that can be applied.
 
@@ -210,10 +216,41 @@ async def _pages_with_content(
     merged than necessary, but never less.
     """
     wanted = context.connection.filter
+    has_problems = False
     async with aclosing(pages):
         async for page in pages:
             plan, inline = await blocking.run(_plan_page, context.repository, page, wanted)
-            yield page, plan, await fetch_plan_contents(context, plan, inline)
+            if is_listing and not has_problems and _needs_more_sources(context, page, plan):
+                await _apply_cluster_records(context, plan)
+            complete = await fetch_plan_contents(context, plan, inline)
+            has_problems = has_problems or bool(complete.problems)
+            yield page, plan, complete
+
+
+def _needs_more_sources(context: PeerContext, page: DiffPage, plan: PullPlan) -> bool:
+    """Return whether a page of a listing has much to download, and completes the records.
+
+    A node must know all filters, policies and revocations before it connects to other members.
+    """
+    if context.downloads.has_cluster_records:
+        return False
+    if context.connection.replicates_partially or page.header.sync_paths or page.header.excludes:
+        return False
+    # A listing is sorted by key, so all records precede a key that follows their namespace.
+    is_past_records = any(is_after_system_keys(item.key) for item in plan.new_entries)
+    if page.end.more and not is_past_records:
+        return False
+    size = sum(content.size for content in plan.needed_contents)
+    return context.downloads.is_worth_dividing(size)
+
+
+async def _apply_cluster_records(context: PeerContext, plan: PullPlan) -> None:
+    """Apply the cluster's records of a page ahead of its files; merging them again is harmless."""
+    records = [item for item in plan.new_entries if key_matches_filter(_ONLY_RECORDS, item.key)]
+    unreported = replace(context, progress=CycleProgressTracker())
+    complete = await fetch_plan_contents(unreported, replace(plan, new_entries=records))
+    await apply_entries(context, complete.new_entries)
+    context.downloads.has_cluster_records = not complete.problems
 
 
 async def _record_page(context: PeerContext, end: DiffEnd, cursor: str | None) -> None:
@@ -264,7 +301,7 @@ async def fetch_plan_contents(
     """Fetch the files of a plan; entries whose files are unavailable become problems."""
     repository, remote, progress = context.repository, context.remote, context.progress
     if manifests := {one for item in plan.new_entries for one in item.elsewhere if one.depth}:
-        await fetch_manifests(repository, remote, manifests)
+        await fetch_manifests(repository, remote, manifests, context.downloads)
     if contents := plan.needed_contents:
         progress.start_files(contents)
     if not contents or inline.has_all_files:
@@ -283,6 +320,7 @@ async def fetch_plan_contents(
         pasts,
         plan.local_contents,
         plan.cluster_record_contents,
+        downloads=context.downloads,
         progress=progress,
     )
     chunks, size = fetched.chunks + inline.chunks, fetched.bytes + inline.bytes

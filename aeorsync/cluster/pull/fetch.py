@@ -1,9 +1,8 @@
 """Fetches files from a peer, chunk by chunk, and verifies every chunk and every file.
 
 1. *Look up* the chunks that the files lack in the store: first manifest pieces, then data.
-2. *Fetch* them from the peer, `MAX_BATCHES_IN_FLIGHT` batches at a time, and store each chunk
-whose bytes
-   match its id.
+2. *Fetch* them (`cluster.pull.transfer`), and store each chunk whose bytes match its id. Chunks
+   that another download is already fetching are left to it (`cluster.pull.downloads`).
 3. Repeat from 1 until nothing is missing.
 4. *Verify* each file: the bytes of its chunks must match its content hash. They are hashed while
    they arrive (`cluster.pull.file_hashes`), so only files that were already mostly present are
@@ -27,16 +26,18 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
+from aeorsync.cluster.pull.downloads import Download, Downloads, FailedFiles
 from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
+from aeorsync.cluster.pull.transfer import BATCH_IDS, transfer_chunks
 from aeorsync.core.batches import split_into_batches
 from aeorsync.core.chunks.delta_bases import Reference, ReplacedChunks, find_replaced_chunks
 from aeorsync.core.chunks.manifest import check_references
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError, DiskFullError
+from aeorsync.remote.framed import ChunkFetchMode
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
-from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.storage.content.files import matches_content
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.disk_space import no_space_message
@@ -44,20 +45,14 @@ from aeorsync.storage.transfer.deltas import apply_deltas
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.limits import GIB, MAX_CHUNK, MAX_FILE_CHUNKS, MIB
+from aeorsync.wire.limits import GIB, MAX_FILE_CHUNKS, MIB
 
-BATCH_IDS: Final = 1000
-BATCH_BYTES: Final = 8 * MIB
-MAX_BATCHES_IN_FLIGHT: Final = 3
 VERIFY_BYTES: Final = 64 * MIB
-_PIECE_BYTES: Final = 5 * 1024
 _NO_DELTA_BASES: Final[Mapping[Content, Content]] = {}
 
 # As many as the largest file needs, and no more than that many references in memory.
 _MAX_PIECES: Final = MAX_FILE_CHUNKS // 128
 _MISSING_CHUNK_PREFIX: Final = "the peer does not hold chunk"
-FailedFiles = dict[Content, str]
-"""Files that cannot be completed, and why."""
 
 MIN_DELTA_FILE_SIZE: Final = 4096
 """Smaller files are fetched without deltas."""
@@ -78,7 +73,7 @@ class FetchResult(msgspec.Struct, frozen=True):
     space_needed: int = 0
 
 
-async def fetch_contents(  # the files to fetch, and hints about them
+async def fetch_contents(  # noqa: PLR0913  # the files to fetch, and hints about them
     repository: Repository,
     remote: PeerClient,
     contents: Collection[Content],
@@ -86,6 +81,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
     held: Collection[Content] = (),
     ours: Collection[Content] = (),
     *,
+    downloads: Downloads,
     progress: CycleProgressTracker | None = None,
     is_own: bool = False,
 ) -> FetchResult:
@@ -104,7 +100,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
         after -= sum(content.size for content in group)
         verified = {content for content in group if content in held}
         download = _GroupDownload(
-            repository, remote, group, space, verified, pasts, progress, after
+            repository, remote, downloads, group, space, verified, pasts, progress, after
         )
         failed.update(await download.run(is_own=is_own))
         chunks += download.chunks
@@ -113,7 +109,7 @@ async def fetch_contents(  # the files to fetch, and hints about them
 
 
 async def fetch_manifests(
-    repository: Repository, remote: PeerClient, contents: Collection[Content]
+    repository: Repository, remote: PeerClient, contents: Collection[Content], downloads: Downloads
 ) -> None:
     """Fetch the manifests of files whose content belongs on other nodes.
 
@@ -122,7 +118,7 @@ async def fetch_manifests(
     space = SpaceCheck(repository, contents)
     for group in group_by_size(contents):
         download = _GroupDownload(
-            repository, remote, group, space, set(group), {}, CycleProgressTracker()
+            repository, remote, downloads, group, space, set(group), {}, CycleProgressTracker()
         )
         await download.run(needs_data=False)
 
@@ -194,6 +190,7 @@ class _GroupDownload:
 
     repository: Repository
     remote: PeerClient
+    downloads: Downloads
     contents: list[Content]  # the files that have not failed so far
     space: SpaceCheck
     verified: set[Content]
@@ -207,31 +204,36 @@ class _GroupDownload:
     async def run(self, *, needs_data: bool = True, is_own: bool = False) -> FailedFiles:
         """Fetch and verify all files, or only their manifests; return the failed files."""
         failed: FailedFiles = {}
+        is_complete = False
         # After each round every wanted chunk is stored or lost, and none is requested twice.
-        while True:
-            found, bases, hashes = await blocking.run(
-                partial(self._find_missing, needs_data=needs_data)
-            )
-            failed.update(found.failed)
-            self.contents = found.completable
-            if not found.wanted:
-                break
-            before = self.chunks
-            try:
-                await self._fetch(found.wanted, bases, hashes, is_own=is_own)
-            except DiskFullError:
-                # Other writes filled the disk meanwhile.
-                if not await blocking.run(
-                    self.space.reject_incomplete, self.contents, found.wanted
-                ):
-                    raise
-                continue
-            if hashes is not None:
+        while not is_complete:
+            with self.downloads.begin() as download:
+                found, bases, hashes = await blocking.run(
+                    partial(self._find_missing, needs_data=needs_data)
+                )
+                failed.update(found.failed)
+                self.contents = found.completable
+                if not found.wanted:
+                    break
+                download.expect(found.wanted)
+                before = self.chunks
+                try:
+                    await self._fetch(download, found.wanted, bases, hashes, is_own=is_own)
+                except DiskFullError:
+                    # Other writes filled the disk meanwhile.
+                    if not await blocking.run(
+                        self.space.reject_incomplete, self.contents, found.wanted
+                    ):
+                        raise
+                    continue
+            # If this download has stored all chunks itself, another lookup would find nothing.
+            has_stored_all = self.chunks - before == len(found.wanted)
+            if hashes is not None and has_stored_all:
                 self.verified.update(await blocking.run(hashes.verified_files))
-            if self.chunks - before == len(found.wanted) and not found.are_pieces:
-                break  # all chunks arrived and are stored, so another lookup would find nothing
+            is_complete = has_stored_all and not found.are_pieces
         unproven = [content for content in self.contents if content not in self.verified]
-        return failed | await verify_contents(self.repository, unproven)
+        verify = partial(verify_contents, self.repository)
+        return failed | await self.downloads.verify_once(unproven, verify)
 
     def _find_missing(
         self, *, needs_data: bool
@@ -248,6 +250,7 @@ class _GroupDownload:
 
     async def _fetch(
         self,
+        download: Download,
         wanted: Mapping[bytes, int],
         bases: DeltaBases,
         hashes: FileHashes | None,
@@ -257,43 +260,49 @@ class _GroupDownload:
         singles = group_pairs((content.only_chunk, content) for content in self.contents)
         if coming := sum(wanted.values()):  # the size of manifest pieces is unknown
             self.progress.remaining_bytes = self.after + coming
-        # Sizes are cut to the limit, so that a false one does not make a batch of its own.
-        sized = ((name, min(size, MAX_CHUNK) or _PIECE_BYTES) for name, size in wanted.items())
-        ready = list(split_into_batches(sized, BATCH_BYTES, BATCH_IDS))
-        waiting = iter(ready)
-        are_plain = self.remote.encoding is not Encoding.ZSTD
-
+        stored: set[bytes] = set()
         bad: dict[bytes, str] = {}
 
-        async def take(chunks: list[Chunk | Delta]) -> None:
+        def record_arrival(names: list[bytes]) -> None:
+            nonlocal hashes
+            self.progress.record_transfer(sum(wanted[name] for name in names), 0)
+            if not stored.issuperset(names):
+                # The hasher never sees the chunks of other downloads, and would only buffer the
+                # chunks that follow them. The files are read back instead.
+                hashes = None
+
+        async def take(sender: PeerClient, chunks: list[Chunk | Delta]) -> None:
             store = partial(
                 store_received_chunks,
-                are_plain=are_plain,
+                are_plain=sender.encoding is not Encoding.ZSTD,
                 is_ours=self.space.has_only_cluster_records,
             )
             received = await blocking.run(store, self.repository, chunks, singles, hashes)
             self.verified.update(received.verified)
             bad.update(received.bad)
             good = [chunk for chunk in chunks if chunk.id not in received.bad]
-            self.chunks += len(good)
+            names = [chunk.id for chunk in good]
+            self.chunks += len(set(names) - stored)
+            stored.update(names)
             sent = sum(len(chunk.stored) for chunk in good)
             self.size += sent
-            self.progress.record_transfer(sum(wanted[chunk.id] for chunk in good), sent)
+            self.progress.record_transfer(0, sent)
+            self.downloads.record_stored(names)
 
-        async def work() -> None:
-            for batch in waiting:
-                self._mark_lost(
-                    await self.remote.fetch_chunks(batch, take, "own" if is_own else None, bases)
-                )
+        async def request(sender: PeerClient, names: list[bytes]) -> None:
+            manner: ChunkFetchMode | None = "own" if is_own else None
+            self._mark_lost(await sender.fetch_chunks(names, partial(take, sender), manner, bases))
 
-        await task_group(*(work() for _ in range(min(MAX_BATCHES_IN_FLIGHT, len(ready)))))
-        if bad:
+        download.on_arrival = record_arrival
+        await transfer_chunks(download, self.remote, request)
+        if again := sorted(bad.keys() - stored):
             # Most likely the peer's chunks are damaged, and it does not know that yet: it checks
             # and repairs them before it sends them again. Or a delta base is damaged here: this
             # time whole chunks are sent.
-            again, bad = sorted(bad), {}
+            bad.clear()
+            receive = partial(take, self.remote)
             self._mark_lost(
-                await self.remote.fetch_chunks(again[:BATCH_IDS], take, manner="checked")
+                await self.remote.fetch_chunks(again[:BATCH_IDS], receive, manner="checked")
             )
             self.lost.update(bad)
             self._mark_lost(again[BATCH_IDS:])

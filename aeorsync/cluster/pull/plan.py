@@ -11,7 +11,8 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.cluster.feed import NO_FILTER, key_matches_filter
-from aeorsync.cluster.pull.fetch import MIN_DELTA_FILE_SIZE, FailedFiles
+from aeorsync.cluster.pull.downloads import FailedFiles
+from aeorsync.cluster.pull.fetch import MIN_DELTA_FILE_SIZE
 from aeorsync.core.dicts import without_keys
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import content_hash

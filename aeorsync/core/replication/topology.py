@@ -17,7 +17,7 @@ class Topology(StrEnum):
 
     Attributes:
         MESH: Manual connections, plus one to every other mesh node in the same part.
-        JOINING: Manual connections until the node has the files of one peer, then like `MESH`.
+        JOINING: Manual connections until the node has the records of one peer, then like `MESH`.
         EXPLICIT: Manual connections only.
     """
 

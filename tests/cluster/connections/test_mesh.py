@@ -1,5 +1,6 @@
 """Tests that mesh nodes connect automatically unless configured otherwise."""
 
+import asyncio
 from contextlib import closing
 
 import msgspec
@@ -14,6 +15,7 @@ from aeorsync.cluster.peers.records import (
     PeerConnectionStore,
     RemovalSide,
 )
+from aeorsync.cluster.pull.cycle import run_cycle
 from aeorsync.core.paths import join
 from aeorsync.core.replication.topology import Topology
 from aeorsync.storage.changes.operations import FileState, put_file
@@ -21,10 +23,11 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NODES, NodeMetadata
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import PeerSettings
-from tests.cluster.pairs import B, C, Network
+from tests.cluster.pairs import MIB, B, C, Network
+from tests.support.cycles import context, put_large, random_bytes
 from tests.support.loops import until
 from tests.support.peer import FakePeer
-from tests.support.repositories import memory_repository, put
+from tests.support.repositories import get, memory_repository, put
 
 pytestmark = pytest.mark.usefixtures("short_pauses")
 ME = NodeMetadata("me", topology=Topology.JOINING)
@@ -78,6 +81,22 @@ async def test_unconfigured_member_is_connected_after_the_initial_sync(
     # The trees are compared before anything is listed.
     paths = [one.path for one in third.requests]
     assert paths.index("/sync/nodes") < paths.index("/sync/diff")
+
+
+@pytest.mark.parametrize("is_filtered", [False, True], ids=["whole", "filtered"])
+async def test_large_first_sync_connects_to_the_other_members_early_unless_it_is_filtered(
+    ours: Repository, peer: FakePeer, third: FakePeer, network: Network, is_filtered: bool
+) -> None:
+    put_large(peer.repository, "/film", random_bytes(6 * MIB))
+    Members(peer.repository).add_missing([3])
+    write_node_metadata(peer.repository, 3, addresses=(C,))
+    await run_cycle(context(third.repository, FakePeer(peer.repository)))
+    excludes = ["/secret"] if is_filtered else None
+    async with network.member(facts=ME) as member:
+        # At this rate the first peer alone needs a minute.
+        await member.add_peer(B, PeerSettings(bandwidth_limit=100, excludes=excludes))
+        await asyncio.sleep(10)
+        assert (get(ours, "/film") is None, third.requests == []) == (is_filtered, is_filtered)
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from aeorsync.cluster.pull import fetch
+from aeorsync.cluster.pull import transfer
 from aeorsync.core.paths import parse
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.changes.operations import rename
@@ -36,7 +36,7 @@ def requested_ids(peer: FakePeer) -> list[list[bytes]]:
 def test_large_file_is_fetched_in_ordered_bounded_batches_without_rereading(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fetch, "BATCH_BYTES", MIB)
+    monkeypatch.setattr(transfer, "BATCH_BYTES", MIB)
     read, check = [], ours.check_content
     monkeypatch.setattr(ours, "check_content", lambda one: read.append(one.size) or check(one))
     data = random_bytes(7 * MIB)
@@ -56,7 +56,7 @@ def test_large_file_is_fetched_in_ordered_bounded_batches_without_rereading(
 def test_a_batch_never_holds_too_many_chunks_and_none_is_asked_for_twice(
     ours: Repository, theirs: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fetch, "BATCH_IDS", 3)
+    monkeypatch.setattr(transfer, "BATCH_IDS", 3)
     put_each(theirs, {f"/f{i}": bytes([i % 7]) for i in range(21)})
     assert cycle(ours, peer).chunks == 7
     assert (sorted(map(len, requested_ids(peer))), len(files(ours))) == ([1, 3, 3], 21)

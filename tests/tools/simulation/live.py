@@ -102,7 +102,6 @@ class Live:
             jwt_expiry=3600,
             started_ms=wall.now_ms(),
             sync_stats=tally,
-            push_receiver=node.offers,
         )
         gate = StartupGate(wall)
         await member.start()

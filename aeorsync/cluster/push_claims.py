@@ -1,0 +1,66 @@
+"""Divides the missing chunks among the peers that push the same files to this node.
+
+The response to an offer names only the chunks that this node has claimed for that sender
+(`cluster.pull.downloads`). The sender uploads them and repeats its offer, which ends the claim and
+begins the next. If other sources are sending all that is left, the response waits for them. Older
+senders need no change, because they have always repeated an offer until nothing was missing.
+
+An upload cannot be cancelled. If its claim is taken over, its chunks may arrive twice.
+"""
+
+from typing import Final
+
+from aeorsync.cluster.pull.downloads import ChunkSource, Claim, Download, Downloads
+from aeorsync.runtime.concurrency.task_group import loop_time
+from aeorsync.wire import limits
+from aeorsync.wire.limits import GIB, MIB
+
+FIRST_PUSH_BYTES: Final = 2 * MIB
+"""Size of the first claim for a sender, if the download is divided."""
+PUSH_TARGET_S: Final = 4.0
+"""Time that the upload of one claim should take. The line is idle during each offer."""
+_MIN_BYTES_PER_OFFER_BYTE: Final = 20
+"""A claim is at least this many times as large as the offer that must be repeated for it."""
+
+
+class PushClaims:
+    """The claim of each peer that is pushing. Belongs to one event loop."""
+
+    def __init__(self, downloads: Downloads) -> None:
+        self._downloads = downloads
+        self._claims: dict[int, Claim] = {}
+
+    def end(self, sender: int) -> ChunkSource | None:
+        """End the claim of a sender; return its measured speed, or None if it had no claim."""
+        claim = self._claims.pop(sender, None)
+        if claim is None:
+            return None
+        # A sender that lost its claim has kept uploading, so this is its true duration too.
+        claim.source.record_batch(claim.size, loop_time() - claim.began_at)
+        self._downloads.release(claim)
+        return claim.source
+
+    async def claim(
+        self, sender: int, download: Download, source: ChunkSource | None, offer_bytes: int
+    ) -> list[bytes]:
+        """Return the chunks that a sender should upload; none if all have arrived from others.
+
+        ``source`` is the result of `end` at the beginning of this offer.
+        """
+        if source is None:
+            is_divided = self._downloads.is_worth_dividing(sum(download.missing.values()))
+            first_bytes = FIRST_PUSH_BYTES if is_divided else GIB
+            source = ChunkSource(first_bytes, GIB, limits.MAX_MISSING_CHUNKS, PUSH_TARGET_S)
+        source.batch_bytes = max(source.batch_bytes, _MIN_BYTES_PER_OFFER_BYTE * offer_bytes)
+        while download.missing:
+            if claim := download.claim_free(source) or download.claim_overdue(source):
+                self._remember(sender, claim)
+                return claim.names
+            await download.wait(source)
+        return []
+
+    def _remember(self, sender: int, claim: Claim) -> None:
+        self.end(sender)  # of an earlier offer that the sender abandoned while it waited here
+        self._claims[sender] = claim
+        if len(self._claims) > limits.MAX_PUSHING_PEERS:
+            self.end(next(iter(self._claims)))

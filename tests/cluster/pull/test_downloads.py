@@ -1,0 +1,163 @@
+"""Tests that each chunk enters a node once, however many peers offer it."""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.cluster.content_fetcher import ContentFetcher
+from aeorsync.cluster.pull.cycle import run_cycle
+from aeorsync.cluster.pull.downloads import Downloads
+from aeorsync.cluster.push import PushPolicy, PushReceiver, run_push
+from aeorsync.errors import UnavailableError
+from tests.cluster.pairs import MIB, chunk_ids_of, content_of
+from tests.support.cycles import context, cycle, put_large, random_bytes
+from tests.support.loops import in_background, now, run, until
+from tests.support.peer import FakePeer
+from tests.support.repositories import get, memory_repository
+
+FILM = random_bytes(12 * MIB)
+FAST = 4 * MIB  # bytes per second
+ALONE_S = len(FILM) / FAST
+
+
+@pytest.fixture
+def peers(theirs, peer) -> Iterator[list[FakePeer]]:
+    """Three peers that have the same film."""
+    put_large(theirs, "/film", FILM)
+    with ExitStack() as stack:
+        others = [stack.enter_context(closing(memory_repository(node=n))) for n in (3, 4)]
+        for repository in others:
+            cycle(repository, FakePeer(theirs))
+        yield [peer, *map(FakePeer, others)]
+
+
+@pytest.fixture
+def downloads() -> Downloads:
+    return Downloads(lambda: True)
+
+
+def remote_at(peer, rate):
+    remote = peer.remote()
+    remote.throttle.set_rate(rate)
+    return remote
+
+
+async def pull(ours, peer, downloads, rate=FAST):
+    shared = replace(context(ours, peer), downloads=downloads, remote=remote_at(peer, rate))
+    return await run_cycle(shared)
+
+
+def requested_share(peer) -> float:
+    """Return the part of the film that was requested from a peer."""
+    references = peer.repository.references(content_of(peer.repository, "/film"))
+    sizes = {name: size for _, name, size in references}
+    bodies = [request.body for request in peer.requests_to("/sync/chunks")]
+    names = [body[at : at + 32] for body in bodies for at in range(0, len(body), 32)]
+    return sum(sizes.get(name, 0) for name in names) / len(FILM)
+
+
+async def test_concurrent_pulls_fetch_each_chunk_once_and_read_the_file_back_once(
+    ours, peers, downloads, monkeypatch
+) -> None:
+    read_back, check = [], ours.check_content
+    monkeypatch.setattr(ours, "check_content", lambda file: read_back.append(file) or check(file))
+    began = now()
+    reports = await asyncio.gather(*(pull(ours, peer, downloads) for peer in peers))
+    shares = list(map(requested_share, peers))
+    assert sum(shares) == pytest.approx(1)
+    assert min(shares) > 0.15
+    assert now() - began < ALONE_S * 0.6
+    assert not any(report.is_partial for report in reports)
+    assert (get(ours, "/film"), downloads.claims) == (FILM, {})
+    assert len(read_back) == 1
+
+
+@pytest.mark.parametrize("trouble", ["frozen", "slow"])
+async def test_source_that_began_first_and_does_not_deliver_is_replaced(
+    ours, peers, downloads, trouble
+) -> None:
+    bad, good, _ = peers
+    async with in_background(pull(ours, bad, downloads, 20_000 if trouble == "slow" else FAST)):
+        if trouble == "frozen":
+            await until(lambda: bad.count("/sync/chunks") > 2)
+            bad.hang = {"/sync/chunks"}
+        await until(lambda: bad.count("/sync/chunks") > 3)
+        began = now()
+        assert not (await pull(ours, good, downloads)).is_partial
+    assert now() - began < ALONE_S * 1.25
+    assert requested_share(bad) + requested_share(good) < 1.4
+    assert get(ours, "/film") == FILM
+
+
+def test_chunks_arrive_when_every_source_is_very_slow(ours, peers, downloads) -> None:
+    async def pull_from_all() -> None:
+        await asyncio.gather(*(pull(ours, peer, downloads, 10_000) for peer in peers))
+
+    run(pull_from_all(), seconds=len(FILM) / 10_000 / 2)
+    assert sum(map(requested_share, peers)) < 1.25
+    assert get(ours, "/film") == FILM
+
+
+async def test_chunks_that_one_peer_lacks_come_from_another(ours, peers, downloads) -> None:
+    lacking, whole, _ = peers
+    lacking.withheld = set(chunk_ids_of(lacking.repository, "/film"))
+    _, report = await asyncio.gather(pull(ours, lacking, downloads), pull(ours, whole, downloads))
+    assert (report.is_partial, get(ours, "/film")) == (False, FILM)
+
+
+async def test_pull_that_breaks_leaves_its_chunks_to_the_others(ours, peers, downloads) -> None:
+    breaking, whole, _ = peers
+    pulls = [asyncio.create_task(pull(ours, peer, downloads)) for peer in (breaking, whole)]
+    await until(lambda: requested_share(breaking))
+    breaking.down = True
+    failure, report = await asyncio.gather(*pulls, return_exceptions=True)
+    assert isinstance(failure, UnavailableError)
+    assert (report.is_partial, get(ours, "/film")) == (False, FILM)
+
+
+async def test_placed_files_come_from_several_holders_and_a_frozen_one_is_replaced(
+    ours, peers, downloads
+) -> None:
+    frozen, *healthy = peers
+    frozen.hang = {"/sync/chunks"}
+    remotes = [remote_at(peer, FAST) for peer in peers]
+    film, began = content_of(frozen.repository, "/film"), now()
+    result = await ContentFetcher(ours, lambda: remotes, downloads).fetch_files([film])
+    assert (result, b"".join(ours.read(film))) == (([], None), FILM)
+    assert now() - began < ALONE_S * 1.25
+    shares = list(map(requested_share, healthy))
+    assert min(shares) > 0.25
+    assert sum(shares) < 1.25
+
+
+def receiver(ours, downloads) -> FakePeer:
+    return FakePeer(ours, stance=PushPolicy(), offers=PushReceiver(downloads))
+
+
+async def push(sender: FakePeer, target: FakePeer):
+    return await run_push(
+        replace(context(sender.repository, target), remote=remote_at(target, FAST))
+    )
+
+
+async def test_two_pushes_and_a_pull_send_each_chunk_once(ours, peers, downloads) -> None:
+    target = receiver(ours, downloads)
+    reports = await asyncio.gather(
+        push(peers[0], target), push(peers[1], target), pull(ours, peers[2], downloads)
+    )
+    assert sum(report.bytes for report in reports) < len(FILM) * 1.01
+    assert all(report.bytes and not report.is_partial for report in reports)
+    assert get(ours, "/film") == FILM
+
+
+async def test_sender_that_stops_pushing_does_not_hold_up_another(ours, peers, downloads) -> None:
+    target = receiver(ours, downloads)
+    async with in_background(push(peers[0], target)):
+        await until(lambda: target.count("/sync/offer") > 2)
+    began = now()
+    assert not (await push(peers[1], target)).is_partial
+    assert now() - began < ALONE_S * 1.5
+    assert get(ours, "/film") == FILM
