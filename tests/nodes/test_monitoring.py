@@ -81,18 +81,23 @@ def test_history_counts_the_files_and_bytes_of_each_cycle(nodes: Pair) -> None:
     assert sum(row["files"] for row in given if row["direction"] == "pull") < 10
     assert metric(b, "transferred_files_total", peer=str(a.node_id)) >= 22
     assert metric(b, "commit_seconds_count") >= 3
-    assert metric(b, "cycles_total", result="success", direction="pull") == len(pulls(b))
+    # Every cycle is counted, and a requested one gets a row even if it is empty.
+    counted, listed = metric(b, "cycles_total", result="success", direction="pull"), len(pulls(b))
+    assert counted >= listed
+    b.post("/sync/trigger")
+    assert metric(b, "cycles_total", result="success", direction="pull") == counted + 1
+    assert len(pulls(b)) == listed + 1
 
 
 def test_idle_pair_is_in_sync_and_stays_healthy(nodes: Pair) -> None:
     await_idle(*nodes)
     good = {"healthy": True, "unhealthyNodes": [], "laggyNodes": [], "avgLagMs": 0}
     assert nodes[1].get("/sync/health") == good
-    before = len(pulls(nodes[1]))
+    before = metric(nodes[1], "cycles_total", direction="pull")
     time.sleep(1.5)
     assert nodes[1].get("/sync/health") == good
     assert metric(nodes[1], "peer_lag_seconds") == 0
-    assert len(pulls(nodes[1])) == before
+    assert metric(nodes[1], "cycles_total", direction="pull") == before
 
 
 def test_event_stream_reports_completed_cycles(nodes: Pair) -> None:

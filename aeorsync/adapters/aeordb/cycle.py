@@ -613,7 +613,10 @@ def _load_progress(context: AeordbContext) -> PullProgress:
 def _save_progress(context: AeordbContext, progress: PullProgress) -> None:
     repository = context.repository
     place = msgspec.structs.replace(progress, epoch=repository.epoch, seq=repository.head.seq)
-    context.state_store.save_pull_progress(context.connection.id, place)
+    stored = context.state_store.pull_progress(context.connection.id)
+    # A new time alone is not stored, so that an idle node writes nothing.
+    if stored is None or place != msgspec.structs.replace(stored, synced_at=place.synced_at):
+        context.state_store.save_pull_progress(context.connection.id, place)
 
 
 def _record_states(

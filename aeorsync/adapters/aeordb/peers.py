@@ -48,7 +48,7 @@ from aeorsync.adapters.aeordb.states import (
     parse_token,
 )
 from aeorsync.api.sync.diff_page import DiffPage
-from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.peer_connection import PeerConnection, PullTrigger
 from aeorsync.cluster.connections.session import ClockOffError
 from aeorsync.cluster.connections.status import (
     HEARTBEAT_AFTER_RESPONSE_S,
@@ -130,7 +130,7 @@ class AeordbSession:
         if not self._connection.apply_clock_check(await self.check_sync_blocker()):
             raise ClockOffError("its clock is off")
 
-    async def _pull(self, _: str | None) -> CycleReport:
+    async def _pull(self, _ahead: str | None, _trigger: PullTrigger) -> CycleReport:
         connection, peer = self._connection, self._peer
         context = connection.context
         await self._check_health()
@@ -144,7 +144,10 @@ class AeordbSession:
             peer.is_first,
         )
         cycle = partial(run_aeordb_cycle, ours)
-        report = await context.stats.run_and_record(connection.record, "pull", cycle)
+        # Requested pulls are routine, too: each poll by the peer requests one.
+        report = await context.stats.run_and_record(
+            connection.record, "pull", cycle, is_routine=True
+        )
         peer.root, peer.is_first = report.root, False
         return report
 

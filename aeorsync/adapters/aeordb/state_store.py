@@ -269,12 +269,13 @@ class AeordbStateStore:
     def record_acknowledgement(self, connection_id: int, turn: int) -> None:
         """Record that the peer has applied a response, and possibly parts of later ones."""
         with self._transaction() as database:
-            last_sent, _ = self._response_numbers(connection_id)
+            last_sent, acked = self._response_numbers(connection_id)
             # If this file was lost, the peer's token is ahead. Later responses must get higher
             # numbers, or that token would acknowledge a response that never arrived.
             turn = min(turn, _MAX_RESPONSE_NUMBER)
-            turns = (connection_id, max(last_sent, turn), turn)
-            database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
+            if turn != acked:
+                turns = (connection_id, max(last_sent, turn), turn)
+                database.execute("INSERT OR REPLACE INTO turns VALUES (?, ?, ?)", turns)
             database.execute(
                 "UPDATE given SET doubt = 1 WHERE link = ? AND turn > ?", (connection_id, turn)
             )

@@ -189,6 +189,7 @@ class PushLoop:
                 "push",
                 push,
                 peer.progress,
+                is_routine=not waiters,
                 is_enquiry=is_enquiry,
                 tell=peer.report_to_peer,
             )

@@ -15,6 +15,7 @@ the clocks agree, the network connection is lost, the peer connection is paused,
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
 from contextlib import suppress
+from enum import Enum, auto
 from typing import Final
 
 from msgspec.structs import replace
@@ -45,7 +46,7 @@ DEBOUNCE_S: Final = 0.01
 """Pause after a cycle during which more changes were reported."""
 MANUAL_SYNC_REASON: Final = "files are exchanged only on request, since --auto-sync is off"
 _INHERITED: Final = ("compression", "bandwidth_limit")
-PullCycleRunner = Callable[[str | None], Awaitable[CycleReport]]
+PullCycleRunner = Callable[[str | None, "PullTrigger"], Awaitable[CycleReport]]
 """Runs one pull cycle, from the cursor that an earlier, partial cycle reached, or with None from
 the recorded cursor."""
 
@@ -55,6 +56,14 @@ _MAX_INTERVALS: Final = 10
 """Maximum number of sync intervals between full pulls, while files are waiting for space."""
 
 _log = get_logger(__name__)
+
+
+class PullTrigger(Enum):
+    """The reason for a pull cycle; of several reasons, the first one listed here."""
+
+    REQUEST = auto()  # a caller waits for the result
+    NOTIFICATION = auto()
+    INTERVAL = auto()
 
 
 class PeerConnection:
@@ -291,7 +300,10 @@ class PeerConnection:
             watches_space=auto_sync,
         )
         while True:
-            is_due = await self._wait_for_trigger(timer)
+            trigger = await self._wait_for_trigger(timer)
+            # Check this even after a notification. Otherwise skipped files would never be
+            # requested again from a peer that changes constantly.
+            is_due = timer.due_in_s() <= 0
             waiters = self._waiters.take()
             if not self.record.pulls:
                 timer.postpone()
@@ -309,7 +321,7 @@ class PeerConnection:
                 # Files that a partial cycle left out are requested again only when a full pull is
                 # due, since that reads everything from the recorded cursor on.
                 ahead = None if is_due or waiters else self._partial_cursor
-                report = await self._run_pull_cycle(cycle, ahead)
+                report = await self._run_pull_cycle(cycle, ahead, trigger)
                 if ahead is None and timer.record_full_pull(self.record, report, is_due=is_due):
                     self.repairs.report_mismatch()
             except CycleStoppedError as error:
@@ -323,26 +335,28 @@ class PeerConnection:
             if self.changes_reported.is_set() and not self._waiters:
                 await asyncio.sleep(DEBOUNCE_S)
 
-    async def _wait_for_trigger(self, timer: "FullPullTimer") -> bool:
-        """Wait until a cycle has to run; return whether the sync interval has elapsed.
+    async def _wait_for_trigger(self, timer: "FullPullTimer") -> PullTrigger:
+        """Wait until a cycle has to run, and return why.
 
         After a user has cancelled a cycle, change notifications do not start another one.
         """
         while True:
             await timer.wait(self.changes_reported)
-            # Check this even after a notification. Otherwise skipped files would never be
-            # requested again from a peer that changes constantly.
-            is_due = timer.due_in_s() <= 0
+            is_notified = self.changes_reported.is_set()
             self.changes_reported.clear()
-            if is_due or self._waiters or not self._is_stopped:
-                return is_due
+            if self._waiters:
+                return PullTrigger.REQUEST
+            if timer.due_in_s() <= 0 or not self._is_stopped:
+                return PullTrigger.NOTIFICATION if is_notified else PullTrigger.INTERVAL
 
-    async def _run_pull_cycle(self, cycle: PullCycleRunner, ahead: str | None) -> CycleReport:
+    async def _run_pull_cycle(
+        self, cycle: PullCycleRunner, ahead: str | None, trigger: PullTrigger
+    ) -> CycleReport:
         self.status.record_attempt()
         record = self.record
         self._is_stopped = False
         try:
-            report = await cycle(ahead)
+            report = await cycle(ahead, trigger)
         except CycleStoppedError as error:
             self._is_stopped = True
             self.status.record_failure(error.message)

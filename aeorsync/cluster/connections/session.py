@@ -30,7 +30,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.connections.peer_connection import PeerConnection, PullTrigger
 from aeorsync.cluster.connections.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.connections.versionless import PeerSession, VersionlessPeers
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, is_valid_id
@@ -373,7 +373,7 @@ class NodeSession:
             if reply.linked:
                 self._connection.pusher.record_peer_pull()
 
-    async def _pull(self, ahead: str | None) -> CycleReport:
+    async def _pull(self, ahead: str | None, trigger: PullTrigger) -> CycleReport:
         """Run one pull cycle, from ``ahead`` or else from the recorded cursor."""
         context, record = self._context, self._connection.record
         if context.roster is not None:
@@ -392,7 +392,12 @@ class NodeSession:
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
         is_awaited = self._reporter.begin_cycle()
         report = await context.stats.run_and_record(
-            peer.connection, "pull", cycle, peer.progress, tell=peer.report_to_peer
+            peer.connection,
+            "pull",
+            cycle,
+            peer.progress,
+            is_routine=trigger is not PullTrigger.REQUEST and not self._wants_echo,
+            tell=peer.report_to_peer,
         )
         if ahead is None and not report.is_partial:
             self._wants_echo = False

@@ -1,7 +1,9 @@
 """Monitors sync cycles: progress, cancellation, history and counters.
 
-    report = await stats.watch(peer connection, "pull", partial(run_cycle, context),
-    context.progress)
+    report = await stats.run_and_record(record, "pull", partial(run_cycle, context))
+
+A *routine* cycle is one that no user requested. It gets a row in the history only if it transfers,
+changes or rejects something, or fails. An idle cluster therefore writes no history.
 
 A cycle that changed something or failed also produces an event. The event is added to
 `SyncStats.events`, which keeps the last `MAX_EVENTS`, and the listeners are called.
@@ -11,7 +13,9 @@ import asyncio
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from concurrent.futures import Future
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import accumulate
 from typing import Final, Protocol, TypeVar
 
@@ -166,6 +170,7 @@ class CycleProgressTracker:
     def __init__(self) -> None:
         self.remaining_bytes = 0  # bytes still to come of the files planned so far
         self.sent = 0  # bytes of the chunks that were transferred, as they were sent
+        self.on_transfer: Callable[[], None] = lambda: None  # called by `start_files`
         self._total = 0
         self._before = 0
         self._keys: list[bytes] = []
@@ -174,6 +179,7 @@ class CycleProgressTracker:
 
     def start_files(self, files: Mapping[Content, bytes]) -> None:
         """Start the next files, each with one of its tree keys; all earlier files are done."""
+        self.on_transfer()
         self._before += len(self._keys)
         self._keys = list(files.values())
         _, *self._ends = accumulate((file.size for file in files), initial=self._total)
@@ -222,6 +228,39 @@ class CycleProgressTracker:
         except RuntimeError:
             return False
         return True
+
+
+class _HistoryRow:
+    """The row of one cycle in the history. It does not exist until `create` is called."""
+
+    def __init__(
+        self, history: SyncHistory, peer: PeerConnectionRecord, direction: Direction, now_ms: int
+    ) -> None:
+        self._history = history
+        self._insert = partial(history.begin_cycle, peer.peer_id, peer.address, direction, now_ms)
+        self._id: Future[int] | None = None
+
+    def create(self) -> None:
+        """Insert the row in the background, unless that was done before."""
+        if self._id is None:
+            self._id = blocking.submit(self._insert)
+
+    async def finish(
+        self, now_ms: int, status: Status, report: CycleCounts | None, error: str | None
+    ) -> None:
+        """Store the result of the cycle, if the row was created."""
+        if self._id is None:
+            return
+        await blocking.run(
+            self._history.end_cycle,
+            await blocking.await_result(self._id),
+            now_ms=now_ms,
+            status=status,
+            files=report.files if report else 0,
+            skipped=report.skipped if report else 0,
+            bytes=report.bytes if report else 0,
+            error=error,
+        )
 
 
 class SyncStats:
@@ -276,40 +315,40 @@ class SyncStats:
         cycle: Callable[[], Awaitable[R]],
         progress: CycleProgressTracker | None = None,
         *,
+        is_routine: bool = False,
         is_enquiry: bool = False,
         tell: Callable[[ReportedCycle], None] | None = None,
     ) -> R:
         """Run a cycle, record its result, and return its report or raise its error.
 
         The history row is created concurrently, so the cycle does not wait for it. A cycle that
-        only checks for work (``is_enquiry``) gets a row only if there was work. ``tell`` reports a
-        cycle that changed something to the peer.
+        only checks for work (``is_enquiry``) is routine, and is not even counted unless there was
+        work. ``tell`` reports a cycle that changed something to the peer.
         """
-        rows: list[int] = []
         peer, began_ms = connection.peer_id, self._wall.now_ms()
-
-        def begin() -> None:
-            rows.append(self.history.begin_cycle(peer, connection.address, direction, began_ms))
+        row = _HistoryRow(self.history, connection, direction, began_ms)
 
         async def end(report: CycleCounts) -> None:
-            await blocking.await_result(begun or blocking.submit(begin))
-            await self._record_report(connection, direction, rows, report)
+            await self._record_report(peer, direction, row, report)
             took_ms = max(0, self._wall.now_ms() - began_ms)
             if tell is not None and (report.files or report.changed):
                 counts = report.files, report.skipped, report.bytes
                 tell(ReportedCycle(direction, took_ms, *counts, report.problem_summary))
 
-        begun = None if is_enquiry else blocking.submit(begin)
-        run = self._running[peer, direction] = began_ms, progress or CycleProgressTracker()
+        progress = progress or CycleProgressTracker()
+        progress.on_transfer = row.create
+        if not (is_routine or is_enquiry):
+            row.create()
+        run = self._running[peer, direction] = began_ms, progress
         try:
-            report = await run[1].run(cycle)
+            report = await progress.run(cycle)
         except CycleStoppedError as stopped:
             await end(stopped.report)
             raise
         except BaseException as error:
-            if begun is not None:
-                await blocking.await_result(begun)
-            await self._record_failure(connection, direction, rows, error)
+            if not is_enquiry:
+                row.create()
+            await self._record_failure(peer, direction, row, error)
             raise
         finally:
             if self._running.get((peer, direction)) is run:
@@ -340,36 +379,26 @@ class SyncStats:
         )
 
     async def _record_failure(
-        self,
-        connection: PeerConnectionRecord,
-        direction: Direction,
-        rows: list[int],
-        error: BaseException,
+        self, peer: int, direction: Direction, row: _HistoryRow, error: BaseException
     ) -> None:
-        peer = connection.peer_id
         sums = self._count_cycle(peer, direction, "failed")
         sums.failures += 1
-        for row in rows:
-            await self._finish_history_row(row, "failed", error=_failure_reason(error))
+        await row.finish(self._wall.now_ms(), "failed", None, _failure_reason(error))
         if isinstance(error, AeorError):
             failed = SyncFailed(peer, direction, error.message, sums.failures)
             self.publish("syncs_failed", failed)
 
     async def _record_report(
-        self,
-        connection: PeerConnectionRecord,
-        direction: Direction,
-        rows: list[int],
-        report: CycleCounts,
+        self, peer: int, direction: Direction, row: _HistoryRow, report: CycleCounts
     ) -> None:
-        peer = connection.peer_id
         status: Status = "success" if report.problem_summary is None else "partial"
         sums = self._count_cycle(peer, direction, status)
         sums.failures = 0
         sums.bytes += report.bytes
         sums.files += report.files
-        for row in rows:
-            await self._finish_history_row(row, status, report, error=report.problem_summary)
+        if report.changed or report.problem_summary is not None:
+            row.create()
+        await row.finish(self._wall.now_ms(), status, report, report.problem_summary)
         if report.changed:
             done = SyncCompleted(peer, direction, report.changed, report.conflicts)
             self.publish("syncs_completed", done)
@@ -379,20 +408,6 @@ class SyncStats:
         sums.cycles[status] = sums.cycles.get(status, 0) + 1
         evict_oldest(self.sums, MAX_PEERS)
         return sums
-
-    async def _finish_history_row(
-        self, row: int, status: Status, report: CycleCounts | None = None, *, error: str | None
-    ) -> None:
-        await blocking.run(
-            self.history.end_cycle,
-            row,
-            now_ms=self._wall.now_ms(),
-            status=status,
-            files=report.files if report else 0,
-            skipped=report.skipped if report else 0,
-            bytes=report.bytes if report else 0,
-            error=error,
-        )
 
     def publish(self, kind: str, payload: SyncCompleted | SyncFailed | PeerChanged) -> None:
         """Add an event to `events` and call the listeners."""

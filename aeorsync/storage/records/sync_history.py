@@ -1,4 +1,4 @@
-"""Records each replication cycle with each peer for 30 days, in ``ledger.sqlite3``.
+"""Records the replication cycles with each peer for 30 days, in ``ledger.sqlite3``.
 
     a cycle begins     `begin_cycle` adds a row with the status ``running``
     a cycle ends       `end_cycle` completes the row

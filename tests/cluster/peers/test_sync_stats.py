@@ -1,7 +1,7 @@
 """Tests for the history, counters, events and progress of sync cycles."""
 
 import asyncio
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from unittest.mock import AsyncMock
 
 import pytest
@@ -22,7 +22,7 @@ from aeorsync.core.versions import Content
 from aeorsync.errors import UnavailableError
 from aeorsync.storage.records.sync_history import CycleRow
 from tests.support.clock import FakeClock
-from tests.support.loops import run
+from tests.support.loops import run, until
 from tests.support.peer import ADDRESS
 
 CONNECTION = PeerConnectionRecord(id=1, address=ADDRESS, node_id=2)
@@ -60,6 +60,39 @@ def test_every_cycle_outcome_is_recorded_and_counted() -> None:
     sums = stats.sums[2, "pull"]
     assert sums.cycles == {"success": 1, "partial": 1, "failed": 2}
     assert (sums.bytes, sums.files, sums.failures) == (409, 6, 2)
+
+
+@pytest.mark.parametrize(
+    ("outcome", "statuses"),
+    [
+        (CycleReport(), []),
+        (CycleReport(entries_sent=3, skipped=3), []),
+        (CycleReport(entries_sent=1, changed=1), ["success"]),
+        (CycleReport(problems=(Problem("/a", "it is bad"),), problem_count=1), ["partial"]),
+        (UnavailableError("nobody there"), ["failed"]),
+    ],
+)
+async def test_routine_cycle_without_an_effect_is_counted_but_not_stored(
+    outcome: CycleReport | Exception, statuses: list[str]
+) -> None:
+    stats, cycle = SyncStats(wall=FakeClock()), AsyncMock(side_effect=[outcome])
+    with suppress(UnavailableError):
+        await stats.run_and_record(CONNECTION, "pull", cycle, is_routine=True)
+    assert [row.status for row in stats.history.rows()] == statuses
+    assert sum(stats.sums[2, "pull"].cycles.values()) == 1
+
+
+async def test_routine_cycle_is_listed_as_running_while_it_transfers_files() -> None:
+    stats, progress = SyncStats(wall=FakeClock()), CycleProgressTracker()
+
+    async def transfer() -> CycleReport:
+        progress.start_files({content_of_size(10): b"a"})
+        await until(stats.history.rows)
+        assert [row.status for row in stats.history.rows()] == ["running"]
+        return CycleReport()
+
+    await stats.run_and_record(CONNECTION, "pull", transfer, progress, is_routine=True)
+    assert [row.status for row in stats.history.rows()] == ["success"]
 
 
 def test_only_cycles_that_changed_something_or_failed_become_events() -> None:
