@@ -329,6 +329,7 @@ class Member:
         self, address: str, terms: PeerSettings, node_id: int | None
     ) -> PeerState:
         """Connect to a node that joined through this node, or through which this node joined."""
+        self._reject_own_address(parse_address(address))  # a refused node must not become a member
         if node_id is not None:
             await self.roster.admit(node_id)
         return await self.add_peer(address, terms, node_id)

@@ -76,15 +76,16 @@ async def redeem_invitation(
             raise UnauthorizedError(text) from error
         tries = error.details.get("tries_left")
         raise UnauthorizedError(
-            _rejection_message(address, tries if isinstance(tries, int) else 0)
+            _rejection_message(address, guest, tries if isinstance(tries, int) else 0)
         ) from error
     finally:
         await connection.close()
 
 
-def _rejection_message(address: str, tries: int) -> str:
+def _rejection_message(address: str, guest: Invitee, tries: int) -> str:
     if not tries:
-        return "This code has expired. On the first machine: aeorsync invite PATH"
+        subject = "--node" if guest.is_node else "PATH"
+        return f"This code has expired. On the first machine: aeorsync invite {subject}"
     host = urlsplit(address).hostname
     left = "One more try" if tries == 1 else "Two more tries"
     return f"The code is wrong, or someone is intercepting the connection to {host}. {left}."

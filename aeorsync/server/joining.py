@@ -8,8 +8,8 @@
     has peers         has peers         this node joins without its peers, if a user agreed
 
 To join, the node stores the grant in its data folder and restarts within its process. That start
-completes the join (`server.background`). After a crash at any point, the node therefore has either
-no trace of the join, or everything that it needs to finish it.
+completes the join (`server.background`). After a crash at any point, the node therefore either
+finishes the join by itself, or can repeat it as the same member.
 """
 
 import asyncio
@@ -31,6 +31,7 @@ from aeorsync.cluster.members.join import (
     EXIT_REFUSED,
     Dial,
     MergeError,
+    UnconfirmedJoinError,
     as_startup_errors,
     dialer,
     lockout_warning,
@@ -132,6 +133,8 @@ class Joiner:
                 unknown = UnavailableError(f"{error.message}; nothing was changed")
                 unknown.details["fingerprint"] = error.fingerprint
                 raise unknown from error
+            except UnconfirmedJoinError as error:
+                raise UnavailableError(error.message) from error
             except StartupError as error:
                 kind = BadRequestError if error.exit_code == EXIT_REFUSED else UnavailableError
                 raise kind(f"{error.message}; nothing was changed") from error

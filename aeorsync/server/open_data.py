@@ -22,6 +22,8 @@ from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER
 from aeorsync.cluster.members.join import (
     Dial,
     JoiningNode,
+    RemovedIdError,
+    UnconfirmedJoinError,
     dial,
     dialer,
     join,
@@ -109,7 +111,7 @@ async def open_data(
 
     Raises:
         StartupError: The data cannot be opened, its keys are missing or do not match, or the
-            cluster refused the join. No partial state is left behind.
+            join failed. Only the id of a node that may have been admitted is left behind.
     """
     if settings.shared is None:
         repository, keys = await _open_folder(settings, folder, gate, port)
@@ -141,19 +143,18 @@ async def _open_folder(
     dial = _initial_dialer(settings)
     if folder.is_new:
         keys = await blocking.run(load_or_create_identity, settings, None)
-        node_id = new_node_id()
         if settings.join:
             settings, dial = await _prepare_join(settings, settings.join, dial)
-        granted = await request_admission(settings, gate, node_id, port, dial)
         existed = folder.path.exists()
         folder.create()
         try:
+            granted = await _join_as_new_node(settings, folder, gate, port, dial)
             repository = await blocking.run(
-                open_repository, folder, node_id, settings.keep_versions
+                open_repository, folder, new_node_id(), settings.keep_versions
             )
         except BaseException:
             if not existed:
-                with contextlib.suppress(OSError):
+                with contextlib.suppress(OSError):  # a folder with a reserved id stays
                     folder.path.rmdir()
             raise
     else:
@@ -198,6 +199,29 @@ def _initial_dialer(settings: Settings) -> Dial:
         return dial
     trust = load_trust(settings.cluster_ca)
     return dialer(lambda: trust)
+
+
+async def _join_as_new_node(
+    settings: Settings, folder: DataFolder, gate: StartupGate, port: int, dial: Dial
+) -> GrantedJoin | None:
+    """Request admission for a node without a database. Return None if no join is configured.
+
+    The id stays reserved in the folder for as long as the cluster may count it as a member.
+    """
+    if not settings.join:
+        return None
+    earlier_id = await blocking.run(folder.reserved_node_id)
+    if earlier_id is not None:
+        # If that member was removed, nothing refers to it: the node has never run.
+        with contextlib.suppress(RemovedIdError):
+            return await request_admission(settings, gate, earlier_id, port, dial)
+    node_id = await blocking.run(folder.reserve_node_id)
+    try:
+        return await request_admission(settings, gate, node_id, port, dial)
+    except StartupError as error:
+        if not isinstance(error, UnconfirmedJoinError):
+            await blocking.run(folder.remove_reserved_node_id)
+        raise
 
 
 async def join_existing(

@@ -1,18 +1,20 @@
 """Checks a node's data folder, reads and writes the secrets in it, and opens its repository.
 
     DATA/signing.key     the cluster's Ed25519 seed, base64, mode 0600
+    DATA/node.id         the id of a new node that asks to join, until its database exists
     DATA/join.json       a granted join that is not finished yet, mode 0600
     DATA/node.pem        the certificate of a node with ``--tls auto``, and its key, mode 0600
     DATA/ready           empty; modified whenever the node has finished starting
     DATA/...             the store (`storage.store.embedded`)
 
-When a cluster grants a join, the node first writes ``join.json`` atomically. A crash at any point
-therefore leaves either no trace of the join or everything needed to finish it.
+A node stores its id before it asks to join, and writes ``join.json`` atomically when the join is
+granted. After a crash at any point, it can therefore repeat or finish the join as the same member.
 """
 
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import Annotated
 
 import msgspec
 
@@ -31,7 +33,7 @@ from aeorsync.runtime import command_lines, randomness
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import sync_folder, write_atomically
 from aeorsync.runtime.system import files, volumes
-from aeorsync.storage.random_ids import first_head
+from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.database import REMEDY
 from aeorsync.storage.store.embedded import EmbeddedStore
@@ -44,6 +46,7 @@ DATA_UNUSABLE = 5
 CONFIG = 3
 BACKUP_MARKER = "backup"
 _UNSHOWN_KEY_FILE = "root.key.new"
+_RESERVED_ID_FILE = "node.id"
 _DATABASE = "meta.sqlite3"
 _MOVED = "moved"
 """The file that records the data's new location. It applies once the database is renamed."""
@@ -55,6 +58,7 @@ _KEY_REMEDY = (
 )
 _KNOWN_FILES = {
     _UNSHOWN_KEY_FILE,
+    _RESERVED_ID_FILE,
     "lock",
     "meta.sqlite3",
     "opened",
@@ -63,6 +67,7 @@ _KNOWN_FILES = {
     "signing.key",
     "join.json",
 }
+_NodeId = Annotated[int, msgspec.Meta(gt=0, lt=1 << 53)]
 
 
 class GrantedJoin(msgspec.Struct, frozen=True):
@@ -184,7 +189,9 @@ class DataFolder:
                 f"{path} is a backup or an unfinished copy; nothing was changed. To run a node "
                 "from it, use aeorsync backup restore"
             )
-        names = {entry.name for entry in path.iterdir()}
+        # A crash in `reserve_node_id` may leave only its temporary file.
+        staged_prefix = f".{_RESERVED_ID_FILE}."
+        names = {file.name for file in path.iterdir() if not file.name.startswith(staged_prefix)}
         if names and not names & _KNOWN_FILES:
             raise _unusable_data_error(
                 f"{path} contains other files; choose a new or an empty folder with -D"
@@ -289,6 +296,34 @@ class DataFolder:
         """Replace the signing key; durable on return."""
         write_atomically(self.path / "signing.key", key.to_file().encode(), mode=0o600)
 
+    def reserved_node_id(self) -> int | None:
+        """Return the id that `reserve_node_id` stored; None if there is none."""
+        path = self.path / _RESERVED_ID_FILE
+        try:
+            return msgspec.json.decode(path.read_bytes(), type=_NodeId)
+        except FileNotFoundError:
+            return None
+        except (OSError, msgspec.MsgspecError) as error:
+            text = (
+                f"{path} cannot be read; nothing was changed. The file records the id with which "
+                "this node asked to join a cluster: remove it, and join again"
+            )
+            raise _unusable_data_error(text) from error
+
+    def reserve_node_id(self) -> int:
+        """Choose the id that the database will get when it is created; durable on return."""
+        node_id, path = new_node_id(), self.path / _RESERVED_ID_FILE
+        try:
+            write_atomically(path, msgspec.json.encode(node_id))
+        except OSError as error:
+            raise _not_ready_error(f"{path} cannot be written: {error.strerror}") from error
+        return node_id
+
+    def remove_reserved_node_id(self) -> None:
+        """Remove the reserved id. It has no effect once the database exists."""
+        with suppress(OSError):
+            files.remove(self.path / _RESERVED_ID_FILE)
+
     def save_granted_join(self, join: GrantedJoin) -> None:
         """Save a granted join until it is finished; durable on return."""
         write_atomically(self.path / "join.json", msgspec.json.encode(join), mode=0o600)
@@ -382,8 +417,8 @@ def open_repository(
 ) -> Repository:
     """Open the repository in an existing folder, creating it if there is none.
 
-    ``node_id`` is used only for a new repository. Raises `StartupError` if another process is
-    using the repository, or if it cannot be read.
+    ``node_id`` is used only for a new repository, and only if the folder has no reserved id.
+    Raises `StartupError` if another process is using the repository, or if it cannot be read.
     """
     try:
         return _open(folder, node_id, keep_versions_s)
@@ -415,7 +450,8 @@ def _restrict_to_owner(path: Path) -> None:
 
 def _open(folder: DataFolder, node_id: int, keep_versions_s: int) -> Repository:
     _restrict_to_owner(folder.path)
-    store = EmbeddedStore(folder.path, first_head(node_id))
+    store = EmbeddedStore(folder.path, first_head(folder.reserved_node_id() or node_id))
+    folder.remove_reserved_node_id()
     try:
         return Repository(store, SystemClock(), keep_versions_s)
     except BaseException:

@@ -66,6 +66,9 @@ def test_failures_have_user_readable_messages(tmp_path: Path) -> None:
         wrong = "The code is wrong, or someone is intercepting the connection to 127.0.0.1."
         ended = "This code has expired. On the first machine: aeorsync invite PATH"
         assert told == [f"{wrong} Two more tries.", f"{wrong} One more try.", ended, ended, ended]
+        joining = Invitee("spare", is_node=True)
+        with pytest.raises(UnauthorizedError, match="aeorsync invite --node"):
+            await invitations.redeem_invitation(node.url, InvitationCode.parse(text), joining)
         assert labels(node.here) == []
 
     run_against_node(tmp_path, conversation)

@@ -4,6 +4,9 @@ All files and keys of the node replicate to the cluster, and those of the cluste
 node. This cannot be undone. A node that has its own files, members, users or keys therefore joins
 another cluster only with the user's consent (``--merge``). Until then nothing changes on either
 side, and only the name of the other cluster is requested.
+
+A member records the node before it responds. If the response is lost, the node must ask again with
+the same id, or the cluster would keep waiting for a member that does not exist.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -30,6 +33,8 @@ from aeorsync.errors import (
     ConflictError,
     DeniedError,
     NotFoundError,
+    RateLimitedError,
+    RemovedError,
     RetryableStartupError,
     StartupError,
     UnauthorizedError,
@@ -89,6 +94,22 @@ class JoinResult:
     left: tuple[int, ...] = ()  # members of a cluster that this one has left
 
 
+class UnconfirmedJoinError(RetryableStartupError):
+    """The cluster may have admitted this node, but did not confirm it."""
+
+    def __init__(self, reason: str, node_id: int) -> None:
+        super().__init__(
+            f"cannot join: {reason}. The cluster may already count this node as a member. Repeat "
+            "the join with the same data folder, or give it up by running this on a member: "
+            f"aeorsync cluster remove {node_id}",
+            EXIT_UNREACHABLE,
+        )
+
+
+class RemovedIdError(StartupError):
+    """The cluster has removed the member with this node's id."""
+
+
 def dial(address: str, mint: TokenFactory | None) -> PeerClient:
     """Return a `PeerClient` for an address; nothing is connected yet."""
     return PeerClient(Connection(address, mint, is_node=True))
@@ -111,15 +132,14 @@ async def join(target: str, secret: str, joining: JoiningNode, dial: Dial = dial
     """Join the cluster of the node at ``target``.
 
     ``secret`` is a root API key, or a root token. Raises StartupError if the cluster refuses this
-    node, or does not respond.
+    node, or does not respond. Unless that is an `UnconfirmedJoinError`, no member was added.
     """
-    request = JoinRequest(joining.own_url, joining.label, joining.node_id)
     with as_startup_errors():
-        # Not in the body: nodes of the first release refuse a body with a field they do not know.
-        query = f"?{urlencode({'name': joining.name})}" if joining.name else ""
-        reply, is_foreign = await _request_join(
-            parse_address(target), secret, request, dial, query
-        )
+        address = parse_address(target)
+        token = await obtain_token(address, secret, dial)
+        async with dial(address, lambda: token) as remote:
+            reply = await _request_join(remote, joining)
+            is_foreign = await _is_versionless(remote)
     if reply.responding_node_id == joining.node_id:
         raise StartupError(f"cannot join: {target} is this node itself", EXIT_REFUSED)
     try:
@@ -161,10 +181,14 @@ def as_startup_errors() -> Iterator[None]:
     """Convert errors from requests to the target cluster into startup errors."""
     try:
         yield
+    except StartupError:
+        raise
     except UntrustedError as error:
         raise StartupError(f"cannot join: {error.message}", TLS_EXIT_CODE) from error
     except UnavailableError as error:
         raise RetryableStartupError(f"cannot join: {error.message}", EXIT_UNREACHABLE) from error
+    except RateLimitedError as error:
+        raise RetryableStartupError(f"cannot join: {error.message}", EXIT_REFUSED) from error
     except ConflictError as error:
         raise StartupError(f"cannot join: {error.message}", EXIT_REFUSED) from error
     except AeorError as error:
@@ -172,13 +196,23 @@ def as_startup_errors() -> Iterator[None]:
         raise StartupError(text, EXIT_REFUSED) from error
 
 
-async def _request_join(
-    address: str, secret: str, request: JoinRequest, dial: Dial, query: str
-) -> tuple[JoinReply, bool]:
-    token = await obtain_token(address, secret, dial)
-    async with dial(address, lambda: token) as remote:
-        reply = await remote.join(request, query)
-        return reply, await _is_versionless(remote)
+async def _request_join(remote: PeerClient, joining: JoiningNode) -> JoinReply:
+    request = JoinRequest(joining.own_url, joining.label, joining.node_id)
+    # Not in the body: nodes of the first release refuse a body with a field they do not know.
+    query = f"?{urlencode({'name': joining.name})}" if joining.name else ""
+    try:
+        return await remote.join(request, query)
+    except UntrustedError:
+        raise  # nothing was sent
+    except RemovedError as error:
+        # The member may also report its own removal. All releases name the node in the message.
+        if f"node {joining.node_id} " in error.remote_message:
+            raise RemovedIdError(f"cannot join: {error.message}", EXIT_REFUSED) from error
+        raise
+    except AeorError as error:
+        if isinstance(error, UnavailableError) or error.may_have_been_applied:
+            raise UnconfirmedJoinError(error.message, joining.node_id) from error
+        raise
 
 
 async def _is_versionless(remote: PeerClient) -> bool:

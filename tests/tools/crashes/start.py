@@ -3,11 +3,13 @@
 After a power failure at any operation, the node must start without manual repair. Everything that
 it has revealed must stay valid: its ID, its token signing key, the root key that it printed, and
 its cluster membership. Until then, the node may initialize itself again, but that result must be
-permanent.
+permanent. A node that has asked for admission must ask with the same ID again.
 """
 
+import json
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
@@ -52,10 +54,20 @@ class Told:
     is_joined: bool
 
 
-def _dial(address: str, mint: TokenFactory | None) -> PeerClient:
+@dataclass(frozen=True)
+class Admitted:
+    """The ID under which the cluster has admitted the node."""
+
+    node: int
+
+
+def _dial(
+    record_admission: Callable[[Admitted], object], address: str, mint: TokenFactory | None
+) -> PeerClient:
     def reply(request: httpx.Request) -> httpx.Response:
         if request.url.path.endswith("clock"):
             raise httpx.ConnectError("gone")
+        record_admission(Admitted(json.loads(request.content)["node_id"]))
         return make_response(200, msgspec.json.encode(JoinReply(_CLUSTER.to_text(), 5, 7)))
 
     return PeerClient(Connection(address, mint, httpx.MockTransport(reply)))
@@ -81,7 +93,7 @@ class StartStory:
         """See `crashes.Story`."""
         root = None
         for _ in range(2):
-            data = self._open(disk.folder)
+            data = self._open(disk.folder, disk.mark)
             root = root or data.new_root_key
             disk.mark(self._told(data, root, disk.folder))
             self._finish(data, disk.folder)
@@ -90,8 +102,11 @@ class StartStory:
 
     def judge(self, moment: Moment) -> None:
         """See `crashes.Story`."""
-        data = self._open(moment.folder)
-        promised = moment.past[-1] if moment.past else None
+        admissions = [mark for mark in moment.past if isinstance(mark, Admitted)]
+        data = self._open(moment.folder, admissions.append)
+        assert set(admissions) <= {Admitted(data.repository.head.node)}, admissions
+        revealed = [mark for mark in moment.past if isinstance(mark, Told)]
+        promised = revealed[-1] if revealed else None
         root = promised.root if promised else data.new_root_key
         first = self._told(data, root, moment.folder)
         assert not promised or first in moment.allowed, (first, moment.allowed)
@@ -99,7 +114,7 @@ class StartStory:
         self._require_root(data, root)
         self._finish(data, moment.folder)
         data.repository.close()
-        again = self._open(moment.folder)
+        again = self._open(moment.folder, admissions.append)
         second = self._told(again, root, moment.folder)
         again.repository.close()
         assert (second.node, second.key) == (first.node, first.key)
@@ -114,7 +129,7 @@ class StartStory:
             assert record is not None
             assert record.is_usable(SystemClock().now_ms())
 
-    def _open(self, base: Path) -> OpenedData:
+    def _open(self, base: Path, record_admission: Callable[[Admitted], object]) -> OpenedData:
         settings = Settings(
             data=base / "data",
             auth=AuthMode.FILE if self.has_file else AuthMode.SELF,
@@ -135,7 +150,7 @@ class StartStory:
         )
         folder = DataFolder(settings.data)
         folder.check_usable()
-        with patch.object(opening, "dial", _dial):
+        with patch.object(opening, "dial", partial(_dial, record_admission)):
             return run(opening.open_data(settings, folder, StartupGate(SystemClock()), 1))
 
     def _finish(self, data: OpenedData, base: Path) -> None:
