@@ -85,7 +85,7 @@ async def test_unconfigured_member_is_connected_after_the_initial_sync(
 
 @pytest.mark.parametrize("is_filtered", [False, True], ids=["whole", "filtered"])
 async def test_large_first_sync_connects_to_the_other_members_early_unless_it_is_filtered(
-    ours: Repository, peer: FakePeer, third: FakePeer, network: Network, is_filtered: bool
+    ours: Repository, peer: FakePeer, third: FakePeer, network: Network, *, is_filtered: bool
 ) -> None:
     put_large(peer.repository, "/film", random_bytes(6 * MIB))
     Members(peer.repository).add_missing([3])
