@@ -2,10 +2,13 @@
 
 usage: simulate [--runs N] [--seed S] [--size SIZE] [--jobs J] [--minutes M] [--json]
        simulate --replay FILE
+       simulate --costs [--nodes N] [--topology mesh|explicit] [--heartbeat S] [--json]
 
 Run i uses seed S + i. If a run fails, the script shrinks it, prints it as a schedule that can be
 saved and replayed, and exits with code 1. The same code and seed produce the same run on every
 machine.
+
+With --costs, the script measures the traffic and the disk writes of one healthy cluster instead.
 """
 
 import argparse
@@ -17,9 +20,12 @@ import os
 import sys
 import time
 from collections.abc import Iterator
+from dataclasses import asdict
 from pathlib import Path
 
+from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import log
+from tests.tools.simulation.costs import Scenario, describe, measure_costs
 from tests.tools.simulation.running import Ended, decode, encode, make, play
 from tests.tools.simulation.shrinking import shrink
 
@@ -80,6 +86,23 @@ def explain(ended: Ended) -> Ended:
     return least
 
 
+def print_costs(arguments: argparse.Namespace) -> None:
+    """Measure one cluster, and print its figures."""
+    topology = Topology(arguments.topology)
+    scenario = Scenario(arguments.nodes, topology, arguments.heartbeat, seed=arguments.seed)
+    due_at = 0.0
+
+    def report(progress: str) -> None:
+        nonlocal due_at
+        if time.monotonic() >= due_at:
+            due_at = time.monotonic() + REPORT_S
+            say(f"{progress} ({time.process_time():.0f} s of CPU time)")
+
+    costs = measure_costs(scenario, report)
+    say(f"done ({time.process_time():.0f} s of CPU time)")
+    print(json.dumps(asdict(costs)) if arguments.json else describe(scenario, costs))
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(
         prog="scripts/simulate",
@@ -98,8 +121,25 @@ def main() -> int:
     parser.add_argument(
         "--keep", type=Path, metavar="FILE", help="write the shrunk schedule to this file"
     )
+    costs = parser.add_argument_group("measuring costs")
+    costs.add_argument("--costs", action="store_true", help="measure one healthy cluster")
+    costs.add_argument("--nodes", type=int, default=6, help="at least 3 (default: 6)")
+    costs.add_argument(
+        "--topology",
+        choices=("mesh", "explicit"),
+        default="mesh",
+        help="explicit makes a star (default: mesh)",
+    )
+    costs.add_argument(
+        "--heartbeat", type=int, default=1, metavar="S", help="heartbeat interval (default: 1)"
+    )
     arguments = parser.parse_args()
+    if arguments.nodes < 3:
+        parser.error("--nodes must be at least 3")
     log.set_up("json", level=logging.CRITICAL)
+    if arguments.costs:
+        print_costs(arguments)
+        return 0
     if arguments.replay is not None:
         ended = play(decode(arguments.replay.read_bytes()))
         print(ended.where or f"holds; trace {ended.trace}")

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any
 
 from blake3 import blake3
@@ -34,10 +35,18 @@ from tests.tools.simulation.nodes import Node
 
 KEY = SigningKey(b"k" * 32)
 TOKEN_S = 300
-DETECTOR = DetectorSettings(heartbeat_s=5)
-"""Signs of life are most of what idle nodes do, so every second would take a third more time."""
-RETENTION_S = 300
-"""For the same reason deletions are remembered for a shorter time than in a little cluster."""
+SYNC_INTERVAL_S = 30.0
+HEARTBEAT_S = 5
+"""Heartbeats are most of what idle nodes do, so one every second would take a third more time."""
+
+
+@dataclass(frozen=True, slots=True)
+class NodeSettings:
+    """The settings that all nodes of a run share."""
+
+    retention_s: int  # of tombstones
+    heartbeat_s: int = HEARTBEAT_S
+    topology: Topology | None = None  # None for nodes that publish no metadata
 
 
 class Live:
@@ -49,41 +58,45 @@ class Live:
         app: The application that handles requests. None while the node is not serving.
     """
 
-    def __init__(
-        self, node: Node, network: Network, sync_interval_s: float, *, is_meshed: bool = False
-    ) -> None:
+    def __init__(self, node: Node, network: Network, settings: NodeSettings) -> None:
         self.node = node
-        facts = NodeMetadata(f"node {node.id}", (address(node.id),), topology=Topology.JOINING)
-        self._facts = facts if is_meshed else None
+        self._facts = None if settings.topology is None else metadata(node.id, settings.topology)
         self.place: Place = (node.id, node.life)
         self.member: Member | None = None
         self.app: App | None = None
         self.tasks: list[asyncio.Task[Any]] = []
         self._network = network
-        self._sync_interval_s = sync_interval_s
+        self._settings = settings
+        self._stats = SyncStats(wall=node.clock)
         network.place_at(address(node.id), self)
+
+    @property
+    def history_writes(self) -> int:
+        """The number of rows of the sync history that this instance has added or changed."""
+        database = self._stats.history._db
+        return 0 if database is None else database.total_changes
 
     async def start(self) -> None:
         """Run, as `server` does it."""
         node, wall = self.node, self.node.clock
         bus: Bus[Committed] = Bus()
         node.repository.add_commit_listener(bus.publish_threadsafe)
-        tally = SyncStats(wall=wall)
+        tally = self._stats
         tally.listen(lambda: bus.publish(Committed(node.repository.head, ())))
         member = Member(
             node.repository,
             mint=self._token,
             wall=wall,
-            sync_interval_s=self._sync_interval_s,
+            sync_interval_s=SYNC_INTERVAL_S,
             versionless=versionless_peers(node.repository, wall),
             own_url=address(node.id),
             facts=self._facts,
-            tombstone_retention_s=RETENTION_S,
+            tombstone_retention_s=self._settings.retention_s,
             commits=bus,
             dial=self._dial,
             jitter=randomness.fraction,
             stats=tally,
-            defaults=PeerConnectionDefaults(detector=DETECTOR),
+            defaults=PeerConnectionDefaults(detector=DetectorSettings(self._settings.heartbeat_s)),
         )
         accounts = Accounts(node.repository)
         files = FileServices(node.repository, accounts, KEY, wall)
@@ -128,6 +141,11 @@ class Live:
 def address(node_id: int) -> str:
     """Where a node answers."""
     return f"http://node{node_id}.test"
+
+
+def metadata(node_id: int, topology: Topology, linked: tuple[int, ...] = ()) -> NodeMetadata:
+    """Return the metadata that a node publishes about itself."""
+    return NodeMetadata(f"node {node_id}", (address(node_id),), topology=topology, linked=linked)
 
 
 def here() -> Place | None:

@@ -4,9 +4,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from tests.tools.simulation.live import RETENTION_S
 from tests.tools.simulation.making import HOUR_MS, PATHS, YEAR_MS, Maker
-from tests.tools.simulation.small import Schedule, Step
+from tests.tools.simulation.small import SHORT_RETENTION_S, Schedule, Step
 
 WEIGHTS = {
     "put": 14,
@@ -42,7 +41,7 @@ PARTS: dict[str, dict[str, int]] = {
     "age": {"long pass": 8},
     "still": {"stand still": 8, "go on": 8},
 }
-_LONG_S = 1.2 * RETENTION_S
+_LONG_S = 1.2 * SHORT_RETENTION_S
 SHAPES = ("line", "ring", "star", "mesh", "one-sided")
 
 

@@ -8,6 +8,7 @@ These faults can affect a request, either at random or on demand:
     twice       the request is executed again later, and the second response is discarded
     torn        the response is truncated
     cut         no data passes from one node to another, in one direction
+    slow        a node's line has a limited speed (`lines`)
 
 A node's connections end when it crashes. The other side is either notified or is left with a
 half-open connection.
@@ -21,6 +22,8 @@ from random import Random
 from typing import Any, Protocol
 
 import httpx
+
+from tests.tools.simulation.lines import Lines, framing_size, request_head_size, response_head_size
 
 Place = tuple[int, int]
 """A node, and which of its lives."""
@@ -54,7 +57,7 @@ class Server(Protocol):
     def app(self) -> Callable[..., Any] | None: ...
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Exchange:
     """One request in transit.
 
@@ -78,23 +81,27 @@ class Network:
     Attributes:
         weather: The fault rates.
         cuts: The (from, to) pairs between which no data passes.
+        lines: The speed of each node's line, and the bytes that were sent.
         requests: The number of executed requests.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop, chance: Random) -> None:
         self.weather = Weather()
         self.cuts: set[tuple[int, int]] = set()
+        self.lines = Lines(loop)
         self.requests = 0
         self.watch: Callable[[int, int, dict[str, Any]], None] = lambda *_: None
         self._loop = loop
         self._chance = chance
         self._servers: dict[str, Server] = {}
-        self._open: list[Exchange] = []
+        self._servers_by_node: dict[int, Server] = {}
+        self._open: dict[Exchange, None] = {}  # an ordered set
         self._nowhere = contextvars.Context()
 
     def place_at(self, address: str, server: Server) -> None:
         """Let somebody answer at an address."""
         self._servers[address] = server
+        self._servers_by_node[server.place[0]] = server
 
     def server(self, address: str) -> Server:
         """Who answers there."""
@@ -107,7 +114,7 @@ class Network:
                 self._deliver(exchange, httpx.ReadError("connection reset"))
             if exchange.asker == place:
                 exchange.gone.set()
-        self._open = [e for e in self._open if place not in (e.asker, e.server)]
+        self._open = {e: None for e in self._open if place not in (e.asker, e.server)}
 
     def later(self, call: Callable[[], object]) -> None:
         """Do something when a message sent now would have arrived."""
@@ -124,7 +131,7 @@ class Network:
 
     def begin(self, exchange: Exchange, scope: dict[str, Any], body: bytes) -> None:
         """Send a request on its way."""
-        self._open.append(exchange)
+        self._open[exchange] = None
         asker, server = exchange.asker[0], exchange.server[0]
         # Now, not when it arrives: it may take so long that the link is gone by then.
         self.watch(asker, server, scope)
@@ -149,12 +156,11 @@ class Network:
     def end(self, exchange: Exchange) -> None:
         """Nobody reads the answer any more."""
         exchange.gone.set()
-        if exchange in self._open:
-            self._open.remove(exchange)
+        self._open.pop(exchange, None)
 
     def _serve(self, exchange: Exchange, scope: dict[str, Any], body: bytes) -> None:
-        found = next((s for s in self._servers.values() if s.place == exchange.server), None)
-        if found is None or found.app is None:
+        found = self._servers_by_node[exchange.server[0]]
+        if found.place != exchange.server or found.app is None:
             self._deliver(exchange, httpx.ConnectError("connection refused"))
             return
         self.requests += 1
@@ -167,6 +173,7 @@ class Network:
         self, app: Callable[..., Any], exchange: Exchange, scope: dict[str, Any], body: bytes
     ) -> None:
         coming: list[dict[str, Any]] = [{"type": "http.request", "body": body}]
+        route = (exchange.server[0], exchange.asker[0], scope["path"])
 
         async def receive() -> dict[str, Any]:
             if coming:
@@ -177,11 +184,17 @@ class Network:
         async def send(message: dict[str, Any]) -> None:
             await asyncio.sleep(0)
             if message["type"] == "http.response.start":
+                self.lines.count(*route, response_head_size(message["headers"]))
                 self._reply(exchange, (message["status"], message["headers"]))
                 return
-            if message.get("body"):
-                self._reply(exchange, bytes(message["body"]))
-            if not message.get("more_body"):
+            piece = bytes(message.get("body", b""))
+            async for segment in self.lines.transmit(*route, piece):
+                self._reply(exchange, segment)
+                if exchange.gone.is_set():
+                    break
+            if message.get("more_body"):
+                self.lines.count(*route, framing_size(piece))
+            else:
                 self._reply(exchange, None)
 
         try:
@@ -221,6 +234,7 @@ class Way(httpx.AsyncBaseTransport):
         if here is None:
             raise AssertionError("nobody in particular asks a node")
         exchange = Exchange(here, server.place)
+        await self._transmit(exchange, request, body)
         patience = request.extensions["timeout"]["read"]
         self._network.begin(exchange, _scope(request), body)
         try:
@@ -232,6 +246,15 @@ class Way(httpx.AsyncBaseTransport):
         return httpx.Response(
             status, headers=headers, stream=_Body(self._network, exchange, patience, self._next)
         )
+
+    async def _transmit(self, exchange: Exchange, request: httpx.Request, body: bytes) -> None:
+        """Count a request, and wait until its body has passed the lines."""
+        lines = self._network.lines
+        route = (exchange.asker[0], exchange.server[0], request.url.path)
+        target = request.url.raw_path
+        lines.count(*route, request_head_size(request.method, target, request.headers.raw))
+        async for _ in lines.transmit(*route, body):
+            pass
 
     async def _next(self, exchange: Exchange, patience: float) -> Any:
         try:

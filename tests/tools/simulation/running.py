@@ -10,6 +10,7 @@ import traceback
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from functools import partial
 from random import Random
 from typing import Any, Final, TypeVar
 from unittest.mock import patch
@@ -19,18 +20,20 @@ import msgspec
 from aeorsync.cluster import feed
 from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
-from tests.support.crews import DelayedCrew, InlineCrew
+from tests.support.crews import DelayedCrew
 from tests.support.virtual_loop import Loop
 from tests.tools.simulation.confirming import make_confirming
 from tests.tools.simulation.making import make_small
 from tests.tools.simulation.making_placed import make_placed
 from tests.tools.simulation.making_whole import make_meshed, make_whole
 from tests.tools.simulation.placed import Placed
-from tests.tools.simulation.small import Schedule, Small
+from tests.tools.simulation.small import Schedule, Small, inline_workers
 from tests.tools.simulation.steps import STEPS
 from tests.tools.simulation.whole import Whole
 
 Driven = TypeVar("Driven", bound=Small)
+Complete = TypeVar("Complete", bound=Whole)
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,20 +104,10 @@ def act(
     schedule: Schedule, kind: type[Driven], story: Callable[[Driven], Coroutine[Any, Any, None]]
 ) -> Driven:
     """Have the nodes of a little cluster do something, to its end."""
-    loop = Loop()
-    source = Random(schedule.seed)
-    try:
-        with (
-            _short_pages(),
-            kind.scaled(),
-            randomness.use_random_source(source),
-            threads.use_worker_pool(InlineCrew()),
-        ):
-            run = kind(schedule)
-            loop.run_until_complete(story(run))
-            return run
-    finally:
-        loop.close()
+    with _short_pages(), kind.scaled(), inline_workers(schedule.seed) as loop:
+        run = kind(schedule)
+        loop.run_until_complete(story(run))
+        return run
 
 
 def run_whole(schedule: Schedule) -> Whole:
@@ -123,26 +116,39 @@ def run_whole(schedule: Schedule) -> Whole:
     Raises:
         Exception: What went wrong.
     """
-    ways = Random(schedule.seed)
+
+    async def story(run: Whole) -> Whole:
+        await run.run(STEPS)
+        return run
+
+    with _short_pages():
+        return run_complete_nodes(schedule.seed, partial(Whole, schedule), story)
+
+
+def run_complete_nodes(
+    seed: int,
+    create: Callable[[Loop, Random], Complete],
+    story: Callable[[Complete], Coroutine[Any, Any, T]],
+) -> T:
+    """Create a cluster of complete nodes, run ``story`` on it, and return the story's result."""
+    ways = Random(seed)
     loop = Loop(ways)
     loop.set_exception_handler(lambda _, __: None)
-    source = Random(schedule.seed)
+    source = Random(seed)
     was_collecting, hook = gc.isenabled(), sys.unraisablehook
     gc.disable()
     try:
         with (
-            _short_pages(),
             randomness.use_random_source(source),
             threads.use_worker_pool(DelayedCrew(loop, ways)),
         ):
-            run = Whole(schedule, loop, ways)
+            run = create(loop, ways)
             try:
-                loop.run_until_complete(run.run(STEPS))
+                return loop.run_until_complete(story(run))
             finally:
                 # What is left of the dead cannot end in good order, and need not.
                 sys.unraisablehook = lambda _: None
                 loop.run_until_complete(run.dispose())
-            return run
     finally:
         loop.close()
         gc.collect(0)

@@ -8,8 +8,8 @@ After the last step, the clocks are corrected and all filters and faults are rem
 pull from each other until nothing changes. `check` then compares every node with the oracle.
 """
 
-from collections.abc import Callable, Coroutine, Sequence
-from contextlib import AbstractContextManager, nullcontext, suppress
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from random import Random
 from typing import Any, Final, cast
 
@@ -35,6 +35,8 @@ from tests.tools.simulation.wire import Wire
 Step = Sequence[Any]
 MAX_NODES: Final = 4
 AGE_MS: Final = RETENTION_S * 1000 + 1000
+SHORT_RETENTION_S: Final = 300
+"""A tombstone retention time that complete nodes can outlast within a run."""
 _TICK_MS: Final = 7
 _HEALING: Final = 8
 Base = tuple[Vector, Seen]
@@ -50,6 +52,7 @@ class Schedule(msgspec.Struct, frozen=True):
         steps: The steps, in order.
         size: The kind of simulation.
         is_founded: Whether the nodes already know each other.
+        retention_s: The tombstone retention time of complete nodes.
     """
 
     seed: int
@@ -57,6 +60,7 @@ class Schedule(msgspec.Struct, frozen=True):
     steps: tuple[Step, ...]
     size: str = "small"
     is_founded: bool = True
+    retention_s: int = SHORT_RETENTION_S
 
 
 class Small:
@@ -290,20 +294,22 @@ StepRun = Callable[..., Coroutine[Any, Any, None]]
 _founded: dict[tuple[int, type[Small]], Small] = {}
 
 
+@contextmanager
+def inline_workers(seed: int | str) -> Iterator[Loop]:
+    """Yield an event loop, with seeded randomness and with blocking work done immediately."""
+    loop = Loop()
+    try:
+        with randomness.use_random_source(Random(seed)), threads.use_worker_pool(InlineCrew()):
+            yield loop
+    finally:
+        loop.close()
+
+
 def founded(size: int, kind: type[Small]) -> Small:
     """A cluster of which all nodes have met, and nothing else has happened; made only once."""
     if (size, kind) not in _founded:
-        loop = Loop()
-        try:
-            source = Random(f"founded {size}")
-            with (
-                kind.scaled(),
-                randomness.use_random_source(source),
-                threads.use_worker_pool(InlineCrew()),
-            ):
-                run = kind(Schedule(0, size, (), is_founded=False))
-                loop.run_until_complete(run.heal())
-        finally:
-            loop.close()
+        with kind.scaled(), inline_workers(f"founded {size}") as loop:
+            run = kind(Schedule(0, size, (), is_founded=False))
+            loop.run_until_complete(run.heal())
         _founded[size, kind] = run
     return _founded[size, kind]

@@ -19,6 +19,7 @@ import msgspec
 from aeorsync.cluster.member import Member
 from aeorsync.core.paths import parse
 from aeorsync.core.replication.peer_state import ConnectionState
+from aeorsync.core.replication.topology import Topology
 from aeorsync.core.versions import Version
 from aeorsync.errors import AeorError
 from aeorsync.runtime import blocking
@@ -29,7 +30,7 @@ from tests.tools.simulation.acts import step
 from tests.tools.simulation.checking import check
 from tests.tools.simulation.disk import CrashedError
 from tests.tools.simulation.history import BrokenError
-from tests.tools.simulation.live import Live, address
+from tests.tools.simulation.live import Live, NodeSettings, address
 from tests.tools.simulation.net import HERE, Network, Place, Weather
 from tests.tools.simulation.nodes import BEGIN_MS, Node, World
 from tests.tools.simulation.small import Schedule, Small, Step, StepRun
@@ -64,6 +65,7 @@ class Whole(Small):
 
     Attributes:
         network: The network between the nodes.
+        settings: The settings with which nodes start.
         lives: The running instance of each node, or None while the node is down.
         said_of: Folders that have a policy.
         frozen: The IDs of frozen nodes, as after SIGSTOP.
@@ -74,6 +76,8 @@ class Whole(Small):
         self.loop = loop
         self.network = Network(loop, chance)
         self.network.watch = self._watch
+        topology = Topology.JOINING if schedule.size == "mesh" else None
+        self.settings = NodeSettings(schedule.retention_s, topology=topology)
         self.lives: dict[int, Live | None] = {}
         self._alive: set[Place] = set()
         self.frozen: set[int] = set()
@@ -110,6 +114,11 @@ class Whole(Small):
         self._tasks.setdefault(place, []).append(task)
         return task
 
+    def forget_finished_tasks(self) -> None:
+        """Release the memory of the tasks that have ended."""
+        for tasks in self._tasks.values():
+            tasks[:] = [task for task in tasks if not task.done()]
+
     async def dispose(self) -> None:
         """Let go of everything that still runs."""
         ours = asyncio.current_task()
@@ -143,7 +152,7 @@ class Whole(Small):
         """Start a node whose disk is as it should be."""
         node.is_tending = True
         node.disk.died = lambda: self.kill(node)
-        live = Live(node, self.network, 30.0, is_meshed=self.schedule.size == "mesh")
+        live = Live(node, self.network, self.settings)
         self.lives[node.id] = live
         self._alive.add(live.place)
         work = self.as_node(live.place, live.start())
@@ -185,9 +194,11 @@ class Whole(Small):
             return
         if path in _COMPARING and COMPARE_ONLY_HEADER.lower().encode() in dict(scope["headers"]):
             return  # who was away or alone for long looks before anything moves
-        for peer in live.member.peers():
-            if peer.address == address(server):
-                just_left = self.nodes[asker - 1].clock.now_ms() - peer.since < 1000
+        server_address = address(server)
+        for connection in live.member.connections.all.values():
+            if connection.record.address == server_address:
+                peer = connection.peer_state()
+                just_left = live.node.clock.now_ms() - peer.since < 1000
                 if peer.state != ConnectionState.ACTIVE.value and not just_left:
                     self.history.broken = self.history.broken or BrokenError(
                         f"{path} from node {asker} to {server} over a link that is {peer.state}"
@@ -220,6 +231,7 @@ class Whole(Small):
         """Mend everything, and wait until nothing moves any more."""
         self.network.weather = Weather()
         self.network.cuts.clear()
+        self.network.lines.remove_limits()
         self.thaw()
         for node in self.nodes:
             node.clock.mend()
@@ -378,6 +390,12 @@ async def _untie(run: Whole, a: int, b: int) -> None:
 async def _weather(run: Whole, late_s: float, lost: float, twice: float, torn: float) -> None:
     """The network becomes better or worse."""
     run.network.weather = Weather(late_s, lost, twice, torn)
+
+
+@step("line", WHOLE)
+async def _line(run: Whole, at: int, kilobytes_per_s: int) -> None:
+    """A node's line gets a limited speed."""
+    run.network.lines.limit(run.node(at).id, kilobytes_per_s * 1000)
 
 
 @step("cut", WHOLE)
