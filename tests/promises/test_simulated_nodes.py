@@ -5,22 +5,41 @@ from itertools import permutations
 import pytest
 
 from tests.tools.simulation.defects import broken
-from tests.tools.simulation.running import encode, make, play
+from tests.tools.simulation.making_whole import make_whole
+from tests.tools.simulation.mechanisms import MECHANISMS
+from tests.tools.simulation.running import decode, encode, make, play
 from tests.tools.simulation.small import Schedule, Step
 
-SEEDS = (0, 1, 2, 3, 20, 25, 42)
-"""The last three seeds reach rare states."""
+SEEDS = (0, 1, 2, 3)
+RARE_SEEDS = (20, 25, 42)
+"""The unvaried schedules of these seeds reach rare states."""
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", SEEDS + RARE_SEEDS)
 def test_cluster_converges_without_loss_despite_network_faults(seed: int) -> None:
-    ended = play(make("whole", seed))
+    ended = play(make_whole(seed) if seed in RARE_SEEDS else make("whole", seed))
     assert ended.failure is None, encode(ended.schedule) + ended.where
 
 
 def test_nodes_that_know_one_peer_form_a_full_mesh_once_faults_end() -> None:
     ended = play(make("mesh", 0))
     assert ended.failure is None, encode(ended.schedule) + ended.where
+
+
+def test_generated_schedules_reach_every_mechanism() -> None:
+    unseen = set(MECHANISMS)
+    for seed in range(40):
+        unseen -= play(make("mesh", seed)).mechanisms
+        if not unseen:
+            break
+    assert not unseen
+
+
+def test_saved_schedule_keeps_its_thresholds_and_retention_time() -> None:
+    for seed in range(10):
+        schedule = make("whole", seed)
+        saved = decode(encode(schedule))
+        assert (saved.thresholds, saved.retention_s) == (schedule.thresholds, schedule.retention_s)
 
 
 def test_same_seed_reproduces_a_whole_cluster_run() -> None:

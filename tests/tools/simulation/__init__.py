@@ -9,5 +9,7 @@ that the oracle expects. Every random number comes from the schedule's seed. The
     wire        direct calls between nodes, with fault injection
     small       small clusters, driven step by step
     making      generates schedules from a seed
+    varying     adds large files, slow lines and other thresholds to those of complete nodes
+    costs       measures the traffic and the disk writes of a healthy cluster
     shrinking   reduces a failing schedule to a minimal one
 """

@@ -4,7 +4,9 @@ Nodes and clients are identified by an index, modulo their number.
 """
 
 from collections.abc import Callable
-from typing import Any, cast
+from functools import lru_cache
+from random import Random
+from typing import Any, Final, cast
 
 from aeorsync.core.auth.access import EVERYTHING as MAY_ALL
 from aeorsync.core.hashing import content_hash
@@ -36,6 +38,7 @@ from tests.tools.simulation.nodes import Claims, Node
 from tests.tools.simulation.small import Small, StepRun
 
 ACTS: dict[str, StepRun] = {}
+MIN_LARGE_NUMBER: Final = 100
 
 
 def step(name: str, steps: dict[str, StepRun] = ACTS) -> Callable[[StepRun], StepRun]:
@@ -48,11 +51,19 @@ def step(name: str, steps: dict[str, StepRun] = ACTS) -> Callable[[StepRun], Ste
     return enter
 
 
+@lru_cache(32)
 def _data(number: int) -> bytes:
-    return b"content %d" % number
+    if number < MIN_LARGE_NUMBER:
+        return b"content %d" % number
+    return Random(number % 2).randbytes(number * 1000)
 
 
 def store(run: Small, node: Node, number: int) -> Content:
+    """Store the content that a number stands for.
+
+    From `MIN_LARGE_NUMBER` on, the number is the size in kB. Large files whose numbers are both
+    even or both odd begin with the same chunks.
+    """
     data = _data(number)
     run.history.contents[content_hash(data)] = data
     return run.take_in(node, data)

@@ -19,6 +19,7 @@ import multiprocessing
 import os
 import sys
 import time
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
@@ -26,6 +27,7 @@ from pathlib import Path
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import log
 from tests.tools.simulation.costs import Scenario, describe, measure_costs
+from tests.tools.simulation.mechanisms import MECHANISMS
 from tests.tools.simulation.running import Ended, decode, encode, make, play
 from tests.tools.simulation.shrinking import shrink
 
@@ -39,15 +41,18 @@ def say(line: str) -> None:
     print(line, file=sys.stderr, flush=True)
 
 
-def run_batch(batch: Batch) -> tuple[int, int | None]:
-    """Play some seeds; returns how many, and the seed that failed, if one did."""
+def run_batch(batch: Batch) -> tuple[int, int | None, Counter[str]]:
+    """Play some seeds; return their number, a seed that failed, and the runs by mechanism."""
     size, first, count = batch
     gc.disable()
+    mechanisms: Counter[str] = Counter()
     for seed in range(first, first + count):
-        if play(make(size, seed)).failure is not None:
-            return seed - first + 1, seed
+        ended = play(make(size, seed))
+        mechanisms.update(ended.mechanisms)
+        if ended.failure is not None:
+            return seed - first + 1, seed, mechanisms
     gc.collect()
-    return count, None
+    return count, None, mechanisms
 
 
 def batches(arguments: argparse.Namespace) -> Iterator[Batch]:
@@ -57,14 +62,20 @@ def batches(arguments: argparse.Namespace) -> Iterator[Batch]:
         yield arguments.size, first, min(step, last - first)
 
 
-def search(arguments: argparse.Namespace) -> tuple[int, float, int | None]:
-    """Play until all is played, time is over, or one fails; returns runs, seconds and that one."""
+def search(arguments: argparse.Namespace) -> tuple[int, float, int | None, Counter[str]]:
+    """Play until all seeds are played, the time is over, or one fails.
+
+    Returns:
+        The number of runs, the seconds, the seed that failed, and the runs by mechanism.
+    """
     began = told = time.monotonic()
     deadline = began + arguments.minutes * 60 if arguments.minutes else float("inf")
     done, failed = 0, None
+    mechanisms: Counter[str] = Counter()
     with multiprocessing.get_context("fork").Pool(arguments.jobs) as pool:
-        for count, seed in pool.imap_unordered(run_batch, batches(arguments)):
+        for count, seed, occurred in pool.imap_unordered(run_batch, batches(arguments)):
             done += count
+            mechanisms += occurred
             now = time.monotonic()
             if now - told >= REPORT_S:
                 told = now
@@ -73,7 +84,7 @@ def search(arguments: argparse.Namespace) -> tuple[int, float, int | None]:
                 failed = seed
                 break
         pool.terminate()
-    return done, time.monotonic() - began, failed
+    return done, time.monotonic() - began, failed, mechanisms
 
 
 def explain(ended: Ended) -> Ended:
@@ -144,7 +155,7 @@ def main() -> int:
         ended = play(decode(arguments.replay.read_bytes()))
         print(ended.where or f"holds; trace {ended.trace}")
         return int(ended.failure is not None)
-    done, seconds, failed = search(arguments)
+    done, seconds, failed, mechanisms = search(arguments)
     summary = {
         "size": arguments.size,
         "first_seed": arguments.seed,
@@ -153,6 +164,8 @@ def main() -> int:
         "runs_a_second": round(done / seconds, 1),
         "failed_seed": failed,
     }
+    if mechanisms:
+        summary["runs_with"] = {name: mechanisms[name] for name in MECHANISMS}
     if failed is not None:
         least = explain(play(make(arguments.size, failed)))
         summary["failure"] = least.failure

@@ -60,7 +60,7 @@ class Scenario:
 
 @dataclass(frozen=True, slots=True)
 class Costs:
-    """The measured figures. Those that end in ``copies`` are multiples of the large file's size."""
+    """The figures. Those that end in ``copies`` are multiples of the large file's size."""
 
     idle_bytes_per_node: int  # sent in a minute, on average
     idle_bytes_of_busiest_node: int

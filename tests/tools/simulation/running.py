@@ -26,9 +26,12 @@ from tests.tools.simulation.confirming import make_confirming
 from tests.tools.simulation.making import make_small
 from tests.tools.simulation.making_placed import make_placed
 from tests.tools.simulation.making_whole import make_meshed, make_whole
+from tests.tools.simulation.mechanisms import record_mechanisms
 from tests.tools.simulation.placed import Placed
 from tests.tools.simulation.small import Schedule, Small, inline_workers
 from tests.tools.simulation.steps import STEPS
+from tests.tools.simulation.thresholds import use_thresholds
+from tests.tools.simulation.varying import vary
 from tests.tools.simulation.whole import Whole
 
 Driven = TypeVar("Driven", bound=Small)
@@ -45,12 +48,14 @@ class Ended:
         trace: The hash of all commits.
         failure: A one-line description of the failure, or None.
         where: The stack trace of the failure.
+        mechanisms: The `MECHANISMS` that occurred in a run that passed.
     """
 
     schedule: Schedule
     trace: str = ""
     failure: str | None = None
     where: str = ""
+    mechanisms: frozenset[str] = frozenset()
 
     @property
     def kind(self) -> str:
@@ -73,14 +78,18 @@ _DRIVEN: Final[dict[str, type[Small]]] = {"small": Small, "placed": Placed}
 
 def make(size: str, seed: int) -> Schedule:
     """The schedule of a seed."""
-    return _MAKERS[size](seed)
+    schedule = _MAKERS[size](seed)
+    return schedule if size in _DRIVEN else vary(schedule)
 
 
 def play(schedule: Schedule) -> Ended:
     """Run a schedule to its end, whatever that is."""
     try:
-        run = run_small if schedule.size in _DRIVEN else run_whole
-        return Ended(schedule, run(schedule).trace())
+        if schedule.size in _DRIVEN:
+            return Ended(schedule, run_small(schedule).trace())
+        with record_mechanisms() as occurred:
+            trace = run_whole(schedule).trace()
+        return Ended(schedule, trace, mechanisms=frozenset(occurred))
     except (Exception, SystemExit) as error:  # noqa: BLE001  # that is what is looked for
         text = f"{type(error).__name__}: {error}"
         return Ended(schedule, "", text, traceback.format_exc())
@@ -121,7 +130,7 @@ def run_whole(schedule: Schedule) -> Whole:
         await run.run(STEPS)
         return run
 
-    with _short_pages():
+    with _short_pages(), use_thresholds(schedule.thresholds):
         return run_complete_nodes(schedule.seed, partial(Whole, schedule), story)
 
 
@@ -162,6 +171,8 @@ def encode(schedule: Schedule) -> str:
     steps = ",\n  ".join(msgspec.json.encode(step).decode() for step in schedule.steps)
     head = {"size": schedule.size, "seed": schedule.seed, "nodes": schedule.nodes}
     head["is_founded"] = schedule.is_founded
+    if schedule.size not in _DRIVEN:
+        head |= {"retention_s": schedule.retention_s, "thresholds": schedule.thresholds}
     return msgspec.json.encode(head).decode()[:-1] + ',"steps":[\n  ' + steps + "\n]}\n"
 
 

@@ -1,7 +1,8 @@
 """Reduces a failing schedule to the smallest one that fails in the same way.
 
 Steps are removed first, in groups and then one by one (delta debugging). The rest is then
-simplified by removing network faults, crashes and nodes. This repeats until no reduction succeeds.
+simplified by removing network faults, crashes, replaced thresholds and nodes. This repeats until
+no reduction succeeds.
 """
 
 from collections.abc import Callable, Iterator
@@ -59,6 +60,11 @@ def _simpler(schedule: Schedule, still: Callable[[Schedule], bool]) -> Schedule:
             if still(other):
                 schedule = other
                 break
+    for name in list(schedule.thresholds):
+        thresholds = {key: value for key, value in schedule.thresholds.items() if key != name}
+        other = msgspec.structs.replace(schedule, thresholds=thresholds)
+        if still(other):
+            schedule = other
     if schedule.nodes > 1:
         other = msgspec.structs.replace(schedule, nodes=schedule.nodes - 1)
         if still(other):

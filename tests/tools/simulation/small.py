@@ -53,6 +53,7 @@ class Schedule(msgspec.Struct, frozen=True):
         size: The kind of simulation.
         is_founded: Whether the nodes already know each other.
         retention_s: The tombstone retention time of complete nodes.
+        thresholds: Other values for constants of the product; see `thresholds`.
     """
 
     seed: int
@@ -61,6 +62,7 @@ class Schedule(msgspec.Struct, frozen=True):
     size: str = "small"
     is_founded: bool = True
     retention_s: int = SHORT_RETENTION_S
+    thresholds: dict[str, int | float] = {}
 
 
 class Small:

@@ -1,0 +1,49 @@
+"""Records which of the cluster's optimizations occur in a run.
+
+A run that passes says nothing about a mechanism that it never reached.
+"""
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import Any, Final
+from unittest.mock import patch
+
+from aeorsync.cluster.pull.downloads import Downloads
+
+
+def _always(*_: object) -> bool:
+    return True
+
+
+def _is_awaited_by_several(downloads: Downloads, names: Collection[bytes]) -> bool:
+    waiting = [each for each in downloads._running if not each.missing.keys().isdisjoint(names)]
+    return len(waiting) > 1
+
+
+MECHANISMS: Final[dict[str, tuple[type, str, Callable[..., bool]]]] = {
+    "shared fetch": (Downloads, "record_stored", _is_awaited_by_several),
+    "takeover": (Downloads, "take_over", _always),
+}
+"""For each mechanism: a class, its method, and a condition on the arguments of a call."""
+
+
+@contextmanager
+def record_mechanisms() -> Iterator[set[str]]:
+    """Yield a set that receives the name of each mechanism when it occurs."""
+    occurred: set[str] = set()
+
+    def recording(name: str) -> Callable[..., Any]:
+        owner, method_name, condition = MECHANISMS[name]
+        method = getattr(owner, method_name)
+
+        def call(*arguments: object, **keywords: object) -> Any:
+            if name not in occurred and condition(*arguments):
+                occurred.add(name)
+            return method(*arguments, **keywords)
+
+        return call
+
+    with ExitStack() as patches:
+        for name, (owner, method_name, _) in MECHANISMS.items():
+            patches.enter_context(patch.object(owner, method_name, recording(name)))
+        yield occurred

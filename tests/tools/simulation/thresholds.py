@@ -1,0 +1,52 @@
+"""The product's thresholds that a schedule may replace, so that small runs reach all mechanisms.
+
+A threshold may change what a run costs, but never whether the promises hold.
+"""
+
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
+from random import Random
+from typing import Final
+from unittest.mock import patch
+
+from aeorsync.cluster import push_claims
+from aeorsync.cluster.pull import downloads, transfer
+from aeorsync.remote import peer
+from aeorsync.wire.limits import KIB, MIB
+
+Thresholds = Mapping[str, int | float]
+
+_MODULES: Final = (downloads, transfer, push_claims, peer)
+"""The modules that define or import the constants."""
+_CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
+    "MIN_SHARED_BYTES": (1, 1, 256 * KIB),
+    "SMALL_BATCH_BYTES": (1, 128 * KIB),
+    "BATCH_BYTES": (256 * KIB, MIB),
+    "MIN_BATCH_BYTES": (1, 256 * KIB),
+    "BATCH_TARGET_S": (0.05, 10.0),
+    "SLOWER_FACTOR": (2, 10),
+    "MIN_WAIT_S": (0.01, 3.0),
+    "UNMEASURED_WAIT_S": (0.02, 0.2, 10.0),
+    "FIRST_PUSH_BYTES": (1, 256 * KIB),
+    "PUSH_TARGET_S": (0.1, 20.0),
+}
+_REPLACED_SHARE: Final = 0.6
+
+
+def draw_thresholds(chance: Random) -> dict[str, int | float]:
+    """Return other values for some of the thresholds, by the name of the constant."""
+    replaced = [name for name in _CHOICES if chance.random() < _REPLACED_SHARE]
+    return {name: chance.choice(_CHOICES[name]) for name in replaced}
+
+
+@contextmanager
+def use_thresholds(thresholds: Thresholds) -> Iterator[None]:
+    """Replace constants of the product; LookupError if one does not exist."""
+    with ExitStack() as patches:
+        for name, value in thresholds.items():
+            modules = [module for module in _MODULES if hasattr(module, name)]
+            if not modules:
+                raise LookupError(f"the product has no threshold {name}")
+            for module in modules:
+                patches.enter_context(patch.object(module, name, value))
+        yield
