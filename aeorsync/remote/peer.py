@@ -26,7 +26,7 @@ from aeorsync.wire.brief import StateDigest, UnchangedReply, diff_query
 from aeorsync.wire.compression import Encoding, accept_encoding_header
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
-from aeorsync.wire.headers import HEARTBEAT_HEADER, read_heartbeat_interval
+from aeorsync.wire.headers import HEARTBEAT_HEADER, QUIET_HEADER, read_heartbeat_interval
 from aeorsync.wire.limits import FRAME_MEMORY_OVERHEAD, MAX_PAGE_BYTES, MIB
 from aeorsync.wire.peers import (
     ClockReply,
@@ -311,6 +311,7 @@ class PeerClient:
             **EVENT_STREAM_HEADERS,
             HEARTBEAT_HEADER: str(heartbeat_s),
             NODE_HEADER: str(node_id),
+            QUIET_HEADER: "1",
         }
         path = f"/sync/events?node_id={node_id}"
         request = Request("GET", path, headers=headers, idle_s=EVENT_IDLE_TIMEOUT_S)

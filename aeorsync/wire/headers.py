@@ -64,6 +64,8 @@ HEARTBEAT_HEADER = "X-AeorSync-Pulse"
 """The heartbeat interval of an event stream in seconds, after which it sends at least an empty
 comment. A client requests it by sending this header; see `read_heartbeat_interval`."""
 MAX_HEARTBEAT_S = 60
+QUIET_HEADER = "X-AeorSync-Quiet"
+"""Sent by a node that follows a peer's trees by `wire.peers.TreeState`, and does not poll."""
 
 MAX_NS = 1 << 62
 """Kept for compatibility; `core.versions` defines the valid range of times."""

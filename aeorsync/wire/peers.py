@@ -6,7 +6,7 @@ comparing clocks          `ClockRequest`, `ClockReply`
 waking a peer             `WakeRequest`, `WakeReply`
 reporting sync cycles     `CycleReports`, `ReportedCycle`, `SyncAcknowledgement`,
                           `CycleReportsReply`
-``GET /sync/events``      `HelloEvent`, `RootChangedEvent`, `Heartbeat`
+``GET /sync/events``      `HelloEvent`, `RootChangedEvent`, `Heartbeat`, `TreeState`
 connection settings       `PeerSettings`, `PeerRequest`, `PeerPatch`
 removing a connection     `LeaveRequest`, `LeaveReply`
 """
@@ -191,21 +191,36 @@ class CycleReports(RequestBody, omit_defaults=True):
     Attributes:
         cycles: The cycles that changed something, oldest first.
         taken: The caller's current acknowledgement; None if it is unchanged.
+        lists: The value from an earlier response. It replaces `hears` and the members in `taken`,
+            which are unchanged.
     """
 
     cycles: Annotated[list[ReportedCycle], Meta(max_length=MAX_CYCLES)] = []
     taken: SyncAcknowledgement | None = None
+    lists: str = ""
 
 
 @schema_name("CyclesNoted")
-class CycleReportsReply(msgspec.Struct, frozen=True):
+class CycleReportsReply(msgspec.Struct, frozen=True, omit_defaults=True):
     """The result of adding reported cycles to the sync history.
 
     Attributes:
         noted: The number of recorded cycles.
+        lists: A digest of the node ids that the acknowledgement listed. Absent if there was no
+            acknowledgement, and on older nodes.
     """
 
     noted: int
+    lists: str = ""
+
+
+class TreeState(msgspec.Struct, frozen=True, array_like=True):
+    """The state of a node's trees, for a listener that sent `wire.headers.QUIET_HEADER`."""
+
+    digest: str  # see `cluster.connections.recent_trees.roots_digest`
+    cursor: str  # the listener's cursor, if it has all changes of these trees
+    # Whether the node has an active connection to the listener, and so needs no pushes.
+    is_connected: bool
 
 
 class HelloEvent(msgspec.Struct, frozen=True):
@@ -216,6 +231,7 @@ class HelloEvent(msgspec.Struct, frozen=True):
     root_hash: str = ""  # hex root of its live tree
     seq: int = 0  # number of the last change in its feed
     version: str = ""  # version of its software
+    state: TreeState | UnsetType = UNSET
 
 
 class RootChangedEvent(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -243,6 +259,7 @@ class Heartbeat(msgspec.Struct, frozen=True):
     """The event ``heartbeat``, sent every 15 s."""
 
     clock: ClockReadings
+    state: TreeState | UnsetType = UNSET  # only if it has changed since the last one
 
 
 class PeerSettings(RequestBody, kw_only=True, omit_defaults=True):

@@ -136,7 +136,7 @@ _HAS_DELAYED_WORK: Final[dict[str, Callable[..., object]]] = {
     "FullPullTimer.wait": lambda timer, **_: timer.postpone(),
     "LinkUsageBuffer.flush_periodically": lambda usage, **_: usage._has_buffered.is_set(),
     "Mesh.run": _is_joining_mesh,
-    "NodeSession._pull_relayed_changes": lambda session, **_: session._has_relayed.is_set(),
+    "PeerTrees.pull_missing_changes": lambda trees, **_: trees._has_news.is_set(),
     "PushLoop._schedule_pushes": lambda pusher, **names: (
         pusher._push_requested.is_set() or _has_first_push_ahead(pusher, **names)
     ),

@@ -126,14 +126,14 @@ class AeordbSession:
         self._connection.changes_reported.set()
         await self._connection.run_pull_loop(self._pull, self._check_health)
 
-    async def _check_health(self) -> None:
+    async def _check_health(self, _trigger: PullTrigger) -> None:
         if not self._connection.apply_clock_check(await self.check_sync_blocker()):
             raise ClockOffError("its clock is off")
 
-    async def _pull(self, _ahead: str | None, _trigger: PullTrigger) -> CycleReport:
+    async def _pull(self, _ahead: str | None, trigger: PullTrigger) -> CycleReport:
         connection, peer = self._connection, self._peer
         context = connection.context
-        await self._check_health()
+        await self._check_health(trigger)
         ours = AeordbContext(
             context.repository,
             self._book,

@@ -16,9 +16,10 @@ from aeorsync.api.web.endpoint import (
     integer_parameter,
     json_response,
 )
+from aeorsync.cluster.acknowledgements.voters import lists_digest
 from aeorsync.cluster.on_demand import TriggerReport
 from aeorsync.cluster.peers.sync_stats import CycleStopped
-from aeorsync.errors import BadRequestError, NotFoundError
+from aeorsync.errors import BadRequestError, NotFoundError, StaleError
 from aeorsync.runtime import blocking
 from aeorsync.wire.headers import FROM_HEADER
 from aeorsync.wire.peers import CycleReports, CycleReportsReply
@@ -80,6 +81,7 @@ async def stop_sync(call: Call) -> Json[StopReply]:
     "POST",
     "/sync/cycles",
     request=CycleReports,
+    errors=(StaleError,),
     parameters=(integer_header(FROM_HEADER, "Node id of the caller."),),
 )
 async def record_cycles(call: Call) -> Json[CycleReportsReply]:
@@ -92,9 +94,15 @@ async def record_cycles(call: Call) -> Json[CycleReportsReply]:
         raise BadRequestError(f"{FROM_HEADER} must name the node that ran the cycles")
     connection = call.node.member.connections.by_node_id(peer)
     address = "" if connection is None else connection.record.address
+    guarantees = call.node.member.guarantees
+    taken = request.taken if call.caller.is_peer else None
+    if taken is not None and request.lists:
+        # Before the cycles are recorded, because the caller repeats them after a StaleError.
+        taken = guarantees.positions.restore_lists(peer, taken, request.lists)
     if request.cycles:
         await blocking.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)
-    if request.taken is not None and call.caller.is_peer:
-        run = caller_run_id(call.request.scope) or 0
-        await call.node.member.guarantees.record_acknowledgement(peer, request.taken, run)
-    return json_response(CycleReportsReply(len(request.cycles)))
+    if taken is None:
+        return json_response(CycleReportsReply(len(request.cycles)))
+    await guarantees.record_acknowledgement(peer, taken, caller_run_id(call.request.scope) or 0)
+    lists = lists_digest(taken.standing.members, taken.hears)
+    return json_response(CycleReportsReply(len(request.cycles), lists))

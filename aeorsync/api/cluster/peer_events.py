@@ -6,27 +6,38 @@ root         the tree changed. Sent once per batch of commits, and not for chang
              that the peer pulls directly from their source are announced with the next keepalive.
              Also sent to request the peer's progress.
 heartbeat    every 15 s; the peer uses it to compare clocks
+
+A *quiet* peer (`QUIET_HEADER`) gets the state of this node's trees in ``hello``, and in each
+``heartbeat`` after a change (`cluster.connections.peer_trees`). Changes that it pulls directly
+from their source are not announced to it, unless it reports that it has lost that source.
 """
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Iterator
 
+from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from aeorsync import __version__
 from aeorsync.api.cluster.members import scope_of_caller
-from aeorsync.api.web.endpoint import Call, Routes, flag_parameter, integer_parameter
+from aeorsync.api.web.endpoint import Call, Routes, flag_parameter, integer_parameter, text_header
 from aeorsync.api.web.sse import (
     KEEPALIVE_HEADER,
     EventStream,
+    StreamWakeup,
     StreamWatcher,
     format_event,
     keepalive_interval,
     reserve_stream,
 )
+from aeorsync.cluster.connections.recent_trees import trees_digest
 from aeorsync.cluster.feed import batch_senders, has_relevant_changes
 from aeorsync.core.encoders import encode_json
+from aeorsync.core.replication.cursors import Cursor, format_cursor
+from aeorsync.storage.store.base import Head
 from aeorsync.wire.brief import BriefHello
-from aeorsync.wire.peers import HelloEvent, RootChangedEvent
+from aeorsync.wire.headers import QUIET_HEADER
+from aeorsync.wire.peers import HelloEvent, RootChangedEvent, TreeState
 
 _MAX_QUEUED_COMMITS = 16
 
@@ -45,6 +56,7 @@ routes = Routes()
             "Node id of the listener, so that its own changes are not echoed.",
             minimum=1,
         ),
+        text_header(QUIET_HEADER, "Any value, to receive the state of the trees in heartbeats."),
         flag_parameter("brief", "Whether the hello event contains only seq."),
     ),
 )
@@ -65,46 +77,98 @@ async def _generate_peer_events(
     node = call.node
     # Listen first, then read the head, so that no commit between the two is missed. A short queue
     # is enough: a listener that lags knows that there is something to pull.
-    positions, writers = node.member.guarantees.positions, node.member.guarantees.writers
+    positions = node.member.guarantees.positions
     with node.bus.listen(limit=_MAX_QUEUED_COMMITS) as listener, positions.track_listener(peer_id):
-        watch = StreamWatcher(call, listener)
-        head = node.repository.head
+        watch, events = StreamWatcher(call, listener), _PeerEvents(call, peer_id)
+        for event in events.opening(is_brief=is_brief):
+            yield event
+        while (wakeup := await watch.next_wakeup()) is not None:
+            for event in events.after(wakeup):
+                yield event
+
+
+class _PeerEvents:
+    """Decides which events one stream sends."""
+
+    def __init__(self, call: Call, peer_id: int) -> None:
+        self._call = call
+        self._peer_id = peer_id
+        self._repository = call.node.repository
+        self._positions = call.node.member.guarantees.positions
+        self._writers = call.node.member.guarantees.writers
+        self._is_quiet = call.caller.is_peer and QUIET_HEADER in call.request.headers
+        self._scope = scope_of_caller(call)
+        self._position_requests = self._writers.position_requests
+        self._relayed: set[int] = set()  # the senders of changes that were not reported yet
+        self._state: TreeState | None = None  # reported last
+
+    def opening(self, *, is_brief: bool) -> Iterator[bytes]:
+        """Yield the first events."""
+        head = self._repository.head
         hello = HelloEvent(
-            node_id=node.member.node_id,
-            database=node.repository.database_id,
+            node_id=self._call.node.member.node_id,
+            database=self._repository.database_id,
             root_hash=head.root.hex(),
             seq=head.seq,
             version=__version__,
+            state=self._changed_state(head),
         )
         greeting = BriefHello(head.seq) if is_brief else hello
         yield format_event("hello", encode_json(greeting), str(head.seq))
-        scope, request_count = scope_of_caller(call), writers.position_requests
-        relayed: set[int] = set()
-        while (wakeup := await watch.next_wakeup()) is not None:
-            before, scope = scope, scope_of_caller(call)
-            request_count, is_new = (
-                writers.position_requests,
-                writers.position_requests != request_count or scope != before,
-            )
-            via: tuple[int, ...] = ()
-            if not is_new and has_relevant_changes(wakeup.batch, peer_id, scope):
-                via = batch_senders(wakeup.batch, peer_id)
-                is_new = not positions.pulls_directly_from(peer_id, via)
-                relayed.update(via)
-            if not is_new and relayed and (wakeup.keepalive or wakeup.heartbeat):
-                is_new, via = True, tuple(sorted(relayed))
-            if is_new:
-                head, tombstones_hash = node.repository.head, ""
-                if via:
-                    tombstones_hash = head.tombstone_root.hex()
-                moved = RootChangedEvent(
-                    head.root.hex(), head.seq, writers.has_waiting_clients, via, tombstones_hash
-                )
-                yield format_event("root", encode_json(moved), str(head.seq))
-                relayed.clear()
-            elif wakeup.keepalive is not None:
-                yield wakeup.keepalive
-            if wakeup.heartbeat is not None:
-                yield format_event(
-                    "heartbeat", encode_json(wakeup.heartbeat), str(node.repository.head.seq)
-                )
+        if self._is_quiet and self._writers.has_waiting_clients:
+            # The request for the peer's position may have fallen between two streams.
+            yield self._root_event(())
+
+    def after(self, wakeup: StreamWakeup) -> Iterator[bytes]:
+        """Yield the events for a wakeup."""
+        via = self._senders_to_announce(wakeup)
+        if via is not None:
+            yield self._root_event(via)
+        elif wakeup.keepalive is not None:
+            yield wakeup.keepalive
+        if wakeup.heartbeat is not None:
+            head = self._repository.head
+            self._relayed.clear()
+            heartbeat = replace(wakeup.heartbeat, state=self._changed_state(head))
+            yield format_event("heartbeat", encode_json(heartbeat), str(head.seq))
+
+    def _senders_to_announce(self, wakeup: StreamWakeup) -> tuple[int, ...] | None:
+        """Return ``via`` for a ``root`` event; None if no event is needed now."""
+        before = self._scope, self._position_requests
+        self._scope = scope_of_caller(self._call)
+        self._position_requests = self._writers.position_requests
+        if (self._scope, self._position_requests) != before:
+            return ()
+        if has_relevant_changes(wakeup.batch, self._peer_id, self._scope):
+            via = batch_senders(wakeup.batch, self._peer_id)
+            if not self._positions.pulls_directly_from(self._peer_id, via):
+                return via
+            self._relayed.update(via)
+        if not self._relayed or not (wakeup.keepalive or wakeup.heartbeat):
+            return None
+        if self._is_quiet and self._positions.pulls_directly_from(self._peer_id, self._relayed):
+            return None
+        return tuple(sorted(self._relayed))
+
+    def _root_event(self, via: tuple[int, ...]) -> bytes:
+        head = self._repository.head
+        self._relayed.clear()
+        tombstones_hash = head.tombstone_root.hex() if via else ""
+        is_awaited = self._writers.has_waiting_clients
+        event = RootChangedEvent(head.root.hex(), head.seq, is_awaited, via, tombstones_hash)
+        return format_event("root", encode_json(event), str(head.seq))
+
+    def _changed_state(self, head: Head) -> TreeState | UnsetType:
+        """Return the state for a quiet peer, unless it is the one that was reported last."""
+        if not self._is_quiet:
+            return UNSET
+        connection = self._call.node.member.connections.by_node_id(self._peer_id)
+        state = TreeState(
+            trees_digest(head),
+            format_cursor(Cursor(self._repository.epoch, head.seq), self._scope.fingerprint),
+            is_connected=connection is not None and connection.is_active,
+        )
+        if state == self._state:
+            return UNSET
+        self._state = state
+        return state

@@ -16,17 +16,21 @@ from contextlib import contextmanager
 from typing import NamedTuple
 
 import msgspec
+from blake3 import blake3
+from msgspec.structs import replace
 
 from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import ALL_PATHS, PeerScope
 from aeorsync.cluster.pull.cycle import CycleReport
+from aeorsync.core.encoders import encode_msgpack
 from aeorsync.core.paths import TreePath, from_key, to_key
 from aeorsync.core.replication.consistency import Level, is_level_satisfied
 from aeorsync.core.replication.cursors import Phase, parse_cursor
 from aeorsync.core.replication.topology import Topology
 from aeorsync.core.write_permissions import Filters
+from aeorsync.errors import StaleError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.members import JOINING
@@ -37,6 +41,7 @@ from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
 
 Nodes = frozenset[int]
 _NO_NODES: Nodes = frozenset()
+_LISTS_DIGEST_SIZE = 8
 
 _log = get_logger(__name__)
 
@@ -164,6 +169,12 @@ def filtered_nodes(
     return {node: both for node, both in filtered.items() if both}
 
 
+def lists_digest(members: Iterable[int], direct_sources: Iterable[int]) -> str:
+    """Return the digest of the two lists of nodes in an acknowledgement."""
+    lists = encode_msgpack((sorted(members), sorted(direct_sources)))
+    return blake3(lists).hexdigest(_LISTS_DIGEST_SIZE)
+
+
 class PeerPosition(msgspec.Struct, frozen=True):
     """One peer's acknowledged position in this node's feed."""
 
@@ -249,6 +260,16 @@ class PeerPositions:
             scope_fingerprint=mark,
             direct_sources=frozenset(taken.hears),
         )
+
+    def restore_lists(
+        self, node_id: int, taken: SyncAcknowledgement, digest: str
+    ) -> SyncAcknowledgement:
+        """Add the lists that a peer replaced by their digest; StaleError if they are unknown."""
+        known = self._known.get(node_id)
+        if known is None or lists_digest(known.members, known.direct_sources) != digest:
+            raise StaleError("the lists of the last acknowledgement are unknown; send them again")
+        standing = replace(taken.standing, members=sorted(known.members))
+        return replace(taken, standing=standing, hears=sorted(known.direct_sources))
 
     def _seq_from_cursor(self, text: str | None, mark: str) -> int | None:
         """Return the change that a cursor names, 0 for none; None if this node has lost it."""
@@ -372,7 +393,8 @@ class OwnVote:
         self, connection: PeerConnectionRecord, report: CycleReport
     ) -> SyncAcknowledgement:
         """Record a finished pull from the stored cursor; return the acknowledgement to send."""
-        if not report.is_partial and connection.start_time is None:
+        # An inferred report rests on a heartbeat, which may precede an acknowledged write.
+        if not (report.is_partial or report.is_inferred) and connection.start_time is None:
             await self.record_complete_pull(connection.peer_id)
         # All pages up to this cursor were recorded, so what they had is durable here.
         is_whole = not (report.is_partial or self._repository.placement.has_missing_content)

@@ -7,6 +7,8 @@ interval, are updated in place, so every holder of the context sees the new valu
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 
+from aeorsync.cluster.connections.recent_trees import RecentTrees
+from aeorsync.cluster.connections.turns import FirstPullTurns
 from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.peers.records import PeerConnectionDefaults, PeerConnectionRecord
@@ -53,3 +55,10 @@ class PeerConnectionContext:
     # Returns the nodes that this node pulls all changes from directly; set by
     # `PeerConnectionRegistry`.
     direct_sources: Callable[[], set[int]] = set
+    # Called after a change that may have removed a direct source; set by the registry, too.
+    on_connection_change: Callable[[], None] = lambda: None
+    turns: FirstPullTurns = field(default_factory=FirstPullTurns)
+    recent_trees: RecentTrees = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.recent_trees = RecentTrees(self.repository)

@@ -89,6 +89,10 @@ class PeerConnection:
         self.is_forced = False
         self.may_be_https = False  # whether the peer seems to speak HTTPS at its ``http`` address
         self.changes_reported = asyncio.Event()
+        # Set when the first pull of a session need not wait for its turn any longer.
+        self.may_skip_turn = asyncio.Event()
+        # The direct sources in the last acknowledgement, if the peer does not relay their changes.
+        self.reported_sources: set[int] = set()
         # Cleared when the connection is lost, set when a cycle succeeds.
         self.is_working = asyncio.Event()
         self.is_working.set()
@@ -182,6 +186,7 @@ class PeerConnection:
         AeorError if the cycle fails, or the connection is lost.
         """
         waiter = self._waiters.add()
+        self.may_skip_turn.set()
         self.changes_reported.set()
         return await waiter
 
@@ -193,6 +198,7 @@ class PeerConnection:
             self.record = record
             self._partial_cursor = None
             self.throttle.set_rate(self._bandwidth_limit * 1000)
+        self.context.on_connection_change()
         if self.context.roster is not None:
             self.context.roster.notify_changed()
 
@@ -266,6 +272,7 @@ class PeerConnection:
         self.failures += 1
         self.may_be_https = isinstance(error, HttpsExpectedError)
         self.is_working.clear()
+        self.may_skip_turn.clear()
         self.is_forced = False
         self.apply_event(ConnectionEvent.LOST, error.message)
         if not is_ours:
@@ -285,7 +292,7 @@ class PeerConnection:
     # Pulling
 
     async def run_pull_loop(
-        self, cycle: PullCycleRunner, pull_records: Callable[[], Awaitable[None]]
+        self, cycle: PullCycleRunner, pull_records: Callable[[PullTrigger], Awaitable[None]]
     ) -> None:
         """Run a cycle on each notification, interval and user request, until a cycle fails.
 
@@ -313,7 +320,7 @@ class PeerConnection:
             if not (auto_sync or waiters):
                 timer.postpone()
                 with suppress(CycleStoppedError):
-                    await pull_records()
+                    await pull_records(trigger)
                 self._reset_backoff()
                 await asyncio.sleep(DEBOUNCE_S)
                 continue
@@ -395,6 +402,7 @@ class PeerConnection:
         self.context.stats.publish(
             "peers_changed", PeerChanged(self.record.peer_id, state, presence)
         )
+        self.context.on_connection_change()
 
 
 class FullPullTimer:

@@ -95,6 +95,7 @@ class PeerConnectionRegistry:
         self.discovery = PeerDiscovery(context, helpers)
         self._context = context
         context.direct_sources = self.direct_sources
+        context.on_connection_change = self._replace_lost_sources
         self._roster = roster
         self._versionless = versionless
         self._store = PeerConnectionStore(context.repository)
@@ -140,6 +141,18 @@ class PeerConnectionRegistry:
             and not connection.record.is_filtered
             and connection.presence.state is Presence.ACTIVE
         }
+
+    def _replace_lost_sources(self) -> None:
+        """Pull from the peers that still count on a direct source which this node has lost.
+
+        Such a peer does not announce that source's changes. The pull fetches those that were
+        missed, and its acknowledgement tells the peer to announce later ones.
+        """
+        sources = self.direct_sources()
+        for connection in self.all.values():
+            if not connection.reported_sources <= sources:
+                connection.reported_sources = set()
+                connection.changes_reported.set()
 
     def record_incoming_request(self, node_id: int) -> None:
         """Record a request from a node, which shows that it is online even if unreachable."""

@@ -11,7 +11,8 @@ While a peer connection is active, its `NodeSession` runs these tasks concurrent
 
     listen       reads the peer's event stream; each change notification triggers a pull
     relay        pulls changes that the peer got from other nodes, unless they arrive directly
-    pull         pulls after each notification, and at every sync interval
+    pull         pulls after each notification, and at every sync interval unless the peer's
+                 heartbeats show nothing new (`cluster.connections.peer_trees`)
     greet        notifies the peer that this node is online, so that it ends its backoff
     push         sends the changes that the peer does not pull (`cluster.connections.loops`)
     repair       compares the trees when they differ unexpectedly (also in `loops`)
@@ -21,16 +22,18 @@ While a peer connection is active, its `NodeSession` runs these tasks concurrent
 """
 
 import asyncio
-from collections import deque
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from functools import partial
 from typing import Final
 
-import msgspec
+from msgspec import UNSET
 from msgspec.structs import replace
 
+from aeorsync.cluster.connections.cycle_reporter import CycleReporter
+from aeorsync.cluster.connections.peer_clock import PeerClock
 from aeorsync.cluster.connections.peer_connection import PeerConnection, PullTrigger
+from aeorsync.cluster.connections.peer_trees import PeerTrees
 from aeorsync.cluster.connections.status import HEARTBEAT_AFTER_RESPONSE_S
 from aeorsync.cluster.connections.versionless import PeerSession, VersionlessPeers
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, is_valid_id
@@ -43,11 +46,8 @@ from aeorsync.cluster.pull.cycle import (
 )
 from aeorsync.cluster.repair import run_first_cycle
 from aeorsync.core.replication.peer_state import (
-    ClockEstimate,
-    ClockSample,
     ConnectionEvent,
     clock_unsettled_reason,
-    estimate_peer_clock,
 )
 from aeorsync.errors import (
     AeorError,
@@ -56,7 +56,7 @@ from aeorsync.errors import (
     UnauthorizedError,
     UnavailableError,
 )
-from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.supervisor import backoff
@@ -64,7 +64,6 @@ from aeorsync.runtime.concurrency.task_group import (
     loop_time,
     task_group,
     time_limit,
-    wait_for_event,
 )
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.maintenance.future_versions import (
@@ -72,14 +71,12 @@ from aeorsync.storage.maintenance.future_versions import (
     rewrite_future_versions,
 )
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.limits import MAX_CYCLES
 from aeorsync.wire.peers import (
     ClockReply,
-    CycleReports,
     Heartbeat,
-    ReportedCycle,
     RootChangedEvent,
     SyncAcknowledgement,
+    TreeState,
 )
 
 HONEYMOON_RETRY_S: Final = 5.0
@@ -89,10 +86,6 @@ BACK_OFF_CAP_S: Final = 300.0
 AddressFinder = Callable[[PeerConnectionRecord], Awaitable[str | None]]
 """Returns the address at which the node of a peer connection responds; None if it is not known."""
 
-RELAY_WAIT_S: Final = 5.0
-"""Seconds to wait for relayed changes to arrive directly from their origin."""
-RELAY_POLL_S: Final = 0.5
-"""Pause between checks for the arrival of those changes."""
 EVENT_STREAM_LIFETIME_S: Final = 150.0
 """Age at which an event stream is replaced. The peer closes the stream when its token expires,
 which would end the whole connection and any transfer in progress."""
@@ -101,13 +94,6 @@ INITIAL_CLOCK_PROBES: Final = 5
 """Probes in a row when a connection begins."""
 MAX_MISSED_PROBES: Final = 3
 """Consecutive unanswered probes after which the clock comparison is no longer valid."""
-HEARTBEATS_PER_PROBE: Final = 4
-"""Heartbeats between probes while the peer's clock behaves as expected."""
-_TOLERANCE_MS: Final = 1_000
-_CLOCK_SAMPLES: Final = 8
-_MAX_CLOCK_READING: Final = (1 << 63) - 1
-
-REPORT_DELAY_S: Final = 1.0
 
 FOREIGN_REWRITE_DELAY_S: Final = 60.0
 """Time that other nodes get to rewrite their own versions. Afterwards this node rewrites those
@@ -185,8 +171,8 @@ class NodeSession:
         self._records_at: str | None = None
         self._probe_due = asyncio.Event()
         self._reporter = CycleReporter()
-        self._relayed = RootChangedEvent("", 0)
-        self._has_relayed = asyncio.Event()
+        self._trees = PeerTrees(context, self._trigger_pull)
+        self._has_pulled = False
 
     async def check_sync_blocker(self) -> str | None:
         """Verify the peer's id and compare the clocks; return why sync is blocked, or None.
@@ -215,11 +201,12 @@ class NodeSession:
         connection, context = self._connection, self._context
         self._knowledge_due_at = loop_time()
         self._wants_echo = True
+        self._trees = PeerTrees(context, self._trigger_pull)
         try:
             await task_group(
                 self._listen(),
-                self._pull_relayed_changes(),
-                connection.run_pull_loop(self._pull, self._pull_records),
+                self._trees.pull_missing_changes(),
+                connection.run_pull_loop(self._pull_in_turn, self._pull_records),
                 self._probe_clock_loop(),
                 self._announce_online(),
                 connection.pusher.run(self._push_context),
@@ -316,51 +303,47 @@ class NodeSession:
             )
         ) as events:
             async for event in events:
-                if isinstance(event, Heartbeat):
-                    can_skip = self._clock.can_skip_probe(event.clock.construct_time)
-                    if not (can_skip and connection.pusher.is_pulled_from):
-                        self._probe_due.set()
-                    continue
                 if isinstance(event, RootChangedEvent):
-                    if event.awaited:
-                        self._reporter.expedite_ack()
-                    elif event.via and context.direct_sources().issuperset(event.via):
-                        self._relayed = event
-                        self._has_relayed.set()
-                        continue
-                # The first event of a stream also triggers a pull, because changes made before the
-                # stream opened were not reported.
-                self._trigger_pull()
+                    self._handle_root_event(event)
+                    continue
+                state = None if event.state is UNSET else event.state
+                if isinstance(event, Heartbeat):
+                    self._handle_heartbeat(event, state)
+                else:
+                    self._handle_hello(state)
+
+    def _handle_hello(self, state: TreeState | None) -> None:
+        self._trees.record_hello(state)
+        self._postpone_push()
+        if self._trees.has_nothing_new:
+            self._connection.may_skip_turn.set()
+
+    def _handle_heartbeat(self, heartbeat: Heartbeat, state: TreeState | None) -> None:
+        self._trees.record_heartbeat(state)
+        self._postpone_push()
+        can_skip = self._clock.can_skip_probe(heartbeat.clock.construct_time)
+        if not (can_skip and self._connection.pusher.is_pulled_from):
+            self._probe_due.set()
+
+    def _handle_root_event(self, event: RootChangedEvent) -> None:
+        if event.awaited:
+            self._reporter.expedite_ack()
+        elif event.via and self._context.direct_sources().issuperset(event.via):
+            self._trees.record_relayed(event)
+            return
+        if event.awaited or not event.via:
+            self._connection.may_skip_turn.set()
+        self._trigger_pull()
+
+    def _postpone_push(self) -> None:
+        """Treat a peer that is connected to this node like one that polls it."""
+        state = self._trees.state
+        if state is not None and state.is_connected:
+            self._connection.pusher.record_peer_pull()
 
     def _trigger_pull(self) -> None:
         self._connection.changes_reported.set()
         self._connection.status.record_remote_change()
-
-    async def _pull_relayed_changes(self) -> None:
-        """Pull relayed changes from the peer, unless they arrive directly from their origin.
-
-        In a mesh, each node notifies all others of each change. If every node pulled from every
-        other node, one write would cost as many requests as there are peer connections. Equal
-        trees show that there is nothing to pull.
-        """
-        while True:
-            await self._has_relayed.wait()
-            until = loop_time() + RELAY_WAIT_S
-            while not (has_all := self._has_same_roots(self._relayed)) and loop_time() < until:
-                if not self._context.direct_sources().issuperset(self._relayed.via):
-                    break
-                await asyncio.sleep(RELAY_POLL_S)
-            self._has_relayed.clear()
-            if not has_all:
-                self._trigger_pull()
-
-    def _has_same_roots(self, reported: RootChangedEvent) -> bool:
-        """Return whether this node's trees equal those that the peer reported."""
-        head = self._context.repository.head
-        return (head.root.hex(), head.tombstone_root.hex()) == (
-            reported.root_hash,
-            reported.graves_hash,
-        )
 
     async def _announce_online(self) -> None:
         """Notify the peer that this node is online, because the peer may be backing off.
@@ -372,6 +355,15 @@ class NodeSession:
             reply = await self._remote.wake(self._context.node_id)
             if reply.linked:
                 self._connection.pusher.record_peer_pull()
+
+    async def _pull_in_turn(self, ahead: str | None, trigger: PullTrigger) -> CycleReport:
+        """Run `_pull`. The first pull takes a turn, unless filters make this peer's unique."""
+        connection, context = self._connection, self._context
+        is_first, self._has_pulled = not self._has_pulled, True
+        if not is_first or context.rights.for_incoming(connection.record).is_filtered:
+            return await self._pull(ahead, trigger)
+        async with context.turns.take(connection.may_skip_turn):
+            return await self._pull(ahead, trigger)
 
     async def _pull(self, ahead: str | None, trigger: PullTrigger) -> CycleReport:
         """Run one pull cycle, from ``ahead`` or else from the recorded cursor."""
@@ -388,6 +380,38 @@ class NodeSession:
             own_node_id=None if self._wants_echo else context.node_id,
             wants_knowledge=asks_knowledge,
         )
+        report = None
+        if ahead is None:
+            is_stored = await self._trees.adopt_cursor(peer)
+            if trigger is PullTrigger.INTERVAL and not asks_knowledge:
+                report = await self._infer_pull(peer, reports_position=is_stored)
+        if report is None:
+            report = await self._request_changes(peer, ahead, trigger)
+        return replace(report, is_comparable=not peer.connection.is_filtered)
+
+    async def _infer_pull(
+        self, peer: PeerContext, *, reports_position: bool
+    ) -> CycleReport | None:
+        """Return the report of a pull that would find nothing; None if a request is needed."""
+        report = self._trees.infer_report(await recorded_cursor(peer))
+        if report is None:
+            return None
+        acknowledgement = await self._acknowledge(peer, report)
+        if acknowledgement is None:
+            return report
+        if not acknowledgement.standing.votes:
+            return None  # only real pulls earn this node its vote
+        if reports_position:
+            self._reporter.queue_acknowledgement(acknowledgement, is_awaited=False)
+        else:
+            # The position has only passed relayed changes. The peer asks for it if it needs it.
+            self._reporter.queue_if_standing_changed(acknowledgement)
+        return report
+
+    async def _request_changes(
+        self, peer: PeerContext, ahead: str | None, trigger: PullTrigger
+    ) -> CycleReport:
+        context, state = self._context, self._trees.state
         is_first = ahead is None and await recorded_cursor(peer) is None
         cycle = partial(run_first_cycle, peer) if is_first else partial(run_cycle, peer, ahead)
         is_awaited = self._reporter.begin_cycle()
@@ -399,22 +423,39 @@ class NodeSession:
             is_routine=trigger is not PullTrigger.REQUEST and not self._wants_echo,
             tell=peer.report_to_peer,
         )
-        if ahead is None and not report.is_partial:
+        if ahead is not None:
+            return report
+        self._trees.record_pull(state, report)
+        if not report.is_partial:
             self._wants_echo = False
-            if asks_knowledge:
+            if peer.wants_knowledge:
                 self._knowledge_due_at = loop_time() + context.knowledge_interval_s
-        if ahead is None and context.acknowledge is not None and context.defaults.auto_sync:
-            acknowledgement = await context.acknowledge(peer.connection, report)
-            acknowledgement = replace(acknowledgement, hears=sorted(context.direct_sources()))
+        acknowledgement = await self._acknowledge(peer, report)
+        if acknowledgement is not None:
             self._reporter.queue_acknowledgement(acknowledgement, is_awaited=is_awaited)
-        return replace(report, is_comparable=not peer.connection.is_filtered)
+        return report
 
-    async def _pull_records(self) -> None:
+    async def _acknowledge(
+        self, peer: PeerContext, report: CycleReport
+    ) -> SyncAcknowledgement | None:
+        """Return the acknowledgement of a cycle from the recorded cursor; None to send none."""
+        context = self._context
+        if context.acknowledge is None or not context.defaults.auto_sync:
+            return None
+        acknowledgement = await context.acknowledge(peer.connection, report)
+        sources = context.direct_sources()
+        if self._trees.state is not None:
+            self._connection.reported_sources = sources
+        return replace(acknowledgement, hears=sorted(sources))
+
+    async def _pull_records(self, trigger: PullTrigger) -> None:
         """Pull keys, users and other cluster records, but no files.
 
         A revocation on another node therefore takes effect here even while automatic sync is off.
         """
-        context, peer = self._context, self._pull_context()
+        if trigger is PullTrigger.INTERVAL and self._trees.infer_report(self._records_at):
+            return
+        context, peer, state = self._context, self._pull_context(), self._trees.state
         if context.roster is not None:
             await context.roster.admit(peer.connection.peer_id)
         cursor = self._records_at or await recorded_cursor(peer)
@@ -424,125 +465,13 @@ class NodeSession:
         report = await context.stats.run_and_record(
             connection, "pull", cycle, peer.progress, is_enquiry=True, tell=peer.report_to_peer
         )
+        self._trees.record_pull(state, report)
         if not report.is_partial:  # else the next cycle asks again for what was left out
             self._records_at = report.final_cursor
 
 
 class ClockOffError(AeorError):
     """The clocks no longer agree, though the peer connection was active."""
-
-
-class PeerClock:
-    """The last `_CLOCK_SAMPLES` comparisons with one peer's clock. Belongs to the event loop.
-
-    A connection starts with several probes, followed by one per heartbeat. Most of these are
-    skipped if the peer's heartbeats carry the expected time and the peer pulls from this node. A
-    peer that does not pull needs the probes to know that this node is online.
-    """
-
-    def __init__(self, wall: WallClock) -> None:
-        """Begin without comparisons; ``wall`` is this node's clock."""
-        self._wall = wall
-        self._samples: deque[ClockSample] = deque(maxlen=_CLOCK_SAMPLES)
-        self._beats = HEARTBEATS_PER_PROBE
-
-    @property
-    def estimate(self) -> ClockEstimate:
-        """Offset, round trip and jitter, estimated from all comparisons."""
-        return estimate_peer_clock(self._samples)
-
-    def can_skip_probe(self, reported_ms: int) -> bool:
-        """Check the time in a heartbeat; return whether the next probe can be skipped."""
-        self._beats += 1
-        ahead_ms = reported_ms - self._wall.now_ms()
-        is_expected = abs(ahead_ms - self.estimate.offset_ms) < _TOLERANCE_MS
-        return is_expected and self._beats < HEARTBEATS_PER_PROBE
-
-    async def probe(self, remote: PeerClient) -> ClockReply:
-        """Compare the clocks once; return the response, which includes the peer's node id."""
-        self._beats = HEARTBEATS_PER_PROBE  # until it is answered
-        began, sent = self._wall.monotonic(), self._wall.now_ns() / 1e6
-        reply = await remote.probe_clock(int(sent))
-        if not all(0 < reading <= _MAX_CLOCK_READING for reading in (reply.t1, reply.t2)):
-            raise BadRequestError(f"{remote.address} responded with an impossible time")
-        # The round trip is measured by the monotonic clock, since the wall clock may be set.
-        returned = sent + (self._wall.monotonic() - began) * 1e3
-        self._samples.append(ClockSample(sent, reply.t1, reply.t2, returned))
-        self._beats = 0
-        return reply
-
-
-class CycleReporter:
-    """Reports cycle results and acknowledgements to one peer. Belongs to one event loop.
-
-    Both nodes record the cycles that changed something in their history. This node's position
-    acknowledges all earlier writes on the peer (`cluster.acknowledgements`).
-
-    Reports are sent up to `REPORT_DELAY_S` after a cycle ends, so that a burst shares one request.
-    They are sent immediately if a client of the peer is waiting. Older peers do not support them.
-    """
-
-    def __init__(self) -> None:
-        self._waiting: deque[ReportedCycle] = deque(maxlen=MAX_CYCLES)
-        self._pending_ack: SyncAcknowledgement | None = None
-        self._sent_ack: SyncAcknowledgement | None = None
-        self._is_awaited = True  # the peer may have just started, with no known positions
-        self._has_some = asyncio.Event()
-        self._is_urgent = asyncio.Event()
-
-    def add(self, cycle: ReportedCycle) -> None:
-        """Queue a cycle report for the peer."""
-        self._waiting.append(cycle)
-        self._has_some.set()
-
-    def expedite_ack(self) -> None:
-        """Send the acknowledgement immediately after the next cycle."""
-        self._is_awaited = True
-
-    def begin_cycle(self) -> bool:
-        """Begin a cycle; return whether the peer waits for its result."""
-        is_awaited, self._is_awaited = self._is_awaited, False
-        return is_awaited
-
-    def queue_acknowledgement(
-        self, acknowledgement: SyncAcknowledgement, *, is_awaited: bool
-    ) -> None:
-        """Queue an acknowledgement, unless the same one was already sent."""
-        if acknowledgement != self._sent_ack:
-            self._pending_ack = acknowledgement
-            self._has_some.set()
-            if is_awaited:
-                self._is_urgent.set()
-
-    async def run(self, remote: PeerClient) -> None:
-        """Send the queued reports; return if the peer does not support them."""
-        while True:
-            await self._has_some.wait()
-            await wait_for_event(self._is_urgent, REPORT_DELAY_S)
-            acknowledgement, body = (
-                self._pending_ack,
-                CycleReports(list(self._waiting), self._pending_ack),
-            )
-            self._waiting.clear()
-            self._pending_ack = None
-            self._has_some.clear()
-            self._is_urgent.clear()
-            try:
-                await remote.connection.call(
-                    "POST", "/sync/cycles", msgspec.json.encode(body), deadline_s=PROBE_TIMEOUT_S
-                )
-            except NotFoundError:
-                return
-            except AeorError as error:
-                _log.info(
-                    "cycle reports could not be sent", peer=remote.address, why=error.message
-                )
-                if acknowledgement is not None and self._pending_ack is None:
-                    # Retry: a client may be waiting, and the next cycle may be far off.
-                    self._pending_ack = acknowledgement
-                    self._has_some.set()
-            else:
-                self._sent_ack = acknowledgement or self._sent_ack
 
 
 async def rewrite_future_versions_once(

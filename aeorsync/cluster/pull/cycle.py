@@ -75,6 +75,7 @@ class CycleReport(msgspec.Struct, frozen=True):
     # fitted.
     space_needed: int = 0
     has_hidden_changes: bool = False  # whether the peer's filters hid anything
+    is_inferred: bool = False  # whether the peer's heartbeats made a request unnecessary
 
     @property
     def is_partial(self) -> bool:
@@ -123,7 +124,7 @@ NOTHING_PULLED: Final = CycleReport()
 class PullState:
     """Caches, for one connection, what each cycle would otherwise read or transfer again."""
 
-    # The cursor record as last stored; None before this connection has read one.
+    # The latest cursor record, stored or adopted; None before this connection has read one.
     recorded: CursorRecord | None = None
     known_at: str = ""  # the cursor that came with the peer's last knowledge vector
     # A digest of the peer's root and knowledge vector at that time, see `wire.brief`.
@@ -348,9 +349,9 @@ async def apply_entries(context: PeerContext, new_entries: list[IncomingEntry]) 
     return applied
 
 
-def save_cursor(context: PeerContext, cursor: str) -> None:
-    """Store the cursor up to which this node has everything. Blocking; durable on return."""
-    recorded = CursorRecord(
+def make_cursor_record(context: PeerContext, cursor: str) -> CursorRecord:
+    """Return the record of a cursor, which is valid only for this database and these filters."""
+    return CursorRecord(
         node_id=context.connection.peer_id,
         database=context.database,
         sync_paths=context.connection.sync_paths,
@@ -358,6 +359,11 @@ def save_cursor(context: PeerContext, cursor: str) -> None:
         cursor=cursor,
         synced_at=context.now_ms,
     )
+
+
+def save_cursor(context: PeerContext, cursor: str) -> None:
+    """Store the cursor up to which this node has everything. Blocking; durable on return."""
+    recorded = make_cursor_record(context, cursor)
     PeerConnectionStore(context.repository).save_cursor(context.connection, recorded)
     context.state.recorded = recorded
 

@@ -88,6 +88,13 @@ def parse_cursor(text: str, mark: str = "") -> Cursor | None:
     return cursor if is_ours else None
 
 
+def epoch_and_mark(text: str) -> tuple[int, str] | None:
+    """Return the epoch and the mark in the output of `format_cursor`; None for any other text."""
+    mark = text.partition(".")[2]
+    cursor = parse_cursor(text, mark)
+    return None if cursor is None else (cursor.epoch, mark)
+
+
 def format_hex(cursor: Cursor) -> str:
     """Return the hex token, which stands in place of a root in JSON."""
     fixed = _HEX_HEADER.pack(_TAG, cursor.epoch, cursor.seq, cursor.phase)

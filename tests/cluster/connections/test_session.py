@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.cluster.connections import session
+from aeorsync.cluster.connections import cycle_reporter, peer_trees, session
 from aeorsync.cluster.connections.session import INITIAL_CLOCK_PROBES
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.push import PushPolicy
@@ -262,7 +262,7 @@ async def test_stable_clock_is_probed_less_often(ours: Repository, peer: FakePee
 async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "REPORT_DELAY_S", 0.5)
+    monkeypatch.setattr(cycle_reporter, "REPORT_DELAY_S", 0.5)
     peer.status["/sync/cycles"] = (200, b'{"noted":1}')
     async with run_peer_connection(ours, peer) as connection:
         await wait_until_idle(connection, peer)
@@ -281,7 +281,7 @@ async def test_cycle_reports_are_batched_and_empty_cycles_are_not_reported(
 async def test_peer_without_cycle_reports_is_sent_only_one(
     ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(session, "REPORT_DELAY_S", 0)
+    monkeypatch.setattr(cycle_reporter, "REPORT_DELAY_S", 0)
     async with run_peer_connection(ours, peer) as connection:
         for number in range(3):
             put(peer.repository, f"/{number}", b"1")
@@ -297,8 +297,8 @@ async def test_peer_without_cycle_reports_is_sent_only_one(
 async def run_in_mesh(network: Network, patience_s: float) -> AsyncIterator[Member]:
     """Run the local node in sync with both peers, waiting ``patience_s`` for node 2."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(session, "RELAY_POLL_S", 0.01)
-        patch.setattr(session, "RELAY_WAIT_S", patience_s)
+        patch.setattr(peer_trees, "RELAY_POLL_S", 0.01)
+        patch.setattr(peer_trees, "RELAY_WAIT_S", patience_s)
         async with network.member(B, C) as member:
             for peer in network.peers.values():
                 await wait_until_idle(member.connections.by_node_id(peer.node_id), peer)
