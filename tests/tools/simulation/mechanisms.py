@@ -8,6 +8,8 @@ from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 from unittest.mock import patch
 
+from aeorsync.cluster.connections.cycle_reporter import CycleReporter
+from aeorsync.cluster.connections.peer_trees import PeerTrees
 from aeorsync.cluster.pull.downloads import Downloads
 
 
@@ -20,9 +22,18 @@ def _is_awaited_by_several(downloads: Downloads, names: Collection[bytes]) -> bo
     return len(waiting) > 1
 
 
+def _knows_reported_trees(trees: PeerTrees, _: object) -> bool:
+    if trees.state is None or trees._is_replaced:
+        return False
+    return trees._context.recent_trees.root_of(trees.state.digest) is not None
+
+
 MECHANISMS: Final[dict[str, tuple[type, str, Callable[..., bool]]]] = {
     "shared fetch": (Downloads, "record_stored", _is_awaited_by_several),
     "takeover": (Downloads, "take_over", _always),
+    "adopted cursor": (PeerTrees, "adopt_cursor", _knows_reported_trees),
+    # Only a skipped poll calls this method.
+    "skipped poll": (CycleReporter, "queue_if_standing_changed", _always),
 }
 """For each mechanism: a class, its method, and a condition on the arguments of a call."""
 

@@ -10,13 +10,14 @@ from typing import Final
 from unittest.mock import patch
 
 from aeorsync.cluster import push_claims
+from aeorsync.cluster.connections import peer_trees, recent_trees, turns
 from aeorsync.cluster.pull import downloads, transfer
 from aeorsync.remote import peer
 from aeorsync.wire.limits import KIB, MIB
 
 Thresholds = Mapping[str, int | float]
 
-_MODULES: Final = (downloads, transfer, push_claims, peer)
+_MODULES: Final = (downloads, transfer, push_claims, peer, peer_trees, recent_trees, turns)
 """The modules that define or import the constants."""
 _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
     "MIN_SHARED_BYTES": (1, 1, 256 * KIB),
@@ -29,6 +30,11 @@ _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
     "UNMEASURED_WAIT_S": (0.02, 0.2, 10.0),
     "FIRST_PUSH_BYTES": (1, 256 * KIB),
     "PUSH_TARGET_S": (0.1, 20.0),
+    "RELAY_WAIT_S": (0.0, 1.0, 20.0),
+    "MAX_UNSTORED_CHANGES": (1, 4),
+    "MAX_RECENT_TREES": (1, 3),
+    "MAX_TURNS": (1, 1, 2),
+    "MAX_TURN_WAIT_S": (0.1, 20.0),
 }
 _REPLACED_SHARE: Final = 0.6
 
