@@ -36,6 +36,17 @@ def test_quorum_write_survives_a_kill_of_its_node_while_another_node_is_frozen(
         assert c.read("/kept") == b"kept"
 
 
+def test_strong_write_that_changes_nothing_is_confirmed_without_waiting_for_a_poll(
+    tmp_path: Path,
+) -> None:
+    with pair(tmp_path) as (a, b):
+        wait_until(lambda: a.request("PUT", "/files/f", content=b"x", headers=STRONG).is_success)
+        before_poll = {**STRONG, "X-Ack-Timeout": "20"}
+        reply = b.request("PUT", "/files/f", content=b"x", headers=before_poll)
+        holders = set(reply.headers.get("x-acknowledged-by", "").split(", "))
+        assert holders == {str(a.node_id), str(b.node_id)}
+
+
 def test_node_restored_from_an_older_backup_does_not_count_toward_a_quorum(tmp_path: Path) -> None:
     with mesh(tmp_path) as (a, b, c):
         old = {"content": b"old", "headers": STRONG}

@@ -164,7 +164,7 @@ class WaitingWriters:
 
         Raises UnconfirmedError on timeout. The writes are kept and continue to replicate.
         """
-        is_old = not writer.exclusions  # the request made no commit that would notify the peers
+        is_old = not writer.has_edited  # the request made no change that would notify the peers
         writer.exclusions = writer.exclusions or {self.voters.unknown_path_exclusions}
         if not writer.has_edited:
             writer.exclusions |= self.voters.exclusions_for_retry(writer.path, writer.level)
