@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.cluster.members.join import EXIT_REFUSED, EXIT_UNREACHABLE, JoiningNode, join
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.errors import StartupError
+from aeorsync.errors import RetryableStartupError, StartupError
 from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.peers import JoinReply
@@ -102,6 +102,22 @@ def test_failed_join_reports_the_reason_in_one_line(
     assert (caught.value.exit_code, caught.value.message.isprintable()) == (code, True)
     assert "http://a:6830" in caught.value.message
     assert API_KEY not in caught.value.message
+
+
+def test_service_may_retry_a_join_that_reached_the_rate_limit() -> None:
+    limited = make_response(429, b'{"error":"too many attempts","code":"RATE_LIMITED"}')
+    with pytest.raises(RetryableStartupError, match="too many attempts") as caught:
+        run(join("http://a:6830", "e.y.J", US, Cluster(join=limited).dial))
+    assert "root key" not in caught.value.message
+
+
+@pytest.mark.parametrize("reply", [httpx.ReadTimeout("slow"), make_response(500)])
+def test_join_that_may_have_been_granted_says_how_to_give_it_up(
+    reply: httpx.Response | Exception,
+) -> None:
+    with pytest.raises(RetryableStartupError, match="aeorsync cluster remove 7") as caught:
+        run(join("http://a:6830", "e.y.J", US, Cluster(join=reply).dial))
+    assert caught.value.exit_code == EXIT_UNREACHABLE
 
 
 def test_invalid_address_cannot_be_joined() -> None:
