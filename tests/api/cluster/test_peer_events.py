@@ -1,12 +1,16 @@
 """`GET /sync/events` over a real connection."""
 
+from base64 import urlsafe_b64decode
 from contextlib import closing
+from functools import partial
 
 import pytest
+from blake3 import blake3
 
 from aeorsync.api.web import sse
 from aeorsync.cluster.feed import has_relevant_changes
 from aeorsync.core.auth.tokens import SYNC_SCOPE
+from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.base import Change, Head
@@ -16,6 +20,7 @@ from tests.support.api.nodes import NodeClient
 from tests.support.repositories import memory_repository, pull, put
 
 HEAD = Head(b"", b"", 2, 0, 1, 0, 7)
+QUIET = {"X-AeorSync-Quiet": "1"}
 
 
 def committed(*via: int) -> Committed:
@@ -130,3 +135,51 @@ async def test_stream_sends_heartbeats_with_the_node_clock(
 
 def test_invalid_node_id_is_rejected(call: NodeClient) -> None:
     assert call.status("GET", "/sync/events?node_id=x") == 400
+
+
+async def test_quiet_peer_gets_a_relayed_change_only_as_the_state_in_one_heartbeat(
+    there: ServedNode, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(sse, "HEARTBEAT_INTERVAL_S", 0.05)
+    node, token = there.here.node, there.here.mint(scope=SYNC_SCOPE)
+    taken = SyncAcknowledgement(None, hears=[5])
+    node.member.guarantees.positions.record_acknowledgement(6, 0, taken, "")
+    async with there.listen("/sync/events?node_id=6", token, **QUIET) as stream:
+        assert "state" in (await stream.event()).data
+        with closing(memory_repository(node=5)) as source:
+            put(source, "/a", b"1")
+            pull(node.repository, source)
+        while "state" not in (event := await stream.event()).data:
+            assert event.kind == "heartbeat"
+        head, (digest, cursor, is_connected) = node.repository.head, event.data["state"]
+        roots = (head.root.hex() + head.tombstone_root.hex()).encode()
+        assert urlsafe_b64decode(digest) == blake3(roots).digest(15)
+        assert (parse_cursor(cursor).seq, is_connected) == (head.seq, False)
+        assert set((await stream.event()).data) == {"clock"}
+
+
+async def test_new_stream_of_a_quiet_peer_requests_its_position_while_a_client_waits(
+    there: ServedNode,
+) -> None:
+    await there.here.node.member.guarantees.writers.begin("quorum")
+    token = there.here.mint(scope=SYNC_SCOPE)
+    async with there.listen("/sync/events?node_id=6", token, **QUIET) as stream:
+        assert (await stream.next_of_kind("root")).data["awaited"]
+
+
+def test_digest_stands_only_for_the_lists_of_the_last_acknowledgement(call: NodeClient) -> None:
+    post = partial(
+        call,
+        "POST",
+        "/sync/cycles",
+        token=call.here.mint(scope=SYNC_SCOPE),
+        headers={"X-AeorSync-From": "6"},
+    )
+    short = {"taken": {"cursor": None}, "lists": "00"}
+    assert post(json=short).status_code == 409
+    full = {"taken": {"cursor": None, "standing": {"members": [7, 6]}, "hears": [7, 5]}}
+    digest = post(json=full).json()["lists"]
+    assert post(json=short).status_code == 409
+    assert post(json=short | {"lists": digest}).json()["lists"] == digest
+    position = call.here.node.member.guarantees.positions.for_node(6)
+    assert (position.members, position.direct_sources) == ({6, 7}, {5, 7})

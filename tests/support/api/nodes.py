@@ -119,6 +119,9 @@ class FakePeerConnections:
         """Return no peers."""
         return []
 
+    def by_node_id(self, node_id: int) -> None:
+        """Return no peer."""
+
     def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the full scope, since no peer has announced one."""
         del node_id
