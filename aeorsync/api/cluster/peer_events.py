@@ -9,7 +9,8 @@ heartbeat    every 15 s; the peer uses it to compare clocks
 
 A *quiet* peer (`QUIET_HEADER`) gets the state of this node's trees in ``hello``, and in each
 ``heartbeat`` after a change (`cluster.connections.peer_trees`). Changes that it pulls directly
-from their source are not announced to it, unless it reports that it has lost that source.
+from their source are not announced to it, unless it reports that it has lost that source, or they
+are large (`MIN_ANNOUNCED_BYTES`).
 """
 
 from collections.abc import AsyncGenerator, Iterator
@@ -37,8 +38,12 @@ from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.store.base import Head
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.headers import QUIET_HEADER
+from aeorsync.wire.limits import KIB
 from aeorsync.wire.peers import HelloEvent, RootChangedEvent, TreeState
 
+MIN_ANNOUNCED_BYTES = 256 * KIB
+"""Size from which relayed changes are announced to quiet peers, too. Their line to the source may
+be slow, and the announcements cost little in comparison."""
 _MAX_QUEUED_COMMITS = 16
 
 routes = Routes()
@@ -100,6 +105,8 @@ class _PeerEvents:
         self._scope = scope_of_caller(call)
         self._position_requests = self._writers.position_requests
         self._relayed: set[int] = set()  # the senders of changes that were not reported yet
+        self._stats = call.node.sync_stats
+        self._reported_bytes = self._stats.pulled_bytes  # as of the last report
         self._state: TreeState | None = None  # reported last
 
     def opening(self, *, is_brief: bool) -> Iterator[bytes]:
@@ -128,7 +135,7 @@ class _PeerEvents:
             yield wakeup.keepalive
         if wakeup.heartbeat is not None:
             head = self._repository.head
-            self._relayed.clear()
+            self._mark_reported()
             heartbeat = replace(wakeup.heartbeat, state=self._changed_state(head))
             yield format_event("heartbeat", encode_json(heartbeat), str(head.seq))
 
@@ -146,13 +153,23 @@ class _PeerEvents:
             self._relayed.update(via)
         if not self._relayed or not (wakeup.keepalive or wakeup.heartbeat):
             return None
-        if self._is_quiet and self._positions.pulls_directly_from(self._peer_id, self._relayed):
-            return None
-        return tuple(sorted(self._relayed))
+        return None if self._can_wait_for_heartbeat() else tuple(sorted(self._relayed))
+
+    def _can_wait_for_heartbeat(self) -> bool:
+        """Return whether the state in the next heartbeat is enough for the relayed changes."""
+        if not self._is_quiet:
+            return False
+        if self._stats.pulled_bytes - self._reported_bytes >= MIN_ANNOUNCED_BYTES:
+            return False
+        return self._positions.pulls_directly_from(self._peer_id, self._relayed)
+
+    def _mark_reported(self) -> None:
+        self._relayed.clear()
+        self._reported_bytes = self._stats.pulled_bytes
 
     def _root_event(self, via: tuple[int, ...]) -> bytes:
         head = self._repository.head
-        self._relayed.clear()
+        self._mark_reported()
         tombstones_hash = head.tombstone_root.hex() if via else ""
         is_awaited = self._writers.has_waiting_clients
         event = RootChangedEvent(head.root.hex(), head.seq, is_awaited, via, tombstones_hash)

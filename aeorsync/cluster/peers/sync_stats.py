@@ -273,6 +273,7 @@ class SyncStats:
             tuple[int, Direction], CycleTotals
         ] = {}  # by node id of the peer and direction
         self.events: deque[SyncEvent] = deque(maxlen=MAX_EVENTS)  # the last events, oldest first
+        self.pulled_bytes = 0  # of the chunks of all finished pulls
         self._wall = wall or SystemClock()
         self._number = 0
         self._listeners: list[Callable[[], None]] = []
@@ -396,6 +397,8 @@ class SyncStats:
         sums.failures = 0
         sums.bytes += report.bytes
         sums.files += report.files
+        if direction == "pull":
+            self.pulled_bytes += report.bytes
         if report.changed or report.problem_summary is not None:
             row.create()
         await row.finish(self._wall.now_ms(), status, report, report.problem_summary)

@@ -15,8 +15,10 @@ from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import PeerConnectionStore
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.replication.cursors import parse_cursor
+from aeorsync.storage.changes.operations import FileState, put_file
 from aeorsync.wire.peers import PeerSettings
 from tests.support.virtual_loop import Loop
+from tests.tools.simulation.acts import commit
 from tests.tools.simulation.running import run_complete_nodes
 from tests.tools.simulation.small import Schedule
 from tests.tools.simulation.steps import STEPS
@@ -149,6 +151,20 @@ def test_changes_of_a_lost_source_are_announced_by_the_other_peers() -> None:
         for path in ("/a", "/b", "/c"):
             await mesh.put(1, path)
             await asyncio.sleep(1)
+            assert mesh.has(3, path)
+
+    run_mesh(3, story)
+
+
+def test_large_file_comes_from_a_peer_soon_if_the_line_to_its_origin_is_slow() -> None:
+    async def story(mesh: Mesh) -> None:
+        await mesh.change(3, 1, bandwidth_limit=10)
+        # The writes fall at different times between heartbeats.
+        for path in ("/a", "/b", "/c"):
+            origin = mesh.nodes[0]
+            file = FileState(mesh.take_in(origin, Random(path).randbytes(1_000_000)), "text/plain")
+            commit(origin, partial(put_file, path=parse(path), file=file))
+            await asyncio.sleep(12)
             assert mesh.has(3, path)
 
     run_mesh(3, story)
