@@ -24,8 +24,9 @@ class JoinResponseDropper(Relay):
         self.captured = bytearray()
 
     def _throttle(self, size: int, *, is_forward: bool) -> None:
-        super()._throttle(size, is_forward=is_forward)
-        if not is_forward and b"POST /sync/join" in (self.captured or b""):
+        # The interim response precedes the admission, so it must pass.
+        is_response = not is_forward and size > len(b"HTTP/1.1 100 Continue\r\n\r\n")
+        if is_response and b"POST /sync/join" in (self.captured or b""):
             self.cut()
 
 
