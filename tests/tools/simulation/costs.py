@@ -41,7 +41,8 @@ LINE_BYTES_PER_S: Final = 12_500_000
 _RETENTION_S: Final = 30 * 86_400
 _WINDOW_S: Final = 30
 """Half of the idle minute. What idle nodes do repeats every minute."""
-_SETTLING_S: Final = 8
+_SETTLING_S: Final = 35
+"""More than a sync interval: only then has each node told its peers about all its connections."""
 _AFTERMATH_S: Final = 3
 _TIMEOUT_S: Final = 600
 _TICKS_PER_COLLECTION: Final = 5
