@@ -5,7 +5,7 @@
     active          sync files until the clocks disagree or the connection breaks
 
 `core.replication.peer_state` defines the transitions. Each peer connection has its own task, so an
-unresponsive peer delays no other.
+unresponsive peer delays no other, except by a few seconds for a first pull (`turns`).
 
 While a peer connection is active, its `NodeSession` runs these tasks concurrently:
 
