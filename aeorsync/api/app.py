@@ -64,6 +64,7 @@ from aeorsync.api.cluster import (
     public_address,
     push,
     roles,
+    sources,
     status,
 )
 from aeorsync.api.console import archives, markdown, qr_codes, sessions, sign_in_links, sso
@@ -148,7 +149,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
             timelines,
             changes_since,
         ),
-        *(diff, seen_versions, items, chunks, push, comparisons, peers, cycles, status),
+        *(diff, seen_versions, items, chunks, sources, push, comparisons, peers, cycles, status),
         *(members, certificates, policies, joining, roles, placement, diverged),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),

@@ -61,6 +61,7 @@ from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.pull.downloads import Downloads
+from aeorsync.cluster.pull.referrals import Referrals
 from aeorsync.cluster.push import PushPolicy, PushReceiver
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.addresses import parse_address
@@ -136,7 +137,8 @@ class Member:
                 repository, wall, tombstone_retention_s, stats.is_idle
             )
             knowledge_s = self._tombstones.interval_s
-        self.downloads = Downloads(self._has_several_sources)
+        self.downloads = Downloads(self._has_several_sources, self._relays)
+        self.referrals = Referrals()
         self.push_receiver = PushReceiver(self.downloads)
         self._context = PeerConnectionContext(
             repository,
@@ -456,6 +458,17 @@ class Member:
         own = self.roster.facts.own
         is_joining_mesh = own is not None and own.topology is Topology.JOINING
         return is_joining_mesh or len(self.connections.all) > 1
+
+    def _relays(self) -> dict[int, PeerClient]:
+        """Return the peers that this node pulls everything from automatically, by node id."""
+        if not self._context.defaults.auto_sync:
+            return {}
+        sources = self.connections.direct_sources()
+        return {
+            connection.record.peer_id: connection.remote
+            for connection in self.connections.active()
+            if connection.remote is not None and connection.record.peer_id in sources
+        }
 
     def _reject_own_address(self, address: str) -> None:
         """Refuse an address that is this node's own."""

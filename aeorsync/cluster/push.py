@@ -479,6 +479,7 @@ class PushReceiver:
         StaleError for a chunk that was not requested. After any error, chunks stored before stay.
         """
         buffer: _ChunkBuffer | None = None
+        sender = 0
         async for batch in frames:
             for frame in batch:
                 if buffer is None:
@@ -488,6 +489,7 @@ class PushReceiver:
                     )
                 elif frame.kind is Kind.CHUNK:
                     buffer.add(parse_chunk(frame.payload))
+                    self._claims.record_received(sender, len(frame.payload))
                 elif frame.kind is not Kind.END:
                     raise BadRequestError("unexpected frame type in a chunk upload")
             if buffer is not None and buffer.size >= STORE_BATCH_BYTES:

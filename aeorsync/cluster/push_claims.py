@@ -10,8 +10,8 @@ An upload cannot be cancelled. If its claim is taken over, its chunks may arrive
 
 from typing import Final
 
-from aeorsync.cluster.pull.downloads import ChunkSource, Claim, Download, Downloads
-from aeorsync.runtime.concurrency.task_group import loop_time
+from aeorsync.cluster.pull.downloads import Download, Downloads
+from aeorsync.cluster.pull.sources import ChunkSource, Claim
 from aeorsync.wire import limits
 from aeorsync.wire.limits import GIB, MIB
 
@@ -35,8 +35,8 @@ class PushClaims:
         claim = self._claims.pop(sender, None)
         if claim is None:
             return None
-        # A sender that lost its claim has kept uploading, so this is its true duration too.
-        claim.source.record_batch(claim.size, loop_time() - claim.began_at)
+        if not claim.is_taken_over:
+            claim.source.record_batch(claim)
         self._downloads.release(claim)
         return claim.source
 
@@ -48,16 +48,19 @@ class PushClaims:
         ``source`` is the result of `end` at the beginning of this offer.
         """
         if source is None:
-            is_divided = self._downloads.is_worth_dividing(sum(download.missing.values()))
-            first_bytes = FIRST_PUSH_BYTES if is_divided else GIB
+            first_bytes = FIRST_PUSH_BYTES if download.is_worth_dividing else GIB
             source = ChunkSource(first_bytes, GIB, limits.MAX_MISSING_CHUNKS, PUSH_TARGET_S)
         source.batch_bytes = max(source.batch_bytes, _MIN_BYTES_PER_OFFER_BYTE * offer_bytes)
         while download.missing:
-            if claim := download.claim_free(source) or download.claim_overdue(source):
+            if claim := download.claim_free(source) or await download.replace_or_wait(source):
                 self._remember(sender, claim)
                 return claim.names
-            await download.wait(source)
         return []
+
+    def record_received(self, sender: int, size: int) -> None:
+        """Count bytes that a sender has uploaded."""
+        if claim := self._claims.get(sender):
+            self._downloads.record_received(claim, size)
 
     def _remember(self, sender: int, claim: Claim) -> None:
         self.end(sender)  # of an earlier offer that the sender abandoned while it waited here

@@ -15,7 +15,7 @@ from aeorsync.wire.deltas import WANTS_TYPE, Delta, DeltaBases, encode_wants, pa
 from aeorsync.wire.framing import Chunk, Decoder, Frame, Kind, parse_chunk
 from aeorsync.wire.sync import CHUNKS_HEADER, FRAMES_TYPE, IDS_TYPE
 
-ChunkFetchMode = Literal["checked", "held", "own"]
+ChunkFetchMode = Literal["checked", "held", "own", "coming"]
 """See `wire.sync.CHUNKS_HEADER`."""
 NO_BASES: Final[DeltaBases] = {}
 

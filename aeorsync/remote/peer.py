@@ -50,6 +50,7 @@ from aeorsync.wire.sync import (
     DiffEnd,
     DiffHeader,
     DiffRequest,
+    SourcesReply,
     VersionStatusReply,
     VersionStatusRequest,
     pack,
@@ -233,15 +234,22 @@ class PeerClient:
         receive: ChunkReceiver,
         manner: framed.ChunkFetchMode | None = None,
         bases: DeltaBases = framed.NO_BASES,
+        on_bytes: Callable[[int], None] | None = None,
     ) -> set[bytes]:
         """Fetch chunks and pass them to ``receive`` as they arrive, a few MiB at a time.
 
-        Returns the IDs of the chunks that the peer lacks. See `framed.fetch_chunks` for the other
-        arguments.
+        Returns the IDs of the chunks that the peer lacks. ``on_bytes`` gets the size of each piece
+        of the response. See `framed.fetch_chunks` for the other arguments.
         """
         missing = set(ids)
         waiting: list[Chunk | Delta] = []
         size = 0
+
+        async def pace(piece_bytes: int) -> None:
+            await self.throttle.wait_for_bandwidth(piece_bytes, timer)
+            if on_bytes is not None:
+                on_bytes(piece_bytes)
+
         async with self.connection.deadline(STREAM_TIMEOUT_S) as timer:
             incoming = framed.fetch_chunks(
                 self.connection,
@@ -249,7 +257,7 @@ class PeerClient:
                 bases if self.deltas else framed.NO_BASES,
                 manner=manner,
                 encoding=self.encoding,
-                pace=partial(self.throttle.wait_for_bandwidth, timer=timer),
+                pace=pace,
             )
             async with aclosing(incoming):
                 async for chunks in incoming:
@@ -262,6 +270,20 @@ class PeerClient:
             if waiting:
                 await receive(waiting)
         return missing
+
+    async def find_sources(self, ids: Sequence[bytes], max_own: int) -> list[int]:
+        """Ask from which node to fetch each of the leading chunks; 0 stands for this peer.
+
+        The response ends with the ``max_own``-th chunk that the peer sends itself.
+        """
+        path, body = f"/sync/sources?limit={max_own}", b"".join(ids)
+        response = await self.connection.call("POST", path, body, content_type=IDS_TYPE)
+        sources = parse_response(self.address, response, SourcesReply).sources
+        if not 0 < len(sources) <= len(ids):
+            raise BadRequestError(
+                f"{self.address} named {len(sources)} sources for {len(ids)} chunks"
+            )
+        return sources
 
     async def push_entries(
         self, header: OfferHeader, entries: Sequence[bytes], missing: Collection[bytes]

@@ -28,7 +28,10 @@ NODE_HEADER = "X-AeorSync-Node"
 CHUNKS_HEADER = "X-AeorSync-Chunks"
 """How ``POST /sync/chunks`` reads chunks for frames. ``checked`` verifies them before sending.
 ``held`` verifies them too, and does not fetch missing chunks from other nodes. ``own`` neither
-verifies nor fetches."""
+verifies nor fetches. ``coming`` is like ``own``, but first waits for the chunks that the node is
+downloading."""
+MAX_CHUNK_WAIT_S = 20.0
+"""Longest wait for ``coming`` chunks, which is less than the caller's idle timeout."""
 INLINE_HEADER = "X-AeorSync-Inline"
 """Comma-separated content hashes of the files whose chunks a JSON page of changes should include.
 It is a header because older nodes reject unknown fields and parameters."""
@@ -88,6 +91,17 @@ class DiffRequest(RequestBody, kw_only=True, omit_defaults=True):
 
 
 ConfiguredFilters: TypeAlias = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
+
+
+class SourcesReply(msgspec.Struct, frozen=True):
+    """The nodes from which the caller should fetch some chunks.
+
+    Attributes:
+        sources: A node id for each of the leading chunks of the request. 0 stands for the
+            responding node.
+    """
+
+    sources: list[int]
 
 
 class DiffHeader(msgspec.Struct, frozen=True, omit_defaults=True):

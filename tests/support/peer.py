@@ -8,8 +8,9 @@ from typing import Any
 import httpx
 import msgspec
 
+from aeorsync.cluster.pull.referrals import Referrals
 from aeorsync.cluster.push import PushPolicy, PushReceiver, read_offer
-from aeorsync.core.hashing import HASH_SIZE
+from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.errors import AeorError
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
@@ -20,7 +21,7 @@ from aeorsync.wire.deltas import WANTS_TYPE, Delta, parse_wants
 from aeorsync.wire.framing import Codec, Decoder, Frame, Kind, encode, encode_chunk
 from aeorsync.wire.peers import ClockReply, HelloEvent, RootChangedEvent, WakeReply
 from aeorsync.wire.push import OfferedChunksReply, OfferReply
-from aeorsync.wire.sync import DiffEnd, DiffHeader, KeyedEntry, pack
+from aeorsync.wire.sync import DiffEnd, DiffHeader, KeyedEntry, SourcesReply, pack
 from aeorsync.wire.tree_nodes import NodesHeader
 from tests.support.loops import until
 
@@ -84,6 +85,7 @@ class FakePeer(httpx.AsyncBaseTransport):
         status: A fixed status and body to respond with, by path.
         stance: The policy for offers that another node pushes.
         reply: Modifies the response to an offer.
+        referrals: Answers node 1's requests for sources. Without it, the route does not exist.
     """
 
     repository: Repository
@@ -105,6 +107,7 @@ class FakePeer(httpx.AsyncBaseTransport):
     stance: PushPolicy = field(default_factory=lambda: PushPolicy(pulls_from_peer=True))
     reply: Callable[[OfferReply], OfferReply] = lambda reply: reply
     offers: PushReceiver = field(default_factory=PushReceiver)
+    referrals: Referrals | None = None
     requests: list[Request] = field(default_factory=list)
     listeners: list["asyncio.Queue[bytes]"] = field(default_factory=list)
 
@@ -143,6 +146,9 @@ class FakePeer(httpx.AsyncBaseTransport):
             return await self._handle_offer(path, body)
         if request.headers.get("content-type") == WANTS_TYPE:
             return self._frames_response("chunks", self._delta_frames(parse_wants(body)))
+        if path == "/sync/sources" and self.referrals is not None:
+            sources = self.referrals.refer(1, parse_ids(body), int(request.url.params["limit"]))
+            return make_response(200, msgspec.json.encode(SourcesReply(sources)))
         route = self._routes().get(path)
         return make_response(404) if route is None else route(body)
 

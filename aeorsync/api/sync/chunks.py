@@ -67,6 +67,7 @@ from aeorsync.wire.sync import (
     CHUNKS_HEADER,
     FRAMES_TYPE,
     IDS_TYPE,
+    MAX_CHUNK_WAIT_S,
     ChunkData,
     ChunksReply,
     ChunksRequest,
@@ -79,7 +80,7 @@ _BATCH_BYTES = 2 * limits.MIB
 _BATCH_MIN, _BATCH_MAX = 8, 64
 """Number of chunks that one thread call reads, so that it never holds more than 16 MiB."""
 _MAX_IDS_PER_FRAME = limits.MAX_FRAME // HASH_SIZE
-_HELD_MODE, _OWN_MODE = "held", "own"
+_HELD_MODE, _OWN_MODE, _COMING_MODE = "held", "own", "coming"
 _MAX_RECOVERED_CHUNKS = 1_000
 _FETCH_BATCH_SIZE = 64
 """Number of chunks fetched from other nodes at a time on behalf of a caller."""
@@ -123,10 +124,11 @@ class ChunksTooLargeBody(msgspec.Struct, frozen=True):
         ENCODING_PARAMETER,
         Parameter(
             CHUNKS_HEADER,
-            {"enum": ["checked", _HELD_MODE, _OWN_MODE]},
+            {"enum": ["checked", _HELD_MODE, _OWN_MODE, _COMING_MODE]},
             "For framed responses only. `checked` verifies each chunk before it is sent. "
             "`held` also fetches nothing from other nodes. `own` neither fetches nor "
-            "verifies.",
+            "verifies. `coming` is like `own`, but a peer first waits for the chunks that "
+            "this node is downloading.",
             "header",
         ),
         text_header(
@@ -157,6 +159,9 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
             (await call.node.files.chunk_access.system_only_chunks()).intersection(names)
         )
     if wants_frames(call.request):
+        mode = call.request.headers.get(CHUNKS_HEADER, "")
+        if mode == _COMING_MODE and call.caller.is_peer:
+            await call.node.member.downloads.wait_for_arrival(allowed, MAX_CHUNK_WAIT_S)
         read = _select_reader(call.request, repository, bases)
         if read is _read_stored_frames and len(allowed) == len(names):
             stored = await blocking.run(stored_chunks_response, call.node, names)
@@ -167,7 +172,7 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
             names,
             allowed,
             read,
-            is_held_only=call.request.headers.get(CHUNKS_HEADER, "") in {_HELD_MODE, _OWN_MODE},
+            is_held_only=mode in {_HELD_MODE, _OWN_MODE, _COMING_MODE},
         )
         return await framed_response(call.request, frames)
     allowed_ids = set(allowed)
@@ -291,7 +296,7 @@ def _select_reader(request: Request, repository: Repository, bases: DeltaBases) 
     """Return the function that reads chunks in the requested form."""
     if requested_encoding(request) is not Encoding.ZSTD:
         return _read_plain_frames  # checks them, too
-    if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN_MODE}:
+    if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN_MODE, _COMING_MODE}:
         return _read_verified_frames
     if any(bases.values()):
         return partial(_read_delta_frames, DeltaEncoder(repository), bases)

@@ -2,7 +2,8 @@
 
 1. *Look up* the chunks that the files lack in the store: first manifest pieces, then data.
 2. *Fetch* them (`cluster.pull.transfer`), and store each chunk whose bytes match its id. Chunks
-   that another download is already fetching are left to it (`cluster.pull.downloads`).
+   that another download is already fetching are left to it (`cluster.pull.downloads`). Parts of a
+   large download may come from other nodes (`cluster.pull.relays`).
 3. Repeat from 1 until nothing is missing.
 4. *Verify* each file: the bytes of its chunks must match its content hash. They are hashed while
    they arrive (`cluster.pull.file_hashes`), so only files that were already mostly present are
@@ -28,14 +29,15 @@ from msgspec.structs import replace
 from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
 from aeorsync.cluster.pull.downloads import Download, Downloads, FailedFiles
 from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
-from aeorsync.cluster.pull.transfer import BATCH_IDS, transfer_chunks
+from aeorsync.cluster.pull.relays import RelayedTransfer, fetch_from_relay
+from aeorsync.cluster.pull.sources import Claim
+from aeorsync.cluster.pull.transfer import BATCH_IDS, BatchRequest, ChunkTransfer
 from aeorsync.core.batches import split_into_batches
 from aeorsync.core.chunks.delta_bases import Reference, ReplacedChunks, find_replaced_chunks
 from aeorsync.core.chunks.manifest import check_references
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError, DiskFullError
-from aeorsync.remote.framed import ChunkFetchMode
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.storage.content.files import matches_content
@@ -289,12 +291,20 @@ class _GroupDownload:
             self.progress.record_transfer(0, sent)
             self.downloads.record_stored(names)
 
-        async def request(sender: PeerClient, names: list[bytes]) -> None:
-            manner: ChunkFetchMode | None = "own" if is_own else None
-            self._mark_lost(await sender.fetch_chunks(names, partial(take, sender), manner, bases))
+        async def request(sender: PeerClient, claim: Claim) -> None:
+            fetch = partial(
+                sender.fetch_chunks,
+                receive=partial(take, sender),
+                bases=bases,
+                on_bytes=partial(self.downloads.record_received, claim),
+            )
+            if sender is self.remote:
+                self._mark_lost(await fetch(claim.names, manner="own" if is_own else None))
+            else:
+                await fetch_from_relay(claim.names, partial(fetch, manner="coming"))
 
         download.on_arrival = record_arrival
-        await transfer_chunks(download, self.remote, request)
+        await self._choose_transfer(download, request, is_own=is_own).run()
         if again := sorted(bad.keys() - stored):
             # Most likely the peer's chunks are damaged, and it does not know that yet: it checks
             # and repairs them before it sends them again. Or a delta base is damaged here: this
@@ -306,6 +316,17 @@ class _GroupDownload:
             )
             self.lost.update(bad)
             self._mark_lost(again[BATCH_IDS:])
+
+    def _choose_transfer(
+        self, download: Download, request: BatchRequest, *, is_own: bool
+    ) -> ChunkTransfer:
+        """Return a transfer with relays if the download is large and other peers may help."""
+        if not is_own and download.is_worth_dividing:
+            peers = self.downloads.relays()
+            others = {node: remote for node, remote in peers.items() if remote is not self.remote}
+            if others and self.remote in peers.values():
+                return RelayedTransfer(download, self.remote, request, others)
+        return ChunkTransfer(download, self.remote, request)
 
     def _mark_lost(self, names: Iterable[bytes]) -> None:
         self.lost.update((name, f"{_MISSING_CHUNK_PREFIX} {name.hex()}") for name in names)

@@ -7,7 +7,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final
 
-from aeorsync.cluster.pull.downloads import SMALL_BATCH_BYTES, ChunkSource, Claim, Download
+from aeorsync.cluster.pull.downloads import Download
+from aeorsync.cluster.pull.sources import SMALL_BATCH_BYTES, ChunkSource, Claim
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.concurrency.task_group import loop_time, task_group
 from aeorsync.wire.limits import MIB
@@ -17,48 +18,68 @@ BATCH_BYTES: Final = 8 * MIB
 MAX_BATCHES_IN_FLIGHT: Final = 3
 BATCH_TARGET_S: Final = 1.0
 """Time that one batch should take."""
+_MIN_DIVIDED_BATCHES: Final = 4 * MAX_BATCHES_IN_FLIGHT
+"""With this many batches, no source holds more than a quarter of a download at a time."""
 
-BatchRequest = Callable[[PeerClient, list[bytes]], Awaitable[None]]
-"""Requests some chunks from a peer, and stores those that arrive."""
+BatchRequest = Callable[[PeerClient, Claim], Awaitable[None]]
+"""Requests the chunks of a claim from a peer, and stores those that arrive."""
 
 
-async def transfer_chunks(download: Download, remote: PeerClient, request: BatchRequest) -> None:
-    """Return when each missing chunk has arrived from some source, or ``remote`` lacks it."""
-    source = new_source(download)
+def new_source(first_bytes: int, max_bytes: int) -> ChunkSource:
+    """Return the state of a peer that has not sent anything for a download yet."""
+    max_bytes = min(max_bytes, BATCH_BYTES)
+    return ChunkSource(min(first_bytes, max_bytes), max_bytes, BATCH_IDS, BATCH_TARGET_S)
 
-    async def work() -> None:
+
+class ChunkTransfer:
+    """Requests the chunks of one download from its peer. Used by one task and its child tasks."""
+
+    def __init__(self, download: Download, remote: PeerClient, request: BatchRequest) -> None:
+        self.download = download
+        self.remote = remote
+        self._request = request
+        self.source = self.choose_batch_sizes()
+
+    def choose_batch_sizes(self) -> ChunkSource:
+        """Return the peer's initial state, in which it leaves work for other sources."""
+        if not self.download.is_worth_dividing:
+            return new_source(BATCH_BYTES, BATCH_BYTES)
+        part_bytes = self.download.missing_bytes // _MIN_DIVIDED_BATCHES
+        return new_source(SMALL_BATCH_BYTES, max(SMALL_BATCH_BYTES, part_bytes))
+
+    async def run(self) -> None:
+        """Return when each missing chunk has arrived from some source, or the peer lacks it."""
+        count = min(MAX_BATCHES_IN_FLIGHT, len(self.download.missing))
+        if count:
+            await task_group(*(self._fetch_from_peer() for _ in range(count)))
+
+    async def _fetch_from_peer(self) -> None:
+        download = self.download
         while download.missing:
-            claim = download.claim_free(source) or download.claim_overdue(source)
+            claim = download.claim_free(self.source) or await self.find_more_work()
             if claim is None:
-                await download.wait(source)
                 continue
             try:
-                await request_claim(claim, remote, request)
+                await self.request_claim(claim, self.remote)
                 if not claim.is_taken_over:
                     download.give_up(claim.names)
             finally:
                 download.downloads.release(claim)
 
-    await task_group(*(work() for _ in range(min(MAX_BATCHES_IN_FLIGHT, len(download.missing)))))
+    async def find_more_work(self) -> Claim | None:
+        """Return a claim although no chunk is free, or wait until that may have changed."""
+        return await self.download.replace_or_wait(self.source)
 
-
-def new_source(download: Download) -> ChunkSource:
-    """Return the state of a peer that has not sent anything for this download yet."""
-    is_divided = download.downloads.is_worth_dividing(sum(download.missing.values()))
-    first_bytes = SMALL_BATCH_BYTES if is_divided else BATCH_BYTES
-    return ChunkSource(first_bytes, BATCH_BYTES, BATCH_IDS, BATCH_TARGET_S)
-
-
-async def request_claim(claim: Claim, remote: PeerClient, request: BatchRequest) -> None:
-    """Request the chunks of a claim, until the response ends or the claim is taken over."""
-    try:
-        async with asyncio.timeout(None) as limit:
-            claim.cancel_request = lambda: limit.reschedule(loop_time())
-            await request(remote, claim.names)
-    except TimeoutError:
+    async def request_claim(self, claim: Claim, remote: PeerClient) -> None:
+        """Request the chunks of a claim, until the response ends or the claim is taken over."""
+        try:
+            async with asyncio.timeout(None) as limit:
+                claim.cancel_request = lambda: limit.reschedule(loop_time())
+                await self._request(remote, claim)
+        except TimeoutError:
+            if not claim.is_taken_over:
+                raise
+        finally:
+            claim.cancel_request = None
         if not claim.is_taken_over:
-            raise
-    finally:
-        claim.cancel_request = None
-    if not claim.is_taken_over:
-        claim.source.record_batch(claim.size, loop_time() - claim.began_at)
+            claim.source.record_batch(claim)

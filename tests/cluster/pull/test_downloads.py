@@ -1,62 +1,25 @@
 """Tests that each chunk enters a node once, however many peers offer it."""
 
 import asyncio
-from collections.abc import Iterator
-from contextlib import ExitStack, closing
 
 import pytest
 from msgspec.structs import replace
 
 from aeorsync.cluster.content_fetcher import ContentFetcher
-from aeorsync.cluster.pull.cycle import run_cycle
 from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.push import PushPolicy, PushReceiver, run_push
 from aeorsync.errors import UnavailableError
-from tests.cluster.pairs import MIB, chunk_ids_of, content_of
-from tests.support.cycles import context, cycle, put_large, random_bytes
+from tests.cluster.pairs import chunk_ids_of, content_of
+from tests.cluster.pull.film import ALONE_S, FAST, FILM, pull, remote_at, requested_share
+from tests.support.cycles import context
 from tests.support.loops import in_background, now, run, until
 from tests.support.peer import FakePeer
-from tests.support.repositories import get, memory_repository
-
-FILM = random_bytes(12 * MIB)
-FAST = 4 * MIB  # bytes per second
-ALONE_S = len(FILM) / FAST
-
-
-@pytest.fixture
-def peers(theirs, peer) -> Iterator[list[FakePeer]]:
-    """Three peers that have the same film."""
-    put_large(theirs, "/film", FILM)
-    with ExitStack() as stack:
-        others = [stack.enter_context(closing(memory_repository(node=n))) for n in (3, 4)]
-        for repository in others:
-            cycle(repository, FakePeer(theirs))
-        yield [peer, *map(FakePeer, others)]
+from tests.support.repositories import get
 
 
 @pytest.fixture
 def downloads() -> Downloads:
     return Downloads(lambda: True)
-
-
-def remote_at(peer, rate):
-    remote = peer.remote()
-    remote.throttle.set_rate(rate)
-    return remote
-
-
-async def pull(ours, peer, downloads, rate=FAST):
-    shared = replace(context(ours, peer), downloads=downloads, remote=remote_at(peer, rate))
-    return await run_cycle(shared)
-
-
-def requested_share(peer) -> float:
-    """Return the part of the film that was requested from a peer."""
-    references = peer.repository.references(content_of(peer.repository, "/film"))
-    sizes = {name: size for _, name, size in references}
-    bodies = [request.body for request in peer.requests_to("/sync/chunks")]
-    names = [body[at : at + 32] for body in bodies for at in range(0, len(body), 32)]
-    return sum(sizes.get(name, 0) for name in names) / len(FILM)
 
 
 async def test_concurrent_pulls_fetch_each_chunk_once_and_read_the_file_back_once(
@@ -161,3 +124,16 @@ async def test_sender_that_stops_pushing_does_not_hold_up_another(ours, peers, d
     assert not (await push(peers[1], target)).is_partial
     assert now() - began < ALONE_S * 1.5
     assert get(ours, "/film") == FILM
+
+
+async def test_relay_waits_for_a_chunk_that_is_on_its_way_but_not_for_others(
+    ours, peers, downloads
+) -> None:
+    last = chunk_ids_of(peers[0].repository, "/film")[-1]
+    async with in_background(pull(ours, peers[0], downloads)):
+        await until(lambda: requested_share(peers[0]))
+        began = now()
+        await downloads.wait_for_arrival([bytes(32)], 20)
+        assert (now() - began < 0.01, ours.missing_chunks([last])) == (True, {last})
+        await downloads.wait_for_arrival([last], 20)
+        assert ours.missing_chunks([last]) == set()

@@ -387,6 +387,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
         Row("/sync/nodes", ROOT, {"ids": [], "include_system": True}, LET_IN)
     ],
     ("GET", "/sync/commits/{owner}/{op}"): [Row("/sync/commits/00/nothing", ROOT, status=404)],
+    ("POST", "/sync/sources"): [Row("/sync/sources", ROOT, {}, LET_IN)],
     ("POST", "/sync/offer"): [Row("/sync/offer", ROOT, {}, LET_IN)],
     ("POST", "/sync/offer/chunks"): [Row("/sync/offer/chunks", ROOT, {}, LET_IN)],
     ("POST", "/sync/holding"): [Row("/sync/holding", ROOT, {"files": []})],

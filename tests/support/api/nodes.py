@@ -40,6 +40,7 @@ from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, PeerScope
 from aeorsync.cluster.placement.rebalancer import NO_MOVES
+from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.push import PushReceiver
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
@@ -144,6 +145,7 @@ class StandaloneMember:
     rebalancer = SimpleNamespace(moves=NO_MOVES)
     connections = FakePeerConnections()
     rights = UNRESTRICTED_WRITE_RIGHTS
+    downloads = Downloads()
     push_receiver = PushReceiver()
     versionless: VersionlessPeers
     policies: Policies

@@ -13,6 +13,8 @@ from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.connections.registry import PeerConnectionRegistry
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import PeerConnectionRecord
+from aeorsync.cluster.pull.downloads import Downloads
+from aeorsync.cluster.pull.referrals import Referrals
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import framing
@@ -35,6 +37,7 @@ class MemberWithPeer(StandaloneMember):
 
     def __init__(self, repository: Repository) -> None:
         self.roster = Roster(repository)
+        self.downloads, self.referrals = Downloads(), Referrals()
         nobody = cast("Any", None)
         site = PeerConnectionContext(
             repository, self.node_id, FakeClock(), nobody, 60, GENERATOR.random

@@ -82,13 +82,15 @@ class Wire:
     async def fetch_chunks(
         self,
         ids: Sequence[bytes],
-        take: ChunkReceiver,
+        receive: ChunkReceiver,
         manner: None = None,
         bases: DeltaBases | None = None,
+        on_bytes: object = None,
     ) -> set[bytes]:
+        del on_bytes
         del manner, bases
         held = self._server.stored_chunks(list(ids))
-        await take([Chunk(c.id, Codec(c.codec), c.size, bytes(c.data)) for c in held])
+        await receive([Chunk(c.id, Codec(c.codec), c.size, bytes(c.data)) for c in held])
         return set(ids) - {chunk.id for chunk in held}
 
 

@@ -160,13 +160,15 @@ class PlacedWire(Wire):
     async def fetch_chunks(
         self,
         ids: Sequence[bytes],
-        take: ChunkReceiver,
+        receive: ChunkReceiver,
         manner: Any = None,
         bases: DeltaBases | None = None,
+        on_bytes: object = None,
     ) -> set[bytes]:
+        del on_bytes
         if manner is None and self._to.placement.is_limited:
             await self._to.source.fetch_chunks(ids)
-        return await super().fetch_chunks(ids, take, None, bases)
+        return await super().fetch_chunks(ids, receive, None, bases)
 
     async def call(self, method: str, path: str, body: bytes, *, deadline_s: float) -> bytes:
         del deadline_s

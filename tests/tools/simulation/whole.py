@@ -39,7 +39,7 @@ QUIET_S: Final = 45.0
 HEALED_S: Final = 4 * 3600.0
 _LOOK_S: Final = 15.0
 _COMPARING: Final = ("/sync/diff", "/sync/nodes")
-_DATA: Final = (*_COMPARING, "/sync/chunks", "/sync/offer", "/sync/offer/chunks")
+_DATA: Final = (*_COMPARING, "/sync/sources", "/sync/chunks", "/sync/offer", "/sync/offer/chunks")
 _PLAIN: Final = PeerSettings(sync_paths=[], excludes=[], direction="both", enabled=True)
 WHOLE: dict[str, StepRun] = {}
 

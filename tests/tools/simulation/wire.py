@@ -136,10 +136,12 @@ class Wire:
     async def fetch_chunks(
         self,
         ids: Sequence[bytes],
-        take: ChunkReceiver,
+        receive: ChunkReceiver,
         manner: Literal["checked", "held"] | None = None,
         bases: DeltaBases | None = None,
+        on_bytes: object = None,
     ) -> set[bytes]:
+        del on_bytes
         del manner
 
         def answer() -> list[Chunk | Delta]:
@@ -155,7 +157,7 @@ class Wire:
 
         held = self._carry(answer)
         self.chunks_sent += len(held)
-        await take(held)
+        await receive(held)
         return set(ids) - {chunk.id for chunk in held}
 
     async def fetch_tree_nodes(self, names: Sequence[bytes]) -> TreeNodesResponse:

@@ -1,0 +1,45 @@
+"""``POST /sync/sources``: tells a peer which nodes are receiving the chunks that it wants."""
+
+from aeorsync.api.cluster.members import scope_of_caller
+from aeorsync.api.request import permissions
+from aeorsync.api.request.credentials import caller_node_id
+from aeorsync.api.web.endpoint import (
+    Call,
+    Json,
+    Routes,
+    integer_parameter,
+    json_response,
+    text_header,
+)
+from aeorsync.cluster.pull.referrals import ASK_THIS_NODE
+from aeorsync.core.hashing import HASH_SIZE, parse_ids
+from aeorsync.wire.sync import IDS_TYPE, SourcesReply
+
+_MAX_IDS = 1_000
+
+routes = Routes()
+
+
+@routes.add(
+    "POST",
+    "/sync/sources",
+    parameters=(
+        text_header("Content-Type", f"{IDS_TYPE}, always: up to {_MAX_IDS} raw chunk ids."),
+        integer_parameter(
+            "limit",
+            "The response ends after this many chunks that this node sends itself.",
+            minimum=1,
+        ),
+    ),
+    takes_bytes=True,
+)
+async def find_sources(call: Call) -> Json[SourcesReply]:
+    """Name the node from which the calling peer should fetch each chunk."""
+    permissions.reject_administrator(call, "act as a node")
+    max_own = call.query.integer("limit", 1) or _MAX_IDS
+    names = parse_ids(await call.bytes(_MAX_IDS * HASH_SIZE))
+    asker = caller_node_id(call.request.scope) if call.caller.is_peer else None
+    if asker is None or not scope_of_caller(call).is_everything:
+        # A filtered node must not learn which chunks others receive, and cannot pass them on.
+        return json_response(SourcesReply([ASK_THIS_NODE] * min(len(names), max_own)))
+    return json_response(SourcesReply(call.node.member.referrals.refer(asker, names, max_own)))

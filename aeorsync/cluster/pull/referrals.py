@@ -1,0 +1,56 @@
+"""Refers peers that want the same chunks to each other, so that this node sends each once.
+
+The first peer that asks for a chunk gets it from this node. The next four get it from the first,
+the four after them from the second, and so on. No peer passes a chunk on more than four times, and
+the hundredth peer is five steps away. A peer is referred only to peers that asked before it,
+so offline nodes, older nodes and nodes that do not store the file are never named.
+
+Each request wins only a few chunks that nobody has asked for yet. The peers are therefore first
+for different parts of a file, and all of them share the work of passing it on.
+
+A referral is advice. `cluster.pull.relays` decides whether to follow it.
+"""
+
+from collections.abc import Sequence
+from typing import Final
+
+from aeorsync.core.dicts import evict_oldest
+
+ASK_THIS_NODE: Final = 0
+"""Takes the place of a node id for a chunk that the referring node sends itself."""
+_REFERRALS_PER_PEER: Final = 4
+_MAX_CHUNKS: Final = 16_384
+"""Number of chunks for which the peers that asked are remembered."""
+
+
+class Referrals:
+    """Remembers which peers have asked for which chunks. Belongs to one event loop."""
+
+    def __init__(self) -> None:
+        self._askers: dict[bytes, list[int]] = {}
+
+    def refer(self, asker: int, names: Sequence[bytes], max_own: int) -> list[int]:
+        """Return the node from which ``asker`` should fetch each of the leading chunks.
+
+        The result ends with the ``max_own``-th chunk that this node sends itself.
+        """
+        sources = []
+        own_count = 0
+        for name in names:
+            source = self._choose_source(asker, name)
+            sources.append(source)
+            own_count += source == ASK_THIS_NODE
+            if own_count == max_own:
+                break
+        return sources
+
+    def _choose_source(self, asker: int, name: bytes) -> int:
+        earlier = self._askers.setdefault(name, [])
+        evict_oldest(self._askers, _MAX_CHUNKS)
+        if asker in earlier:
+            return ASK_THIS_NODE  # its first attempt has failed
+        earlier.append(asker)
+        position = len(earlier) - 1
+        if position == 0:
+            return ASK_THIS_NODE
+        return earlier[(position - 1) // _REFERRALS_PER_PEER]

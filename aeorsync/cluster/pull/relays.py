@@ -1,0 +1,223 @@
+"""Fetches the parts of a large download that other peers have received from the same writer.
+
+Before it requests chunks from its peer, a download asks which of them another node is already
+receiving (`cluster.pull.referrals`). That node is their *relay*. It holds the request for them
+until they have reached it. Meanwhile the download continues with chunks that only its peer has.
+
+Relays must not make a download slower. When the peer has nothing of its own left to send, it
+replaces relays like any other slow source (`cluster.pull.sources`):
+
+    the relay                                    result
+    ---------                                    ------
+    is not a node that this one pulls from       its chunks come from the peer
+    fails, or loses a claim for being too slow   the same, for the rest of the download
+    was far slower than the peer a moment ago    the same
+    lacks some chunks                            those come from the peer
+
+In the worst case the peer sends everything, as it would without relays.
+"""
+
+from collections import deque
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, field
+from math import ceil, inf
+from typing import Final
+
+from aeorsync.cluster.pull.downloads import Download
+from aeorsync.cluster.pull.sources import SMALL_BATCH_BYTES, ChunkSource, Claim, MeasuredSpeed
+from aeorsync.cluster.pull.transfer import (
+    BATCH_BYTES,
+    MAX_BATCHES_IN_FLIGHT,
+    BatchRequest,
+    ChunkTransfer,
+    new_source,
+)
+from aeorsync.errors import AeorError, DiskFullError
+from aeorsync.remote.peer import PeerClient
+from aeorsync.runtime.concurrency.task_group import loop_time, task_group
+from aeorsync.runtime.log import get_logger
+from aeorsync.wire.limits import MIB
+from aeorsync.wire.sync import MAX_CHUNK_WAIT_S
+
+FIRST_BATCH_BYTES: Final = MIB
+"""Size of the first batch from the peer, which measures its speed."""
+CHUNKS_PER_QUERY: Final = 512
+"""Number of chunks whose sources are requested at a time."""
+MAX_RELAY_REQUESTS: Final = 8
+"""Number of relays that one download uses at a time, each with one request."""
+SLOW_RELAY_MEMORY_S: Final = 120.0
+"""Time for which later downloads avoid a relay that was too slow."""
+_FAR_SLOWER: Final = 4
+
+_log = get_logger(__name__)
+
+
+@dataclass(slots=True, eq=False)
+class _Relay:
+    """One other peer, and the chunks that are still to be requested from it."""
+
+    node_id: int
+    remote: PeerClient
+    source: ChunkSource
+    backlog: deque[bytes] = field(default_factory=deque)
+    is_dropped: bool = False
+
+
+class RelayedTransfer(ChunkTransfer):
+    """Requests the chunks of one download from its peer and from relays."""
+
+    def __init__(
+        self,
+        download: Download,
+        remote: PeerClient,
+        request: BatchRequest,
+        relays: Mapping[int, PeerClient],
+    ) -> None:
+        """``relays`` are the other peers to which this node may be referred, by node id."""
+        super().__init__(download, remote, request)
+        self._relays = {
+            node_id: _Relay(node_id, relay, new_source(BATCH_BYTES, BATCH_BYTES))
+            for node_id, relay in relays.items()
+        }
+        # No request wins more than an equal share, so that all receivers get one to pass on.
+        share_bytes = max(SMALL_BATCH_BYTES, download.missing_bytes // (len(relays) + 1))
+        self._share_chunks = ceil(share_bytes / download.chunk_bytes)
+        # The download's own queue receives only the chunks that are to come from the peer.
+        self._undecided, download.queue = download.queue, deque()
+        self._is_asking = False
+        self._was_referred = False
+
+    def choose_batch_sizes(self) -> ChunkSource:
+        """See `ChunkTransfer.choose_batch_sizes`. The queries for sources limit later batches."""
+        return new_source(FIRST_BATCH_BYTES, BATCH_BYTES)
+
+    async def run(self) -> None:
+        """See `ChunkTransfer.run`."""
+        count = min(MAX_RELAY_REQUESTS, len(self._relays))
+        await task_group(super().run(), *(self._fetch_from_relays() for _ in range(count)))
+
+    # The peer
+
+    async def find_more_work(self) -> Claim | None:
+        """See `ChunkTransfer.find_more_work`."""
+        if not (self._undecided or self._is_asking):
+            return await super().find_more_work()
+        if self._may_ask():
+            await self._ask_for_sources()
+        else:
+            await self.download.downloads.wait_for_change()
+        return None
+
+    def _may_ask(self) -> bool:
+        """Return whether to win another batch from the peer now."""
+        if self._is_asking:
+            return False
+        if not self.source.open_claims:
+            return True
+        # Several receivers keep the peer's line busy with one request each. One alone needs more.
+        return self.source.total_bytes > 0 and not self._was_referred
+
+    async def _ask_for_sources(self) -> None:
+        """Ask the peer where to fetch the next chunks, and queue each for its source."""
+        names = self.download.pop_unclaimed(self._undecided, inf, CHUNKS_PER_QUERY)
+        share_chunks = self._share_chunks
+        if self.source.open_claims:
+            share_chunks = ceil(share_chunks / MAX_BATCHES_IN_FLIGHT)
+        max_own = min(self.download.batch_chunks(self.source), share_chunks)
+        self._is_asking = True
+        try:
+            node_ids = await self.remote.find_sources(names, max_own) if names else []
+        except AeorError:
+            # An older peer has no such route. Any other failure recurs in the next request.
+            self.download.queue.extend([*names, *self._undecided])
+            self._undecided.clear()
+        else:
+            for name, node_id in zip(names, node_ids, strict=False):
+                self._queue_for_source(name, node_id)
+            self._undecided.extendleft(reversed(names[len(node_ids) :]))
+        finally:
+            self._is_asking = False
+            self.download.downloads.notify()
+
+    def _queue_for_source(self, name: bytes, node_id: int) -> None:
+        relay = self._relays.get(node_id)
+        if relay is None or relay.is_dropped:
+            self.download.queue.append(name)
+        else:
+            relay.backlog.append(name)
+            self._was_referred = True
+
+    # The relays
+
+    async def _fetch_from_relays(self) -> None:
+        while self.download.missing:
+            if due := [relay for relay in self._relays.values() if self._is_due(relay)]:
+                await self._fetch_batch(max(due, key=lambda relay: len(relay.backlog)))
+            else:
+                await self.download.downloads.wait_for_change()
+
+    def _is_due(self, relay: _Relay) -> bool:
+        """Return whether to request a relay's backlog now. Few large requests cost the least."""
+        if relay.source.open_claims or not relay.backlog:
+            return False
+        if not (self._undecided or self._is_asking):
+            return True
+        return len(relay.backlog) > self.download.batch_chunks(self.source)
+
+    async def _fetch_batch(self, relay: _Relay) -> None:
+        """Fetch the next batch from a relay. What does not arrive returns to the peer's queue."""
+        if self._was_recently_slow(relay):
+            self._drop(relay, "it was slow in an earlier download")
+            return
+        claim = self.download.claim_from(relay.backlog, relay.source)
+        self.download.downloads.notify()  # the peer's idle requests have new claims to watch
+        if claim is None:
+            return
+        try:
+            await self.request_claim(claim, relay.remote)
+        except DiskFullError:
+            raise
+        except AeorError as error:
+            self._drop(relay, error.message)
+        finally:
+            self.download.downloads.release(claim)
+        if claim.is_taken_over:
+            self._drop(relay, "another source is faster")
+            self._remember_speed(relay, claim)
+
+    def _remember_speed(self, relay: _Relay, claim: Claim) -> None:
+        if claim.received_bytes:
+            speed = MeasuredSpeed(claim.sending_s / claim.received_bytes, loop_time())
+            self.download.downloads.slow_relays[relay.node_id] = speed
+
+    def _was_recently_slow(self, relay: _Relay) -> bool:
+        """Return whether a relay was far slower than the peer is now.
+
+        Trying it again would fill its uplink, which delays its own download too.
+        """
+        speed = self.download.downloads.slow_relays.get(relay.node_id)
+        if speed is None or loop_time() > speed.measured_at + SLOW_RELAY_MEMORY_S:
+            return False
+        return speed.seconds_per_byte > _FAR_SLOWER * self.source.seconds_for(1)
+
+    def _drop(self, relay: _Relay, reason: str) -> None:
+        _log.info("relay not used for this download", peer=relay.remote.address, why=reason)
+        relay.is_dropped = True
+        self.download.queue.extend(relay.backlog)
+        relay.backlog.clear()
+        self.download.downloads.notify()
+
+
+async def fetch_from_relay(
+    names: list[bytes], fetch: Callable[[list[bytes]], Awaitable[set[bytes]]]
+) -> None:
+    """Request chunks from a relay again and again, for as long as the relay waits for them.
+
+    ``fetch`` makes one request, and returns the chunks that did not arrive.
+    """
+    while names:
+        began_at = loop_time()
+        missing = await fetch(names)
+        if loop_time() - began_at < MAX_CHUNK_WAIT_S:
+            return
+        names = [name for name in names if name in missing]

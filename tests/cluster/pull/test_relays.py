@@ -1,0 +1,102 @@
+"""Tests that relays relieve the writer, and that a bad relay costs little time."""
+
+import asyncio
+
+import pytest
+from msgspec.structs import replace
+
+from aeorsync.cluster.pull.cycle import run_cycle
+from aeorsync.cluster.pull.downloads import Downloads
+from aeorsync.cluster.pull.referrals import Referrals
+from aeorsync.cluster.pull.relays import fetch_from_relay
+from aeorsync.wire.framing import Codec, encode_chunk
+from tests.cluster.pairs import MIB, chunk_ids_of
+from tests.cluster.pull.film import ALONE_S, FAST, FILM, remote_at, requested_share
+from tests.support.cycles import context, put_large, random_bytes
+from tests.support.loops import now
+from tests.support.repositories import get
+
+
+class Receiver:
+    """Node 1, which pulls from node 2 while nodes 3 and 4 have each won a third of the file."""
+
+    def __init__(self, ours, peers) -> None:
+        self.writer, self.relay, _ = peers
+        self.remotes = {peer.node_id: remote_at(peer, FAST) for peer in peers}
+        self.writer.referrals = Referrals()
+        self._ours = ours
+        self._downloads = Downloads(lambda: True, lambda: self.remotes)
+
+    async def pull(self, path: str = "/film") -> float:
+        """Pull from the writer, and return the seconds that it took."""
+        names = chunk_ids_of(self.writer.repository, path)
+        third = len(names) // 3
+        if self.writer.referrals is not None:
+            self.writer.referrals.refer(3, names[third : 2 * third], third)
+            self.writer.referrals.refer(4, names[2 * third :], len(names))
+        alone = context(self._ours, self.writer)
+        began = now()
+        report = await run_cycle(replace(alone, downloads=self._downloads, remote=self.remotes[2]))
+        assert not report.is_partial
+        assert get(self._ours, "/film") == FILM
+        return now() - began
+
+
+@pytest.fixture
+def receiver(ours, peers) -> Receiver:
+    return Receiver(ours, peers)
+
+
+async def test_writer_sends_only_the_part_that_no_other_node_has_won(receiver, peers) -> None:
+    assert await receiver.pull() < ALONE_S * 0.8
+    assert list(map(requested_share, peers)) == pytest.approx([1 / 3] * 3, abs=0.06)
+    modes = {r.headers["x-aeorsync-chunks"] for r in receiver.relay.requests_to("/sync/chunks")}
+    assert modes == {"coming"}
+
+
+@pytest.mark.parametrize("trouble", ["frozen", "slow", "down", "lacking", "lying", "unconnected"])
+async def test_bad_relay_makes_a_download_at_most_a_quarter_slower(receiver, trouble) -> None:
+    relay = receiver.relay
+    match trouble:
+        case "frozen":
+            relay.hang = {"/sync/chunks"}
+        case "slow":
+            receiver.remotes[3].throttle.set_rate(FAST // 20)
+        case "down":
+            relay.down = True
+        case "lacking":
+            relay.withheld = set(chunk_ids_of(relay.repository, "/film"))
+        case "lying":
+            relay.chunk = lambda chunk: encode_chunk(chunk.id, Codec.RAW, 1, b"x")
+        case "unconnected":
+            del receiver.remotes[3]
+    assert await receiver.pull() < ALONE_S * 1.25
+    assert requested_share(receiver.writer) == pytest.approx(2 / 3, abs=0.06)
+
+
+async def test_slow_relay_is_not_asked_in_the_next_download(receiver) -> None:
+    receiver.remotes[3].throttle.set_rate(FAST // 8)
+    await receiver.pull()
+    receiver.relay.requests.clear()
+    put_large(receiver.writer.repository, "/next", random_bytes(6 * MIB, seed=2))
+    await receiver.pull("/next")
+    assert receiver.relay.requests == []
+
+
+@pytest.mark.parametrize("response", [(404, b""), (200, b'{"sources":[]}'), (200, b"[")])
+async def test_writer_without_usable_referrals_sends_everything(receiver, response) -> None:
+    receiver.writer.status["/sync/sources"] = response
+    assert await receiver.pull() < ALONE_S * 1.25
+    assert (receiver.writer.count("/sync/sources"), receiver.relay.requests) == (1, [])
+
+
+async def test_relay_is_asked_again_only_while_it_waits_for_a_slow_writer() -> None:
+    requests = []
+
+    async def fetch(names):
+        requests.append(names)
+        await asyncio.sleep(20 if len(requests) < 3 else 1)
+        return set(names[1:])
+
+    await fetch_from_relay([b"a", b"b", b"c", b"d"], fetch)
+    assert list(map(len, requests)) == [4, 3, 2]
