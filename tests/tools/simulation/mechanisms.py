@@ -11,6 +11,8 @@ from unittest.mock import patch
 from aeorsync.cluster.connections.cycle_reporter import CycleReporter
 from aeorsync.cluster.connections.peer_trees import PeerTrees
 from aeorsync.cluster.pull.downloads import Downloads
+from aeorsync.cluster.pull.relays import RelayedTransfer
+from aeorsync.cluster.pull.sources import Claim
 
 
 def _always(*_: object) -> bool:
@@ -22,6 +24,10 @@ def _is_awaited_by_several(downloads: Downloads, names: Collection[bytes]) -> bo
     return len(waiting) > 1
 
 
+def _is_from_relay(transfer: RelayedTransfer, claim: Claim, _: object) -> bool:
+    return claim.source is not transfer.source
+
+
 def _knows_reported_trees(trees: PeerTrees, _: object) -> bool:
     if trees.state is None or trees._is_replaced:
         return False
@@ -31,6 +37,8 @@ def _knows_reported_trees(trees: PeerTrees, _: object) -> bool:
 MECHANISMS: Final[dict[str, tuple[type, str, Callable[..., bool]]]] = {
     "shared fetch": (Downloads, "record_stored", _is_awaited_by_several),
     "takeover": (Downloads, "take_over", _always),
+    "relay": (RelayedTransfer, "request_claim", _is_from_relay),
+    "dropped relay": (RelayedTransfer, "_drop", _always),
     "adopted cursor": (PeerTrees, "adopt_cursor", _knows_reported_trees),
     # Only a skipped poll calls this method.
     "skipped poll": (CycleReporter, "queue_if_standing_changed", _always),

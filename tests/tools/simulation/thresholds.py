@@ -9,15 +9,30 @@ from random import Random
 from typing import Final
 from unittest.mock import patch
 
+from aeorsync.api.cluster import peer_events
+from aeorsync.api.sync import chunks
 from aeorsync.cluster import push_claims
 from aeorsync.cluster.connections import peer_trees, recent_trees, turns
-from aeorsync.cluster.pull import downloads, transfer
+from aeorsync.cluster.pull import downloads, referrals, relays, sources, transfer
 from aeorsync.remote import peer
 from aeorsync.wire.limits import KIB, MIB
 
 Thresholds = Mapping[str, int | float]
 
-_MODULES: Final = (downloads, transfer, push_claims, peer, peer_trees, recent_trees, turns)
+_MODULES: Final = (
+    chunks,
+    downloads,
+    peer,
+    peer_events,
+    peer_trees,
+    push_claims,
+    recent_trees,
+    referrals,
+    relays,
+    sources,
+    transfer,
+    turns,
+)
 """The modules that define or import the constants."""
 _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
     "MIN_SHARED_BYTES": (1, 1, 256 * KIB),
@@ -25,11 +40,19 @@ _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
     "BATCH_BYTES": (256 * KIB, MIB),
     "MIN_BATCH_BYTES": (1, 256 * KIB),
     "BATCH_TARGET_S": (0.05, 10.0),
-    "SLOWER_FACTOR": (2, 10),
-    "MIN_WAIT_S": (0.01, 3.0),
-    "UNMEASURED_WAIT_S": (0.02, 0.2, 10.0),
+    "MIN_PATIENCE_S": (0.01, 3.0),
+    "UNMEASURED_PATIENCE_S": (0.02, 0.2, 10.0),
+    "MIN_PACE": (0.1, 1.0),
+    "MIN_SAVING_S": (0.0, 5.0),
     "FIRST_PUSH_BYTES": (1, 256 * KIB),
     "PUSH_TARGET_S": (0.1, 20.0),
+    "FIRST_BATCH_BYTES": (1, 256 * KIB),
+    "CHUNKS_PER_QUERY": (1, 4),
+    "MAX_RELAY_REQUESTS": (1, 2),
+    "SLOW_RELAY_MEMORY_S": (0.0, 5.0),
+    "MAX_CHUNK_WAIT_S": (0.1, 2.0),
+    "_REFERRALS_PER_PEER": (1, 2),
+    "MIN_ANNOUNCED_BYTES": (1, 100 * MIB),
     "RELAY_WAIT_S": (0.0, 1.0, 20.0),
     "MAX_UNSTORED_CHANGES": (1, 4),
     "MAX_RECENT_TREES": (1, 3),
@@ -37,11 +60,15 @@ _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
     "MAX_TURN_WAIT_S": (0.1, 20.0),
 }
 _REPLACED_SHARE: Final = 0.6
+_ALWAYS_REPLACED: Final = "MIN_SHARED_BYTES"
+"""Its default would keep the small files of a run away from most mechanisms."""
 
 
 def draw_thresholds(chance: Random) -> dict[str, int | float]:
     """Return other values for some of the thresholds, by the name of the constant."""
-    replaced = [name for name in _CHOICES if chance.random() < _REPLACED_SHARE]
+    replaced = [
+        name for name in _CHOICES if name == _ALWAYS_REPLACED or chance.random() < _REPLACED_SHARE
+    ]
     return {name: chance.choice(_CHOICES[name]) for name in replaced}
 
 
