@@ -46,7 +46,7 @@ def test_hub_of_a_star_sends_a_large_file_once_to_each_other_node() -> None:
 
 
 def test_mesh_writes_nothing_when_idle_and_transfers_a_large_file_about_once() -> None:
-    costs = measure_costs(Scenario(4, heartbeat_s=5, large_bytes=8_000_000))
+    costs = measure_costs(Scenario(4, heartbeat_s=5, large_bytes=24_000_000))
     assert costs.idle_disk_writes == 0
     assert 1000 < costs.small_bytes_per_receiver <= 6000
     assert 1 <= costs.writer_sent_copies <= 1.5
