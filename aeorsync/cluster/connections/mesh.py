@@ -159,7 +159,8 @@ class Mesh:
         if own.topology is not Topology.MESH:
             return RECONCILE_PAUSE_S if own.topology is Topology.JOINING else IDLE_PAUSE_S
         callers, self._recent_callers = self._recent_callers, set()
-        await self._allow_reconnecting(callers)
+        if callers:
+            await self._allow_reconnecting(callers)
         wanted = await self._roster.auto_connectable_ids(
             node_id
             for node_id in members.keys() & facts.keys()

@@ -133,11 +133,14 @@ class Roster:
         would bypass no known filter. No filters are known for a node before its first peer
         connection, or for a node of the first release.
         """
+        candidates = set(node_ids) - {self.node_id}
+        if not candidates:
+            return set()  # an idle node must not read from its disk
         facts = await blocking.run(self.facts.all)
         known = set(facts).union(*(one.limited for one in facts.values()))
         parted = await blocking.run(self.disconnected_nodes.all)
         beyond = known - await self.unfiltered_group()
-        return set(node_ids).difference(beyond, parted, await self.removed_ids(), [self.node_id])
+        return candidates.difference(beyond, parted, await self.removed_ids())
 
     async def wait_for_change(self) -> None:
         """Wait for a change of members, their metadata or revocations since the last call."""

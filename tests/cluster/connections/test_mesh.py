@@ -2,6 +2,7 @@
 
 import asyncio
 from contextlib import closing
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -218,3 +219,19 @@ async def test_mesh_connection_returns_when_the_peer_removes_its_filter(
         await until(lambda: member.connections.by_node_id(3) is None)
         write_node_metadata(ours, 3, addresses=(C,), linked=(1,))
         await wait_for_active_peers(member, {2: False, 3: True})
+
+
+async def test_complete_mesh_is_checked_without_reading_the_disk(
+    ours: Repository, network: Network, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A read after a write updates the access time of the database, which wakes a sleeping disk.
+    monkeypatch.setattr(mesh, "IDLE_PAUSE_S", 1)
+    async with network.member(B, C, facts=ME) as member:
+        await until(lambda: member.roster.facts.own.topology is Topology.MESH)
+        await asyncio.sleep(5)
+        reads = Mock()
+        for name in ("get_record", "list_records"):
+            reads.attach_mock(Mock(wraps=getattr(ours.store, name)), name)
+            monkeypatch.setattr(ours.store, name, getattr(reads, name))
+        await asyncio.sleep(5)
+        assert reads.mock_calls == []
