@@ -75,7 +75,9 @@ class Downloads:
     def record_received(self, claim: Claim, size: int) -> None:
         """Count bytes of a claim as they arrive from the network."""
         claim.received_bytes += size
-        claim.first_bytes_at = min(claim.first_bytes_at, loop_time())
+        if size:
+            claim.last_bytes_at = loop_time()
+            claim.first_bytes_at = min(claim.first_bytes_at, claim.last_bytes_at)
         for download in self._running:
             download.record_received(claim, size)
 
@@ -270,6 +272,6 @@ class Download:
             claim
             for claim, names in self._watched.items()
             if claim.is_open
-            and claim.source is not source
+            and not source.is_same_peer(claim.source)
             and not self.missing.keys().isdisjoint(names)
         ]

@@ -76,7 +76,7 @@ class RelayedTransfer(ChunkTransfer):
         """``relays`` are the other peers to which this node may be referred, by node id."""
         super().__init__(download, remote, request)
         self._relays = {
-            node_id: _Relay(node_id, relay, new_source(BATCH_BYTES, BATCH_BYTES))
+            node_id: _Relay(node_id, relay, new_source(relay, BATCH_BYTES, BATCH_BYTES))
             for node_id, relay in relays.items()
         }
         # No request wins more than an equal share, so that all receivers get one to pass on.
@@ -89,7 +89,7 @@ class RelayedTransfer(ChunkTransfer):
 
     def choose_batch_sizes(self) -> ChunkSource:
         """See `ChunkTransfer.choose_batch_sizes`. The queries for sources limit later batches."""
-        return new_source(FIRST_BATCH_BYTES, BATCH_BYTES)
+        return new_source(self.remote, FIRST_BATCH_BYTES, BATCH_BYTES)
 
     async def run(self) -> None:
         """See `ChunkTransfer.run`."""

@@ -3,17 +3,17 @@
 A source that has nothing to send *watches* how fast the rest of its download arrives from others.
 After each period of `ChunkSource.patience_s` it compares:
 
-    situation                                     result
-    ---------                                     ------
-    some requests are sending, but this source    it takes all of them over; a full uplink would
-    would finish each of them far sooner          also delay the downloads of their senders
-    the others together sent much less than this  it takes over the slowest claim, if it would
-    source would have                             finish that claim sooner by starting again
-    otherwise                                     it keeps watching
+    situation                                      result
+    ---------                                      ------
+    some claims are arriving, but this source      it takes all of them over; a full uplink would
+    would finish each of them far sooner           also delay the downloads of their senders
+    a claim is silent, and the others together     it takes that claim over
+    sent much less than this source would have
+    otherwise                                      it keeps watching
 
-A source that has not sent anything yet takes one claim over to find out its speed, unless the
-others are about to finish. A source that loses a claim becomes more patient itself. Chunks
-therefore cannot move back and forth forever, however slow all lines are.
+A source that has not sent anything yet assumes that it needs `UNMEASURED_PATIENCE_S` for a claim,
+and takes only one, which shows its speed. A source that loses a claim becomes more patient itself.
+Chunks therefore cannot move back and forth forever, however slow all lines are.
 """
 
 from collections.abc import Callable
@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Final, NamedTuple
 
+from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.wire.limits import KIB
 
@@ -31,12 +32,12 @@ MIN_PATIENCE_S: Final = 0.15
 UNMEASURED_PATIENCE_S: Final = 1.0
 """That period for a source whose own speed is not known yet."""
 MIN_PACE: Final = 0.7
-"""Fraction of a source's speed that the other sources must reach together."""
+"""Fraction of a source's speed below which the others are too slow together."""
 MIN_SAVING_S: Final = 0.5
-"""Time that must be saved before a request is replaced although the others keep the pace."""
+"""Time that must be saved by replacing a request that is still sending."""
 _MAX_GROWTH: Final = 4
-_OVERDUE_FACTOR: Final = 3
-"""How many times as long as another source a batch may take, however much of it has arrived."""
+_UPLOAD_PATIENCE: Final = 3
+"""An upload may be silent for this many times as long as another source would need for it."""
 
 
 class MeasuredSpeed(NamedTuple):
@@ -56,6 +57,7 @@ class Claim:
     began_at: float
     received_bytes: int = 0  # as transferred
     first_bytes_at: float = inf
+    last_bytes_at: float = 0.0
     is_open: bool = True
     is_taken_over: bool = False
     cancel_request: Callable[[], None] | None = None  # None for an upload
@@ -71,10 +73,13 @@ class Claim:
         return loop_time() - self.first_bytes_at
 
     @property
+    def silent_s(self) -> float:
+        """The time since bytes last arrived, or since the batch was claimed."""
+        return loop_time() - max(self.began_at, self.last_bytes_at)
+
+    @property
     def remaining_s(self) -> float:
-        """The time that the rest of the batch will take at its speed so far."""
-        if not self.received_bytes:
-            return inf
+        """The time that the rest of the batch will take at its speed so far, once it has begun."""
         return self.sending_s * max(0, self.size - self.received_bytes) / self.received_bytes
 
 
@@ -90,6 +95,7 @@ class ChunkSource:
     max_batch_bytes: int
     max_batch_chunks: int
     target_s: float
+    remote: PeerClient | None = None  # None for a peer that pushes
     open_claims: int = 0
     total_bytes: int = 0  # of all batches that have ended, as transferred
     total_s: float = 0.0
@@ -119,32 +125,35 @@ class ChunkSource:
 
     def seconds_for(self, size: int) -> float:
         """Return how long this source would need to send ``size`` bytes."""
-        if not self.total_bytes:
-            return self.patience_s
-        return size * self.total_s / self.total_bytes
+        seconds = size * self.total_s / self.total_bytes if self.total_bytes else self.patience_s
+        # A bandwidth limit lets a first burst through, which says nothing about later batches.
+        limit = 0 if self.remote is None else self.remote.throttle.rate
+        return max(seconds, size / limit) if limit else seconds
+
+    def is_same_peer(self, other: "ChunkSource") -> bool:
+        """Return whether two sources use one connection, so that neither can be faster."""
+        return other is self or (self.remote is not None and other.remote is self.remote)
 
     def choose_claims(self, claims: list[Claim], size: int, seconds: float) -> list[Claim]:
         """Return the claims to take over, after their sources sent ``size`` in ``seconds``."""
         is_measured = self.total_bytes > 0
-        trickling = list(filter(self._would_finish_far_sooner, claims))
-        if is_measured and trickling:
-            return trickling
-        others_keep_pace = is_measured and self.seconds_for(size) >= MIN_PACE * seconds
-        replaceable = list(filter(self._would_finish_sooner, claims))
-        if others_keep_pace or not replaceable:
+        if trickling := list(filter(self._is_trickling, claims)):
+            return trickling if is_measured else trickling[:1]
+        if is_measured and self.seconds_for(size) >= MIN_PACE * seconds:
             return []
-        return [max(replaceable, key=lambda claim: claim.remaining_s)]
+        return list(filter(self._is_silent, claims))[:1]
 
-    def _would_finish_far_sooner(self, claim: Claim) -> bool:
-        """Return whether a request is sending, but far more slowly than this source would."""
-        if claim.cancel_request is None or claim.sending_s < MIN_PATIENCE_S / 2:
-            return False
-        return claim.remaining_s > 2 * self.seconds_for(claim.size) + MIN_SAVING_S
-
-    def _would_finish_sooner(self, claim: Claim) -> bool:
-        """Return whether it pays to start a claim of another source again with this one."""
+    def _is_trickling(self, claim: Claim) -> bool:
+        """Return whether a claim is arriving, but this source would finish it far sooner."""
         own_s = self.seconds_for(claim.size)
-        if claim.age_s > _OVERDUE_FACTOR * own_s:
-            return True
-        # An upload cannot be cancelled, so its chunks would arrive twice.
-        return claim.cancel_request is not None and claim.remaining_s > own_s
+        if claim.sending_s < max(MIN_PATIENCE_S, own_s) / 2:
+            return False  # the longer a new start takes, the more evidence it needs
+        return claim.remaining_s > 2 * own_s + MIN_SAVING_S
+
+    def _is_silent(self, claim: Claim) -> bool:
+        """Return whether nothing of a claim has arrived for too long."""
+        own_s = self.seconds_for(claim.size)
+        if claim.cancel_request is None:
+            # A sender with a bandwidth limit waits before each upload, and cannot be cancelled.
+            return claim.silent_s > _UPLOAD_PATIENCE * own_s
+        return claim.silent_s >= max(self.patience_s, own_s / 2)

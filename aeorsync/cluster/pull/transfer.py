@@ -25,10 +25,10 @@ BatchRequest = Callable[[PeerClient, Claim], Awaitable[None]]
 """Requests the chunks of a claim from a peer, and stores those that arrive."""
 
 
-def new_source(first_bytes: int, max_bytes: int) -> ChunkSource:
+def new_source(remote: PeerClient, first_bytes: int, max_bytes: int) -> ChunkSource:
     """Return the state of a peer that has not sent anything for a download yet."""
     max_bytes = min(max_bytes, BATCH_BYTES)
-    return ChunkSource(min(first_bytes, max_bytes), max_bytes, BATCH_IDS, BATCH_TARGET_S)
+    return ChunkSource(min(first_bytes, max_bytes), max_bytes, BATCH_IDS, BATCH_TARGET_S, remote)
 
 
 class ChunkTransfer:
@@ -43,9 +43,9 @@ class ChunkTransfer:
     def choose_batch_sizes(self) -> ChunkSource:
         """Return the peer's initial state, in which it leaves work for other sources."""
         if not self.download.is_worth_dividing:
-            return new_source(BATCH_BYTES, BATCH_BYTES)
+            return new_source(self.remote, BATCH_BYTES, BATCH_BYTES)
         part_bytes = self.download.missing_bytes // _MIN_DIVIDED_BATCHES
-        return new_source(SMALL_BATCH_BYTES, max(SMALL_BATCH_BYTES, part_bytes))
+        return new_source(self.remote, SMALL_BATCH_BYTES, max(SMALL_BATCH_BYTES, part_bytes))
 
     async def run(self) -> None:
         """Return when each missing chunk has arrived from some source, or the peer lacks it."""

@@ -3,8 +3,8 @@
 `TokenBucket` computes delays without any I/O. `Throttle` sleeps for those delays.
 
 Bytes are charged after they are transferred. A block is charged in full even if it exceeds the
-bucket's capacity. The bucket then goes into debt, and the next block waits until the debt is
-repaid, so the order of waiting tasks does not matter. Between two debt-free moments, the amount
+bucket's capacity. The bucket then goes into debt. Each task waits until the debt up to its own
+block is repaid, so tasks take turns and none starves. Between two debt-free moments, the amount
 transferred is at most one full bucket plus the rate times the elapsed seconds.
 """
 
@@ -26,6 +26,12 @@ class Throttle:
     def __init__(self, rate: int = 0) -> None:
         """Allow ``rate`` bytes per second. 0 means unlimited."""
         self._bucket = TokenBucket(rate, 0.0)
+        self._charged_bytes = 0
+
+    @property
+    def rate(self) -> float:
+        """The limit in bytes per second; 0 for none."""
+        return self._bucket.rate
 
     def set_rate(self, rate: int) -> None:
         """Use another rate from now on, also for tasks that are waiting already."""
@@ -37,7 +43,9 @@ class Throttle:
         ``timer`` is a deadline for the peer, which is extended by the time waited here.
         """
         self._bucket.consume(size, loop_time())
-        while (wait := self._bucket.wait_s(loop_time())) > 0:
+        self._charged_bytes += size
+        position = self._charged_bytes
+        while (wait := self._bucket.wait_s(loop_time(), self._charged_bytes - position)) > 0:
             sleep_s = min(wait, _MAX_SLEEP_S)
             if timer is not None and (when := timer.when()) is not None:
                 timer.reschedule(when + sleep_s)
@@ -56,27 +64,27 @@ class TokenBucket:
     """
 
     def __init__(self, rate: float, now: float) -> None:
-        self._rate = rate
+        self.rate = rate
         self._level = rate * BURST_S
         self._at = now
 
     def set_rate(self, rate: float, now: float) -> None:
         """Use another rate from now on; a debt remains, unless the new rate is unlimited."""
         self._refill(now)
-        self._rate = rate
+        self.rate = rate
         self._level = min(self._level, rate * BURST_S) if rate else 0.0
 
     def consume(self, amount: float, now: float) -> None:
         """Record that ``amount`` has passed."""
         self._refill(now)
-        if self._rate:
+        if self.rate:
             self._level -= amount
 
-    def wait_s(self, now: float) -> float:
-        """Return the seconds until the debt is gone; 0 when there is none."""
+    def wait_s(self, now: float, later_amount: float = 0) -> float:
+        """Return the seconds until no more debt than ``later_amount`` is left; 0 if it is so."""
         self._refill(now)
-        return max(0.0, -self._level / self._rate) if self._rate else 0.0
+        return max(0.0, (-self._level - later_amount) / self.rate) if self.rate else 0.0
 
     def _refill(self, now: float) -> None:
         passed, self._at = max(0.0, now - self._at), max(now, self._at)
-        self._level = min(self._rate * BURST_S, self._level + passed * self._rate)
+        self._level = min(self.rate * BURST_S, self._level + passed * self.rate)

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from aeorsync.runtime.concurrency.throttle import BURST_S, Throttle, TokenBucket
-from tests.support.loops import now
+from tests.support.loops import in_background, now
 
 pytestmark = pytest.mark.usefixtures("virtual_time")
 
@@ -99,3 +99,11 @@ def test_clock_going_backwards_adds_no_tokens() -> None:
     bucket.consume(125, 10.0)
     assert bucket.wait_s(5.0) == 1
     assert bucket.wait_s(10.0) == 1
+
+
+async def test_task_is_not_delayed_by_blocks_that_others_transfer_after_it() -> None:
+    throttle = Throttle(1000)
+    first = asyncio.create_task(throttle.wait_for_bandwidth(1250))
+    async with in_background(throttle.wait_for_bandwidth(60_000)):
+        await asyncio.sleep(1.01)
+        assert first.done()
