@@ -45,7 +45,9 @@ _SETTLING_S: Final = 35
 """More than a sync interval: only then has each node told its peers about all its connections."""
 _AFTERMATH_S: Final = 3
 _TIMEOUT_S: Final = 600
-_TICKS_PER_COLLECTION: Final = 5
+_COLLECTION_INTERVAL_S: Final = 5
+_REPORTS_PER_S: Final = 50
+"""In a large mesh, the first simulated second takes minutes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -164,7 +166,7 @@ class _Measurement(Whole):
         self._scenario = scenario
         self._report = report
         self._phase = "start"
-        self._ticks = 0
+        self._seconds = 0
         self._writer, self._returning = self.nodes[1], self.nodes[-1]
         peers = scenario.nodes - 1
         is_mesh = scenario.topology is Topology.MESH
@@ -277,10 +279,12 @@ class _Measurement(Whole):
 
     async def _wait(self, seconds: int) -> None:
         for _ in range(seconds):
-            await asyncio.sleep(1)
-            self._ticks += 1
-            self._report(f"{self._phase}: second {self._ticks}, {self.network.requests} requests")
-            if self._ticks % _TICKS_PER_COLLECTION == 0:
+            self._seconds += 1
+            for _ in range(_REPORTS_PER_S):
+                await asyncio.sleep(1 / _REPORTS_PER_S)
+                requests = self.network.requests
+                self._report(f"{self._phase}: second {self._seconds}, {requests} requests")
+            if self._seconds % _COLLECTION_INTERVAL_S == 0:
                 # Automatic collection is off in every run, and this one is large.
                 self.forget_finished_tasks()
                 gc.collect(0)

@@ -15,6 +15,7 @@ from random import Random
 from typing import Any, Final
 
 import msgspec
+from anyio._backends._asyncio import _task_states
 
 from aeorsync.cluster.member import Member
 from aeorsync.core.paths import parse
@@ -128,6 +129,7 @@ class Whole(Small):
                 if task is ours:
                     continue
                 asyncio._unregister_task(task)  # or each later `all_tasks` visits it
+                _task_states.pop(task, None)  # or anyio keeps the whole run in memory
                 if task.done():
                     if not task.cancelled():
                         task.exception()
