@@ -215,7 +215,9 @@ class _Measurement(Whole):
         for node in self.nodes:
             self.network.lines.limit(node.id, LINE_BYTES_PER_S)
             self.restart(node)
-        await asyncio.gather(*map(self.begin, self.nodes))
+        starting = asyncio.gather(*map(self.begin, self.nodes))
+        await self._wait_until(starting.done, "the nodes do not start")
+        await starting
         await self._wait_until(self._are_connected, "the nodes do not connect")
         await self._wait_for_equal_trees(self.nodes)
         await self._wait(_SETTLING_S)
