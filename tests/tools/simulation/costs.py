@@ -161,7 +161,10 @@ class _Measurement(Whole):
     ) -> None:
         super().__init__(Schedule(scenario.seed, 0, (), "whole", is_founded=False), loop, chance)
         self._begin_like(founding)
-        self.settings = NodeSettings(_RETENTION_S, scenario.heartbeat_s, scenario.topology)
+        # Those wakeups send nothing to peers, and their number is cubic when a mesh starts.
+        self.settings = NodeSettings(
+            _RETENTION_S, scenario.heartbeat_s, scenario.topology, wakes_streams=False
+        )
         self.network.weather = Weather(late_s=0.002)
         self._scenario = scenario
         self._report = report

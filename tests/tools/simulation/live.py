@@ -47,6 +47,8 @@ class NodeSettings:
     retention_s: int  # of tombstones
     heartbeat_s: int = HEARTBEAT_S
     topology: Topology | None = None  # None for nodes that publish no metadata
+    # Whether each event of the statistics wakes all event streams, as in a real node.
+    wakes_streams: bool = True
 
 
 class Live:
@@ -82,7 +84,8 @@ class Live:
         bus: Bus[Committed] = Bus()
         node.repository.add_commit_listener(bus.publish_threadsafe)
         tally = self._stats
-        tally.listen(lambda: bus.publish(Committed(node.repository.head, ())))
+        if self._settings.wakes_streams:
+            tally.listen(lambda: bus.publish(Committed(node.repository.head, ())))
         member = Member(
             node.repository,
             mint=self._token,
