@@ -213,3 +213,17 @@ async def test_repaired_chunk_is_stored_while_other_chunks_are_only_borrowed(
         {other},
         BODIES[other],
     )
+
+
+async def test_idle_node_does_not_read_its_list_of_lost_chunks_until_one_is_lost(
+    ours: Repository, peer: FakePeer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reads, read = [], ours.store.list_records
+    async with in_background(make_fetcher(ours, peer).run()):
+        await asyncio.sleep(1)
+        monkeypatch.setattr(ours.store, "list_records", lambda *a: reads.append(a) or read(*a))
+        await asyncio.sleep(16)
+        assert reads == []
+        ours.store.quarantine([bytes(32)])
+        await asyncio.sleep(15)
+        assert peer.count("/sync/chunks") > 0

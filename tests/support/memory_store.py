@@ -37,6 +37,7 @@ class MemoryStore:
     """See `storage.store.base.Store`. Nothing survives the process."""
 
     is_shared = False
+    loss_count = 0
     copy_warning = None
     epochs: list[tuple[int, int]]
 
@@ -113,6 +114,7 @@ class MemoryStore:
                     continue
                 self._chunks.pop(name, None)
                 self._records.setdefault(LOST_CHUNKS.space, {})[name.hex()] = b""
+                self.loss_count += 1
 
     def node(self, name: bytes, following: Collection[bytes] = ()) -> bytes:
         del following

@@ -182,6 +182,8 @@ class Store(LocalRecordStore, Protocol):
     """
 
     is_shared: bool  # whether other processes may write to it as well
+    # Increases after this process has written `LOST_CHUNKS` records. Unused in a shared store.
+    loss_count: int
 
     @property
     def copy_warning(self) -> str | None:

@@ -78,6 +78,8 @@ _FAR_BEHIND = 4  # at this multiple of either limit, all writers wait
 class EmbeddedStore(EmbeddedRecords):
     """A store in a data folder. `storage.store.base.Store` documents its methods."""
 
+    loss_count = 0
+
     def __init__(self, folder: Path, first_head: Head, wall: WallClock | None = None) -> None:
         """Open the store in ``folder``, which must exist.
 
@@ -259,6 +261,7 @@ class EmbeddedStore(EmbeddedRecords):
                 )
             for name in (*locations, *absent):
                 write_local_record(db, LOST_CHUNKS.space, name.hex(), b"")
+        self.loss_count += 1
 
     def removal_blocker(self) -> str | None:
         return None if is_garbage(self._packs.check_ownership()) else _PACKS_MISSING
