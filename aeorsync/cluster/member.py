@@ -460,14 +460,16 @@ class Member:
         return is_joining_mesh or len(self.connections.all) > 1
 
     def _relays(self) -> dict[int, PeerClient]:
-        """Return the peers that this node pulls everything from automatically, by node id."""
+        """Return the peers that this node pulls from automatically and without limits, by id."""
         if not self._context.defaults.auto_sync:
             return {}
         sources = self.connections.direct_sources()
         return {
             connection.record.peer_id: connection.remote
             for connection in self.connections.active()
-            if connection.remote is not None and connection.record.peer_id in sources
+            if connection.remote is not None
+            and connection.record.peer_id in sources
+            and not connection.throttle.rate
         }
 
     def _reject_own_address(self, address: str) -> None:

@@ -60,7 +60,7 @@ class PushClaims:
     def record_received(self, sender: int, size: int) -> None:
         """Count bytes that a sender has uploaded."""
         if claim := self._claims.get(sender):
-            self._downloads.record_received(claim, size)
+            claim.record_received(size)
 
     def _remember(self, sender: int, claim: Claim) -> None:
         self.end(sender)  # of an earlier offer that the sender abandoned while it waited here

@@ -374,3 +374,13 @@ async def test_trigger_skips_push_only_peers(peer: FakePeer, network: Network) -
         report = await member.trigger_sync(force_activate=True)
     assert [one.reason for one in report.skipped] == ["nothing is pulled: its direction is push"]
     assert (report.results, peer.requests_to("/sync/diff")) == ((), [])
+
+
+async def test_connection_with_a_limit_or_a_filter_is_not_used_for_relaying(
+    network: Network,
+) -> None:
+    async with network.member(B, C) as member:
+        assert set(member.downloads.relays()) == {2, 3}
+        await member.change_peer(2, PeerSettings(bandwidth_limit=10))
+        await member.change_peer(3, PeerSettings(excludes=["/secret"]))
+        assert member.downloads.relays() == {}

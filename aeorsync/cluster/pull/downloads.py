@@ -12,7 +12,7 @@ entries are applied, and asks its own peer for whatever is missing.
 """
 
 import asyncio
-from collections import Counter, deque
+from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -28,6 +28,8 @@ from aeorsync.wire.limits import KIB, MAX_CHUNK, MIB
 MIN_SHARED_BYTES: Final = 4 * MIB
 """A smaller download is not divided among sources, which would only add round trips."""
 _PIECE_BYTES: Final = 5 * KIB
+"""The size that is assumed for a manifest piece."""
+_CHECKS_PER_PATIENCE: Final = 4
 
 FailedFiles = dict[Content, str]
 """Files that cannot be completed, and why."""
@@ -71,15 +73,6 @@ class Downloads:
         finally:
             self._running.remove(download)
             self.notify()
-
-    def record_received(self, claim: Claim, size: int) -> None:
-        """Count bytes of a claim as they arrive from the network."""
-        claim.received_bytes += size
-        if size:
-            claim.last_bytes_at = loop_time()
-            claim.first_bytes_at = min(claim.first_bytes_at, claim.last_bytes_at)
-        for download in self._running:
-            download.record_received(claim, size)
 
     def record_stored(self, names: Collection[bytes]) -> None:
         """Tell all downloads that some chunks are now in the store."""
@@ -158,7 +151,6 @@ class Download:
     # Called with the ids of missing chunks when they arrive, whoever has fetched them.
     on_arrival: Callable[[list[bytes]], None] | None = None
     _watched: dict[Claim, list[bytes]] = field(default_factory=dict)
-    _received: Counter[ChunkSource] = field(default_factory=Counter)  # bytes of watched claims
     _arrived_early: set[bytes] | None = field(default_factory=set)  # None after `expect`
 
     @property
@@ -187,11 +179,6 @@ class Download:
     def batch_chunks(self, source: ChunkSource) -> int:
         """Return the number of chunks in the next batch of a source."""
         return min(ceil(source.batch_bytes / self.chunk_bytes), source.max_batch_chunks)
-
-    def record_received(self, claim: Claim, size: int) -> None:
-        """Count bytes that have arrived for a claim, if this download is waiting for it."""
-        if claim in self._watched:
-            self._received[claim.source] += size
 
     def record_arrivals(self, names: Collection[bytes]) -> None:
         """Record that some chunks are now in the store."""
@@ -240,10 +227,7 @@ class Download:
         """Claim a batch that nobody is fetching, beginning with what ended claims left behind."""
         for ended in [claim for claim in self._watched if not claim.is_open]:
             self.queue.extendleft(reversed(self._watched.pop(ended)))
-        claim = self.claim_from(self.queue, source)
-        if claim is not None:
-            source.watch = None
-        return claim
+        return self.claim_from(self.queue, source)
 
     async def replace_or_wait(self, source: ChunkSource) -> Claim | None:
         """Take over the claim of a slower source, or else wait for something to change."""
@@ -251,16 +235,10 @@ class Download:
         if source.open_claims or not others:
             await self.downloads.wait_for_change()
             return None
-        now, received = loop_time(), self._received.total() - self._received[source]
-        began_at, received_before = source.watch = source.watch or (now, received)
-        if now < began_at + source.patience_s:
-            await self.downloads.wait_for_change(began_at + source.patience_s - now)
-            return None
-        replaced = source.choose_claims(others, received - received_before, now - began_at)
+        replaced = source.choose_claims(others)
         if not replaced:
-            source.watch = None
+            await self.downloads.wait_for_change(source.patience_s / _CHECKS_PER_PATIENCE)
             return None
-        # The watch goes on, so that a second silent claim does not cost a second period.
         for claim in replaced:
             self.downloads.take_over(claim)
             self.queue.extendleft(reversed(self._watched.pop(claim)))

@@ -296,7 +296,7 @@ class _GroupDownload:
                 sender.fetch_chunks,
                 receive=partial(take, sender),
                 bases=bases,
-                on_bytes=partial(self.downloads.record_received, claim),
+                on_bytes=claim.record_received,
             )
             if sender is self.remote:
                 self._mark_lost(await fetch(claim.names, manner="own" if is_own else None))

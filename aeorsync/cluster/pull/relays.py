@@ -7,12 +7,13 @@ until they have reached it. Meanwhile the download continues with chunks that on
 Relays must not make a download slower. When the peer has nothing of its own left to send, it
 replaces relays like any other slow source (`cluster.pull.sources`):
 
-    the relay                                    result
-    ---------                                    ------
-    is not a node that this one pulls from       its chunks come from the peer
-    fails, or loses a claim for being too slow   the same, for the rest of the download
-    was far slower than the peer a moment ago    the same
-    lacks some chunks                            those come from the peer
+    the relay                                       result
+    ---------                                       ------
+    has no active connection to this node, or one   its chunks come from the peer
+    with a filter or a bandwidth limit
+    fails, or loses a claim for being too slow      the same, for the rest of the download
+    was far slower than the peer a moment ago       the same
+    lacks some chunks                               those come from the peer
 
 In the worst case the peer sends everything, as it would without relays.
 """
@@ -45,8 +46,10 @@ CHUNKS_PER_QUERY: Final = 512
 """Number of chunks whose sources are requested at a time."""
 MAX_RELAY_REQUESTS: Final = 8
 """Number of relays that one download uses at a time, each with one request."""
-SLOW_RELAY_MEMORY_S: Final = 120.0
-"""Time for which later downloads avoid a relay that was too slow."""
+SLOW_RELAY_MEMORY_S: Final = 15.0
+"""Time for which later downloads avoid a slow relay. It is short at first, because a healthy node
+can hesitate, and doubles each time that the relay is slow again."""
+MAX_SLOW_RELAY_MEMORY_S: Final = 3600.0
 _FAR_SLOWER: Final = 4
 
 _log = get_logger(__name__)
@@ -183,12 +186,20 @@ class RelayedTransfer(ChunkTransfer):
             self.download.downloads.release(claim)
         if claim.is_taken_over:
             self._drop(relay, "another source is faster")
-            self._remember_speed(relay, claim)
+            self._remember_slowness(relay, claim)
+        elif claim.size >= FIRST_BATCH_BYTES:
+            self.download.downloads.slow_relays.pop(relay.node_id, None)
 
-    def _remember_speed(self, relay: _Relay, claim: Claim) -> None:
-        if claim.received_bytes:
-            speed = MeasuredSpeed(claim.sending_s / claim.received_bytes, loop_time())
-            self.download.downloads.slow_relays[relay.node_id] = speed
+    def _remember_slowness(self, relay: _Relay, claim: Claim) -> None:
+        if not claim.received_bytes:
+            return  # it may only have waited for the chunks
+        slow_relays = self.download.downloads.slow_relays
+        before = slow_relays.get(relay.node_id)
+        memory_s = SLOW_RELAY_MEMORY_S
+        if before is not None:
+            memory_s = min(2 * before.valid_for_s, MAX_SLOW_RELAY_MEMORY_S)
+        seconds_per_byte = claim.sending_s / claim.received_bytes
+        slow_relays[relay.node_id] = MeasuredSpeed(seconds_per_byte, loop_time(), memory_s)
 
     def _was_recently_slow(self, relay: _Relay) -> bool:
         """Return whether a relay was far slower than the peer is now.
@@ -196,7 +207,7 @@ class RelayedTransfer(ChunkTransfer):
         Trying it again would fill its uplink, which delays its own download too.
         """
         speed = self.download.downloads.slow_relays.get(relay.node_id)
-        if speed is None or loop_time() > speed.measured_at + SLOW_RELAY_MEMORY_S:
+        if speed is None or loop_time() > speed.measured_at + speed.valid_for_s:
             return False
         return speed.seconds_per_byte > _FAR_SLOWER * self.source.seconds_for(1)
 

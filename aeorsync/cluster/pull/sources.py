@@ -1,15 +1,15 @@
 """Measures how fast a peer sends chunks, and decides when it should replace a slower peer.
 
-A source that has nothing to send *watches* how fast the rest of its download arrives from others.
-After each period of `ChunkSource.patience_s` it compares:
+A source that has nothing to send watches the claims of the others:
 
-    situation                                      result
-    ---------                                      ------
-    some claims are arriving, but this source      it takes all of them over; a full uplink would
-    would finish each of them far sooner           also delay the downloads of their senders
-    a claim is silent, and the others together     it takes that claim over
-    sent much less than this source would have
-    otherwise                                      it keeps watching
+    situation                                    result
+    ---------                                    ------
+    some claims are arriving, but this source    it takes all of them over; a full uplink would
+    would finish each of them far sooner         also delay the downloads of their senders
+    other claims are arriving                    it keeps watching, because a silent claim may
+                                                 only be waiting for its share of this node's line
+    nothing is arriving, and a claim has been    it takes that claim over
+    silent for too long
 
 A source that has not sent anything yet assumes that it needs `UNMEASURED_PATIENCE_S` for a claim,
 and takes only one, which shows its speed. A source that loses a claim becomes more patient itself.
@@ -28,16 +28,14 @@ from aeorsync.wire.limits import KIB
 SMALL_BATCH_BYTES: Final = 256 * KIB
 """Size of the first batch of a divided download, and of all batches of a slow source."""
 MIN_PATIENCE_S: Final = 0.15
-"""Shortest period over which the speed of other sources is judged."""
+"""Shortest silence after which a source is replaced."""
 UNMEASURED_PATIENCE_S: Final = 1.0
-"""That period for a source whose own speed is not known yet."""
-MIN_PACE: Final = 0.7
-"""Fraction of a source's speed below which the others are too slow together."""
+"""That silence for a source whose own speed is not known yet."""
 MIN_SAVING_S: Final = 0.5
 """Time that must be saved by replacing a request that is still sending."""
 _MAX_GROWTH: Final = 4
-_UPLOAD_PATIENCE: Final = 3
-"""An upload may be silent for this many times as long as another source would need for it."""
+_WAIT_FACTOR: Final = 2
+"""A sender that has reason to wait gets this many times as long as another source would need."""
 
 
 class MeasuredSpeed(NamedTuple):
@@ -45,6 +43,7 @@ class MeasuredSpeed(NamedTuple):
 
     seconds_per_byte: float
     measured_at: float
+    valid_for_s: float
 
 
 @dataclass(slots=True, eq=False)
@@ -61,6 +60,13 @@ class Claim:
     is_open: bool = True
     is_taken_over: bool = False
     cancel_request: Callable[[], None] | None = None  # None for an upload
+
+    def record_received(self, size: int) -> None:
+        """Count bytes of the batch as they arrive from the network."""
+        if size:
+            self.received_bytes += size
+            self.last_bytes_at = loop_time()
+            self.first_bytes_at = min(self.first_bytes_at, self.last_bytes_at)
 
     @property
     def age_s(self) -> float:
@@ -100,8 +106,6 @@ class ChunkSource:
     total_bytes: int = 0  # of all batches that have ended, as transferred
     total_s: float = 0.0
     patience_s: float = field(default_factory=lambda: UNMEASURED_PATIENCE_S)
-    # When it began to watch the others, and how much they had sent by then; None if it does not.
-    watch: tuple[float, int] | None = None
     _min_patience_s: float = 0.0
 
     def record_batch(self, claim: Claim) -> None:
@@ -134,26 +138,28 @@ class ChunkSource:
         """Return whether two sources use one connection, so that neither can be faster."""
         return other is self or (self.remote is not None and other.remote is self.remote)
 
-    def choose_claims(self, claims: list[Claim], size: int, seconds: float) -> list[Claim]:
-        """Return the claims to take over, after their sources sent ``size`` in ``seconds``."""
-        is_measured = self.total_bytes > 0
+    def choose_claims(self, claims: list[Claim]) -> list[Claim]:
+        """Return those claims of other sources that this idle source should take over."""
         if trickling := list(filter(self._is_trickling, claims)):
-            return trickling if is_measured else trickling[:1]
-        if is_measured and self.seconds_for(size) >= MIN_PACE * seconds:
+            return trickling if self.total_bytes else trickling[:1]
+        if any(claim.received_bytes and claim.silent_s < self.patience_s for claim in claims):
             return []
         return list(filter(self._is_silent, claims))[:1]
 
     def _is_trickling(self, claim: Claim) -> bool:
         """Return whether a claim is arriving, but this source would finish it far sooner."""
         own_s = self.seconds_for(claim.size)
-        if claim.sending_s < max(MIN_PATIENCE_S, own_s) / 2:
+        if claim.sending_s < max(MIN_PATIENCE_S, own_s / 2):
             return False  # the longer a new start takes, the more evidence it needs
         return claim.remaining_s > 2 * own_s + MIN_SAVING_S
 
     def _is_silent(self, claim: Claim) -> bool:
         """Return whether nothing of a claim has arrived for too long."""
         own_s = self.seconds_for(claim.size)
-        if claim.cancel_request is None:
-            # A sender with a bandwidth limit waits before each upload, and cannot be cancelled.
-            return claim.silent_s > _UPLOAD_PATIENCE * own_s
+        # A pushing peer waits for its bandwidth limit before each upload.
+        is_upload = claim.cancel_request is None
+        # A relay waits until it has the whole batch, perhaps from another relay.
+        has_not_begun = self.total_bytes > 0 and not claim.received_bytes
+        if is_upload or has_not_begun:
+            return claim.silent_s >= max(self.patience_s, _WAIT_FACTOR * own_s)
         return claim.silent_s >= max(self.patience_s, own_s / 2)

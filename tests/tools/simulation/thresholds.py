@@ -42,7 +42,6 @@ _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
     "BATCH_TARGET_S": (0.05, 10.0),
     "MIN_PATIENCE_S": (0.01, 3.0),
     "UNMEASURED_PATIENCE_S": (0.02, 0.2, 10.0),
-    "MIN_PACE": (0.1, 1.0),
     "MIN_SAVING_S": (0.0, 5.0),
     "FIRST_PUSH_BYTES": (1, 256 * KIB),
     "PUSH_TARGET_S": (0.1, 20.0),
