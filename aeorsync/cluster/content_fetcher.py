@@ -13,8 +13,9 @@ would query each other forever.
 While the first chunks are read, the following chunks are prefetched, so that the reader never
 waits for a response to start.
 
-The files of a change that a peer has just reported come from that peer instead (`cluster.pull`).
-It has the files and can send deltas, and the transfer counts toward its peer connection.
+The files of a change that a peer has just reported are fetched by its pull instead
+(`cluster.pull`). That peer has the files and can send deltas, and the transfer counts toward its
+peer connection.
 """
 
 import asyncio

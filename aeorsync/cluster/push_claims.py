@@ -5,6 +5,7 @@ The response to an offer names only the chunks that this node has claimed for th
 begins the next. If other sources are sending all that is left, the response waits for them. Older
 senders need no change, because they have always repeated an offer until nothing was missing.
 
+Nothing is claimed for a peer that this node pulls from, which pushes only if a user asks it to.
 An upload cannot be cancelled. If its claim is taken over, its chunks may arrive twice.
 """
 
@@ -19,6 +20,8 @@ FIRST_PUSH_BYTES: Final = 2 * MIB
 """Size of the first claim for a sender, if the download is divided."""
 PUSH_TARGET_S: Final = 4.0
 """Time that the upload of one claim should take. The line is idle during each offer."""
+_ABSENCE_S: Final = 30.0
+"""Silence after which a sender counts as having been away."""
 _MIN_BYTES_PER_OFFER_BYTE: Final = 20
 """A claim is at least this many times as large as the offer that must be repeated for it."""
 
@@ -31,13 +34,15 @@ class PushClaims:
         self._claims: dict[int, Claim] = {}
 
     def end(self, sender: int) -> ChunkSource | None:
-        """End the claim of a sender; return its measured speed, or None if it had no claim."""
+        """End the claim of a sender; return its measured speed, or None if that is unknown."""
         claim = self._claims.pop(sender, None)
         if claim is None:
             return None
+        self._downloads.release(claim)
+        if claim.silent_s > _ABSENCE_S:
+            return None  # the time says nothing about the speed of the sender's line
         if not claim.is_taken_over:
             claim.source.record_batch(claim)
-        self._downloads.release(claim)
         return claim.source
 
     async def claim(

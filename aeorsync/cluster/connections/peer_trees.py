@@ -5,7 +5,7 @@ This node has all changes of a reported state in three cases:
 
     its own trees have had that digest    it *adopts* the cursor, without a request
     its last pull ended at that cursor    nothing has changed since
-    a complete pull began afterwards      that pull has replaced the state
+    a complete pull began afterwards      that pull has covered the state
 
 The pull of the sync interval is then skipped. Otherwise the changes get `RELAY_WAIT_S` to arrive
 from their origin, and are then pulled from this peer. The same applies to a ``root`` event for
@@ -52,7 +52,7 @@ class PeerTrees:
         self._context = context
         self._trigger_pull = trigger_pull
         self._confirmed_at = 0.0
-        self._is_replaced = False  # whether the recorded cursor is at or past `state`
+        self._is_covered = False  # whether the recorded cursor is at or past `state`
         self._relayed: RootChangedEvent | None = None
         self._has_news = asyncio.Event()
         # The result of an empty pull from the recorded cursor; None after an incomplete pull.
@@ -85,21 +85,21 @@ class PeerTrees:
     def _record_state(self, state: TreeState | None) -> None:
         self._confirmed_at = loop_time()
         if state != self.state:
-            self.state, self._is_replaced = state, False
+            self.state, self._is_covered = state, False
 
     async def pull_missing_changes(self) -> None:
         """Trigger a pull for reported changes that do not arrive in time; runs until cancelled."""
         while True:
             await self._has_news.wait()
             until = loop_time() + RELAY_WAIT_S
-            while self._lacks_changes() and self._hears_senders() and loop_time() < until:  # noqa: ASYNC110  # commits come from a thread
+            while self._lacks_changes() and self._pulls_from_origins() and loop_time() < until:  # noqa: ASYNC110  # commits come from a thread
                 await asyncio.sleep(RELAY_POLL_S)
             if self._lacks_changes():
                 self._trigger_pull()
             self._has_news.clear()
             self._relayed = None
 
-    def _hears_senders(self) -> bool:
+    def _pulls_from_origins(self) -> bool:
         """Return whether this node still pulls from the senders of the relayed changes."""
         relayed = self._relayed
         return relayed is None or self._context.direct_sources().issuperset(relayed.via)
@@ -115,7 +115,7 @@ class PeerTrees:
 
     def _lacks_state(self) -> bool:
         state, report = self.state, self._empty_report
-        if state is None or self._is_replaced:
+        if state is None or self._is_covered:
             return False
         if report is not None and report.final_cursor == state.cursor:
             return False
@@ -132,12 +132,12 @@ class PeerTrees:
     async def adopt_cursor(self, peer: PeerContext) -> bool:
         """Record the reported cursor if this node has had those trees; return if it was stored."""
         state = self.state
-        if state is None or self._is_replaced:
+        if state is None or self._is_covered:
             return False
         root = self._context.recent_trees.root_of(state.digest)
         if root is None:
             return False
-        self._is_replaced = True
+        self._is_covered = True
         if self._empty_report is not None:
             self._empty_report = replace(
                 self._empty_report, final_cursor=state.cursor, root=root.hex()
@@ -160,7 +160,7 @@ class PeerTrees:
         if self._stored_at_seq is None:
             self._stored_at_seq = self._context.repository.head.seq
         if state is self.state:
-            self._is_replaced = True
+            self._is_covered = True
         self._empty_report = CycleReport(
             final_cursor=report.final_cursor,
             root=report.root,

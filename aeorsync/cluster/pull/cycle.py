@@ -50,6 +50,7 @@ MAX_PROBLEMS: Final = 100
 """Problems that a report lists; any more are only counted."""
 _MAX_CURSOR: Final = 16_384
 _ONLY_RECORDS: Final = Filter.parse(None, ("/**",))
+"""Excludes all files. The cluster's records pass every filter."""
 
 
 class CycleReport(msgspec.Struct, frozen=True):
@@ -221,14 +222,18 @@ async def _pages_with_content(
     async with aclosing(pages):
         async for page in pages:
             plan, inline = await blocking.run(_plan_page, context.repository, page, wanted)
-            if is_listing and not has_problems and _needs_more_sources(context, page, plan):
+            if (
+                is_listing
+                and not has_problems
+                and _should_apply_records_first(context, page, plan)
+            ):
                 await _apply_cluster_records(context, plan)
             complete = await fetch_plan_contents(context, plan, inline)
             has_problems = has_problems or bool(complete.problems)
             yield page, plan, complete
 
 
-def _needs_more_sources(context: PeerContext, page: DiffPage, plan: PullPlan) -> bool:
+def _should_apply_records_first(context: PeerContext, page: DiffPage, plan: PullPlan) -> bool:
     """Return whether a page of a listing has much to download, and completes the records.
 
     A node must know all filters, policies and revocations before it connects to other members.
@@ -251,6 +256,8 @@ async def _apply_cluster_records(context: PeerContext, plan: PullPlan) -> None:
     unreported = replace(context, progress=CycleProgressTracker())
     complete = await fetch_plan_contents(unreported, replace(plan, new_entries=records))
     await apply_entries(context, complete.new_entries)
+    # The page before this one may have records too. This empty commit waits for its merge.
+    await blocking.await_result(context.repository.commit(lambda _: None))
     context.downloads.has_cluster_records = not complete.problems
 
 

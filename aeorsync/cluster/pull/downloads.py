@@ -40,7 +40,7 @@ class Downloads:
 
     def __init__(
         self,
-        has_several_sources: Callable[[], bool] = bool,
+        has_several_sources: Callable[[], bool] = lambda: False,
         relays: Callable[[], Mapping[int, PeerClient]] = dict,
     ) -> None:
         """``has_several_sources`` returns whether more than one peer may send to this node.
@@ -150,6 +150,7 @@ class Download:
     chunk_bytes: float = MAX_CHUNK  # the average size of the chunks
     # Called with the ids of missing chunks when they arrive, whoever has fetched them.
     on_arrival: Callable[[list[bytes]], None] | None = None
+    # This download's chunks in each claim. They are queued again when that claim ends.
     _watched: dict[Claim, list[bytes]] = field(default_factory=dict)
     _arrived_early: set[bytes] | None = field(default_factory=set)  # None after `expect`
 

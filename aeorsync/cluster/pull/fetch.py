@@ -6,8 +6,8 @@
    large download may come from other nodes (`cluster.pull.relays`).
 3. Repeat from 1 until nothing is missing.
 4. *Verify* each file: the bytes of its chunks must match its content hash. They are hashed while
-   they arrive (`cluster.pull.file_hashes`), so only files that were already mostly present are
-   read again.
+   they arrive (`cluster.pull.file_hashes`), so files are read again only if they were already
+   mostly present, or if another download fetched a part of them.
 
 A chunk that the peer does not have, or whose bytes are wrong, is *lost*. Files that need a lost
 chunk *fail*, and the other files continue. Files that do not fit on the disk also fail, before any
@@ -207,7 +207,7 @@ class _GroupDownload:
         """Fetch and verify all files, or only their manifests; return the failed files."""
         failed: FailedFiles = {}
         is_complete = False
-        # After each round every wanted chunk is stored or lost, and none is requested twice.
+        # After each round every wanted chunk is stored or lost, so the rounds come to an end.
         while not is_complete:
             with self.downloads.begin() as download:
                 found, bases, hashes = await blocking.run(

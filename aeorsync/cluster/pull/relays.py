@@ -4,7 +4,7 @@ Before it requests chunks from its peer, a download asks which of them another n
 receiving (`cluster.pull.referrals`). That node is their *relay*. It holds the request for them
 until they have reached it. Meanwhile the download continues with chunks that only its peer has.
 
-Relays must not make a download slower. When the peer has nothing of its own left to send, it
+Relays must not make a download much slower. When the peer has nothing of its own left to send, it
 replaces relays like any other slow source (`cluster.pull.sources`):
 
     the relay                                       result
@@ -82,9 +82,9 @@ class RelayedTransfer(ChunkTransfer):
             node_id: _Relay(node_id, relay, new_source(relay, BATCH_BYTES, BATCH_BYTES))
             for node_id, relay in relays.items()
         }
-        # No request wins more than an equal share, so that all receivers get one to pass on.
-        share_bytes = max(SMALL_BATCH_BYTES, download.missing_bytes // (len(relays) + 1))
-        self._share_chunks = ceil(share_bytes / download.chunk_bytes)
+        # No query is assigned more than an equal part, so that each receiver has one to pass on.
+        part_bytes = max(SMALL_BATCH_BYTES, download.missing_bytes // (len(relays) + 1))
+        self._part_chunks = ceil(part_bytes / download.chunk_bytes)
         # The download's own queue receives only the chunks that are to come from the peer.
         self._undecided, download.queue = download.queue, deque()
         self._is_asking = False
@@ -112,21 +112,22 @@ class RelayedTransfer(ChunkTransfer):
         return None
 
     def _may_ask(self) -> bool:
-        """Return whether to win another batch from the peer now."""
+        """Return whether to ask the peer for another batch now."""
         if self._is_asking:
             return False
         if not self.source.open_claims:
             return True
-        # Several receivers keep the peer's line busy with one request each. One alone needs more.
+        # Several receivers keep the peer's line busy with one request each. A sole receiver needs
+        # several requests in flight.
         return self.source.total_bytes > 0 and not self._was_referred
 
     async def _ask_for_sources(self) -> None:
         """Ask the peer where to fetch the next chunks, and queue each for its source."""
         names = self.download.pop_unclaimed(self._undecided, inf, CHUNKS_PER_QUERY)
-        share_chunks = self._share_chunks
+        part_chunks = self._part_chunks
         if self.source.open_claims:
-            share_chunks = ceil(share_chunks / MAX_BATCHES_IN_FLIGHT)
-        max_own = min(self.download.batch_chunks(self.source), share_chunks)
+            part_chunks = ceil(part_chunks / MAX_BATCHES_IN_FLIGHT)
+        max_own = min(self.download.batch_chunks(self.source), part_chunks)
         self._is_asking = True
         try:
             node_ids = await self.remote.find_sources(names, max_own) if names else []
@@ -169,6 +170,9 @@ class RelayedTransfer(ChunkTransfer):
 
     async def _fetch_batch(self, relay: _Relay) -> None:
         """Fetch the next batch from a relay. What does not arrive returns to the peer's queue."""
+        if self.download.downloads.relays().get(relay.node_id) is not relay.remote:
+            self._drop(relay, "its connection has changed")
+            return
         if self._was_recently_slow(relay):
             self._drop(relay, "it was slow in an earlier download")
             return
@@ -187,7 +191,7 @@ class RelayedTransfer(ChunkTransfer):
         if claim.is_taken_over:
             self._drop(relay, "another source is faster")
             self._remember_slowness(relay, claim)
-        elif claim.size >= FIRST_BATCH_BYTES:
+        elif claim.received_bytes >= FIRST_BATCH_BYTES and not relay.is_dropped:
             self.download.downloads.slow_relays.pop(relay.node_id, None)
 
     def _remember_slowness(self, relay: _Relay, claim: Claim) -> None:
@@ -209,7 +213,8 @@ class RelayedTransfer(ChunkTransfer):
         speed = self.download.downloads.slow_relays.get(relay.node_id)
         if speed is None or loop_time() > speed.measured_at + speed.valid_for_s:
             return False
-        return speed.seconds_per_byte > _FAR_SLOWER * self.source.seconds_for(1)
+        relay_s = speed.seconds_per_byte * FIRST_BATCH_BYTES
+        return relay_s > _FAR_SLOWER * self.source.seconds_for(FIRST_BATCH_BYTES)
 
     def _drop(self, relay: _Relay, reason: str) -> None:
         _log.info("relay not used for this download", peer=relay.remote.address, why=reason)

@@ -4,8 +4,8 @@ A source that has nothing to send watches the claims of the others:
 
     situation                                    result
     ---------                                    ------
-    some claims are arriving, but this source    it takes all of them over; a full uplink would
-    would finish each of them far sooner         also delay the downloads of their senders
+    some claims are arriving, but this source    it takes all of them over, which also frees the
+    would finish each of them far sooner         slow peers' uplinks for their own downloads
     other claims are arriving                    it keeps watching, because a silent claim may
                                                  only be waiting for its share of this node's line
     nothing is arriving, and a claim has been    it takes that claim over
@@ -30,7 +30,7 @@ SMALL_BATCH_BYTES: Final = 256 * KIB
 MIN_PATIENCE_S: Final = 0.15
 """Shortest silence after which a source is replaced."""
 UNMEASURED_PATIENCE_S: Final = 1.0
-"""That silence for a source whose own speed is not known yet."""
+"""Silence that a source tolerates from others while its own speed is not known yet."""
 MIN_SAVING_S: Final = 0.5
 """Time that must be saved by replacing a request that is still sending."""
 _MAX_GROWTH: Final = 4
@@ -105,6 +105,7 @@ class ChunkSource:
     open_claims: int = 0
     total_bytes: int = 0  # of all batches that have ended, as transferred
     total_s: float = 0.0
+    # How long this source tolerates the silence of another before it takes a claim over.
     patience_s: float = field(default_factory=lambda: UNMEASURED_PATIENCE_S)
     _min_patience_s: float = 0.0
 
@@ -150,7 +151,7 @@ class ChunkSource:
         """Return whether a claim is arriving, but this source would finish it far sooner."""
         own_s = self.seconds_for(claim.size)
         if claim.sending_s < max(MIN_PATIENCE_S, own_s / 2):
-            return False  # the longer a new start takes, the more evidence it needs
+            return False  # it is watched for half the time that fetching it again would take
         return claim.remaining_s > 2 * own_s + MIN_SAVING_S
 
     def _is_silent(self, claim: Claim) -> bool:

@@ -13,7 +13,7 @@ from aeorsync.wire.framing import Codec, encode_chunk
 from tests.cluster.pairs import MIB, chunk_ids_of
 from tests.cluster.pull.film import ALONE_S, FAST, FILM, remote_at, requested_share
 from tests.support.cycles import context, put_large, random_bytes
-from tests.support.loops import now
+from tests.support.loops import now, until
 from tests.support.repositories import get
 
 
@@ -100,3 +100,11 @@ async def test_relay_is_asked_again_only_while_it_waits_for_a_slow_writer() -> N
 
     await fetch_from_relay([b"a", b"b", b"c", b"d"], fetch)
     assert list(map(len, requests)) == [4, 3, 2]
+
+
+async def test_relay_is_no_longer_used_once_its_connection_is_not_active(receiver) -> None:
+    pull = asyncio.create_task(receiver.pull())
+    await until(lambda: receiver.writer.count("/sync/sources"))
+    del receiver.remotes[3]
+    await pull
+    assert receiver.relay.requests == []

@@ -29,7 +29,7 @@ def _is_from_relay(transfer: RelayedTransfer, claim: Claim, _: object) -> bool:
 
 
 def _knows_reported_trees(trees: PeerTrees, _: object) -> bool:
-    if trees.state is None or trees._is_replaced:
+    if trees.state is None or trees._is_covered:
         return False
     return trees._context.recent_trees.root_of(trees.state.digest) is not None
 
