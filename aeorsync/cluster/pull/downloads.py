@@ -27,6 +27,8 @@ from aeorsync.wire.limits import KIB, MAX_CHUNK, MIB
 
 MIN_SHARED_BYTES: Final = 4 * MIB
 """A smaller download is not divided among sources, which would only add round trips."""
+WHOLE_BATCH_WAIT_S: Final = 0.1
+"""Time that a relay waits for all requested chunks, before it sends those that it has."""
 _PIECE_BYTES: Final = 5 * KIB
 """The size that is assumed for a manifest piece."""
 _CHECKS_PER_PATIENCE: Final = 4
@@ -108,10 +110,23 @@ class Downloads:
         await wait_for_event(self._changed, seconds)
 
     async def wait_for_arrival(self, names: Collection[bytes], seconds: float) -> None:
-        """Wait until no running download lacks any of some chunks; at most for ``seconds``."""
+        """Wait briefly for all of some chunks, and then for any of them; at most for ``seconds``.
+
+        Only chunks that a running download lacks are awaited. Waiting for all of them would let
+        relays wait for each other in a circle, because one request can hold chunks of several
+        origins.
+        """
+        wanted = set(names)
         async with time_limit(seconds):
-            while any(not download.missing.keys().isdisjoint(names) for download in self._running):
+            async with time_limit(WHOLE_BATCH_WAIT_S):
+                while self._coming(wanted):
+                    await self.wait_for_change()
+            while wanted and self._coming(wanted) == wanted:
                 await self.wait_for_change()
+
+    def _coming(self, names: set[bytes]) -> set[bytes]:
+        """Return those of some chunks that a running download lacks."""
+        return {name for download in self._running for name in download.missing.keys() & names}
 
     async def verify_once(
         self,
@@ -224,10 +239,16 @@ class Download:
         self._watched[claim] = names
         return claim
 
+    def return_to(self, queue: deque[bytes], claim: Claim) -> None:
+        """Put the chunks of an ending claim at the front of a queue."""
+        queue.extendleft(
+            name for name in reversed(self._watched.pop(claim)) if name in self.missing
+        )
+
     def claim_free(self, source: ChunkSource) -> Claim | None:
         """Claim a batch that nobody is fetching, beginning with what ended claims left behind."""
         for ended in [claim for claim in self._watched if not claim.is_open]:
-            self.queue.extendleft(reversed(self._watched.pop(ended)))
+            self.return_to(self.queue, ended)
         return self.claim_from(self.queue, source)
 
     async def replace_or_wait(self, source: ChunkSource) -> Claim | None:
@@ -242,7 +263,7 @@ class Download:
             return None
         for claim in replaced:
             self.downloads.take_over(claim)
-            self.queue.extendleft(reversed(self._watched.pop(claim)))
+            self.return_to(self.queue, claim)
         return self.claim_from(self.queue, source)
 
     def _claims_of_others(self, source: ChunkSource) -> list[Claim]:

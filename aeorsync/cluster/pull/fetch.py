@@ -29,7 +29,7 @@ from msgspec.structs import replace
 from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
 from aeorsync.cluster.pull.downloads import Download, Downloads, FailedFiles
 from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
-from aeorsync.cluster.pull.relays import RelayedTransfer, fetch_from_relay
+from aeorsync.cluster.pull.relays import RelayedTransfer
 from aeorsync.cluster.pull.sources import Claim
 from aeorsync.cluster.pull.transfer import BATCH_IDS, BatchRequest, ChunkTransfer
 from aeorsync.core.batches import split_into_batches
@@ -301,7 +301,7 @@ class _GroupDownload:
             if sender is self.remote:
                 self._mark_lost(await fetch(claim.names, manner="own" if is_own else None))
             else:
-                await fetch_from_relay(claim.names, partial(fetch, manner="coming"))
+                await fetch(claim.names, manner="coming")
 
         download.on_arrival = record_arrival
         await self._choose_transfer(download, request, is_own=is_own).run()

@@ -2,7 +2,7 @@
 
 Before it requests chunks from its peer, a download asks which of them another node is already
 receiving (`cluster.pull.referrals`). That node is their *relay*. It holds the request for them
-until they have reached it. Meanwhile the download continues with chunks that only its peer has.
+until some have reached it. Meanwhile the download continues with chunks that only its peer has.
 
 Relays must not make a download much slower. When the peer has nothing of its own left to send, it
 replaces relays like any other slow source (`cluster.pull.sources`):
@@ -19,7 +19,7 @@ In the worst case the peer sends everything, as it would without relays.
 """
 
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from math import ceil, inf
 from typing import Final
@@ -44,7 +44,7 @@ FIRST_BATCH_BYTES: Final = MIB
 """Size of the first batch from the peer, which measures its speed."""
 CHUNKS_PER_QUERY: Final = 512
 """Number of chunks whose sources are requested at a time."""
-MAX_RELAY_REQUESTS: Final = 8
+MAX_RELAY_REQUESTS: Final = 32
 """Number of relays that one download uses at a time, each with one request."""
 SLOW_RELAY_MEMORY_S: Final = 15.0
 """Time for which later downloads avoid a slow relay. It is short at first, because a healthy node
@@ -182,6 +182,8 @@ class RelayedTransfer(ChunkTransfer):
             return
         try:
             await self.request_claim(claim, relay.remote)
+            if not claim.is_taken_over and self._expects_more(claim):
+                self.download.return_to(relay.backlog, claim)
         except DiskFullError:
             raise
         except AeorError as error:
@@ -193,6 +195,11 @@ class RelayedTransfer(ChunkTransfer):
             self._remember_slowness(relay, claim)
         elif claim.received_bytes >= FIRST_BATCH_BYTES and not relay.is_dropped:
             self.download.downloads.slow_relays.pop(relay.node_id, None)
+
+    def _expects_more(self, claim: Claim) -> bool:
+        """Return whether a relay that has responded may still be receiving the other chunks."""
+        has_sent_some = any(name not in self.download.missing for name in claim.names)
+        return has_sent_some or claim.age_s >= MAX_CHUNK_WAIT_S
 
     def _remember_slowness(self, relay: _Relay, claim: Claim) -> None:
         if not claim.received_bytes:
@@ -222,18 +229,3 @@ class RelayedTransfer(ChunkTransfer):
         self.download.queue.extend(relay.backlog)
         relay.backlog.clear()
         self.download.downloads.notify()
-
-
-async def fetch_from_relay(
-    names: list[bytes], fetch: Callable[[list[bytes]], Awaitable[set[bytes]]]
-) -> None:
-    """Request chunks from a relay again and again, for as long as the relay waits for them.
-
-    ``fetch`` makes one request, and returns the chunks that did not arrive.
-    """
-    while names:
-        began_at = loop_time()
-        missing = await fetch(names)
-        if loop_time() - began_at < MAX_CHUNK_WAIT_S:
-            return
-        names = [name for name in names if name in missing]

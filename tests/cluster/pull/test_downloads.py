@@ -126,14 +126,16 @@ async def test_sender_that_stops_pushing_does_not_hold_up_another(ours, peers, d
     assert get(ours, "/film") == FILM
 
 
-async def test_relay_waits_for_a_chunk_that_is_on_its_way_but_not_for_others(
+async def test_relay_waits_only_until_it_can_send_one_of_the_chunks_on_their_way(
     ours, peers, downloads
 ) -> None:
-    last = chunk_ids_of(peers[0].repository, "/film")[-1]
+    first, *_, last = chunk_ids_of(peers[0].repository, "/film")
     async with in_background(pull(ours, peers[0], downloads)):
         await until(lambda: requested_share(peers[0]))
         began = now()
         await downloads.wait_for_arrival([bytes(32)], 20)
         assert (now() - began < 0.01, ours.missing_chunks([last])) == (True, {last})
+        await downloads.wait_for_arrival([first, last], 20)
+        assert ours.missing_chunks([first, last]) == {last}
         await downloads.wait_for_arrival([last], 20)
         assert ours.missing_chunks([last]) == set()

@@ -8,7 +8,6 @@ from msgspec.structs import replace
 from aeorsync.cluster.pull.cycle import run_cycle
 from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.pull.referrals import Referrals
-from aeorsync.cluster.pull.relays import fetch_from_relay
 from aeorsync.wire.framing import Codec, encode_chunk
 from tests.cluster.pairs import MIB, chunk_ids_of
 from tests.cluster.pull.film import ALONE_S, FAST, FILM, remote_at, requested_share
@@ -90,16 +89,18 @@ async def test_writer_without_usable_referrals_sends_everything(receiver, respon
     assert (receiver.writer.count("/sync/sources"), receiver.relay.requests) == (1, [])
 
 
-async def test_relay_is_asked_again_only_while_it_waits_for_a_slow_writer() -> None:
-    requests = []
+async def test_relay_that_has_only_a_part_so_far_is_asked_again_for_the_rest(receiver) -> None:
+    relay = receiver.relay
+    names = chunk_ids_of(relay.repository, "/film")
+    relay.withheld = set(names[len(names) // 2 :])
 
-    async def fetch(names):
-        requests.append(names)
-        await asyncio.sleep(20 if len(requests) < 3 else 1)
-        return set(names[1:])
+    def receive_the_rest(_, frames):
+        relay.withheld = set()
+        return frames
 
-    await fetch_from_relay([b"a", b"b", b"c", b"d"], fetch)
-    assert list(map(len, requests)) == [4, 3, 2]
+    relay.frames = receive_the_rest
+    await receiver.pull()
+    assert requested_share(receiver.writer) == pytest.approx(1 / 3, abs=0.06)
 
 
 async def test_relay_is_no_longer_used_once_its_connection_is_not_active(receiver) -> None:
