@@ -48,8 +48,10 @@ def peers_table(peers: "list[JsonOf[PeerState]]") -> Group:
             ),
             _format_clock_offset(peer),
         )
-        notes = map(escape_unprintable, _peer_remarks(peer))
-        remarks += [Text(note if called in note else f"{called}: {note}") for note in notes]
+        for note in map(escape_unprintable, _peer_remarks(peer)):
+            # A short name can occur in any note by chance, but an address cannot.
+            names_peer = called == peer["address"] and called in note
+            remarks.append(Text(note if names_peer else f"{called}: {note}"))
     return Group(rows, *remarks)
 
 

@@ -56,3 +56,8 @@ def test_cycles_that_were_skipped_count_as_missed() -> None:
         describe_failed_cycles({**report, "peers_skipped": 1}, "pull")
         == "1 of 2 peers did not pull"
     )
+
+
+def test_note_names_its_peer_even_if_the_name_occurs_in_the_note() -> None:
+    peer = {**PEER, "label": "a", "sync_paths": None, "bandwidth_limit": 1000}
+    assert "a: at most 1000 KB/s" in render_tables(peers_table([peer]))
