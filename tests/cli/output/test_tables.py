@@ -46,7 +46,7 @@ def test_control_characters_from_a_server_are_escaped_in_tables() -> None:
     }
     shown = render_tables(peers_table([peer]), cycles_table(report, "pull"))
     assert "\x1b" not in shown
-    assert shown.count("\\x1b[2Jx") == 4
+    assert shown.count("\\x1b[2Jx") == 5
 
 
 def test_cycles_that_were_skipped_count_as_missed() -> None:
