@@ -22,6 +22,8 @@ from tests.support.nodes import NodeProcess
 
 USUAL_SIZES = (3, 6, 12, 25)
 _HALF_MINUTE_S = 30
+_IDLE_PERIOD_S = 300
+"""Clock probes repeat every 60 s, and event streams are renewed every 150 s."""
 _SMALL_BYTES = 1000
 _TIMED_WRITES = 21
 _SOURCE_SHARE = 0.02
@@ -74,6 +76,7 @@ def _cost_of_half_minute(cluster: NodeCluster, small_file: bytes | None = None) 
 def _idle_and_small_write(cluster: NodeCluster) -> Iterator[Result]:
     size = len(cluster.nodes)
     _cost_of_half_minute(cluster)  # lets the work that follows a join end
+    period_ends_at = time.monotonic() + min(_IDLE_PERIOD_S, scaled(_IDLE_PERIOD_S))
     first_half, second_half = _cost_of_half_minute(cluster), _cost_of_half_minute(cluster)
     idle = Cost(*map(sum, zip(first_half, second_half, strict=True)))
     memory_kib = [_process_counter(node, "status", "VmRSS") for node in cluster.nodes]
@@ -84,7 +87,8 @@ def _idle_and_small_write(cluster: NodeCluster) -> Iterator[Result]:
     yield "idle: memory per node", statistics.mean(memory_kib) / 1024, "MiB"
     yield "idle: TCP connections per node", statistics.mean(connections), "connections"
 
-    # Idle work repeats every minute, so the write is compared with the same half of that minute.
+    # The write is compared with the same half minute of the previous period of idle work.
+    time.sleep(max(0, period_ends_at - time.monotonic()))
     content = os.urandom(_SMALL_BYTES)
     busy = _cost_of_half_minute(cluster, content)
     cluster.check(cluster.numbers, "small", content)
