@@ -76,7 +76,6 @@ def _cost_of_half_minute(cluster: NodeCluster, small_file: bytes | None = None) 
 def _idle_and_small_write(cluster: NodeCluster) -> Iterator[Result]:
     size = len(cluster.nodes)
     _cost_of_half_minute(cluster)  # lets the work that follows a join end
-    period_ends_at = time.monotonic() + min(_IDLE_PERIOD_S, scaled(_IDLE_PERIOD_S))
     first_half, second_half = _cost_of_half_minute(cluster), _cost_of_half_minute(cluster)
     idle = Cost(*map(sum, zip(first_half, second_half, strict=True)))
     memory_kib = [_process_counter(node, "status", "VmRSS") for node in cluster.nodes]
@@ -87,12 +86,13 @@ def _idle_and_small_write(cluster: NodeCluster) -> Iterator[Result]:
     yield "idle: memory per node", statistics.mean(memory_kib) / 1024, "MiB"
     yield "idle: TCP connections per node", statistics.mean(connections), "connections"
 
-    # The write is compared with the same half minute of the previous period of idle work.
-    time.sleep(max(0, period_ends_at - time.monotonic()))
+    # The write is compared with the same half minute of the next period of idle work.
+    period_ends_at = time.monotonic() + min(_IDLE_PERIOD_S, scaled(_IDLE_PERIOD_S))
     content = os.urandom(_SMALL_BYTES)
     busy = _cost_of_half_minute(cluster, content)
     cluster.check(cluster.numbers, "small", content)
-    extra_bytes = busy.sent_bytes - first_half.sent_bytes
+    time.sleep(max(0, period_ends_at - time.monotonic()))
+    extra_bytes = busy.sent_bytes - _cost_of_half_minute(cluster).sent_bytes
     yield (
         "1 kB write and 30 s: sent per receiver, above idle",
         extra_bytes / (size - 1) / 1e3,
