@@ -292,9 +292,13 @@ class _GroupDownload:
             self.downloads.record_stored(names)
 
         async def request(sender: PeerClient, claim: Claim) -> None:
+            async def receive(chunks: list[Chunk | Delta]) -> None:
+                with claim.storing():
+                    await take(sender, chunks)
+
             fetch = partial(
                 sender.fetch_chunks,
-                receive=partial(take, sender),
+                receive=receive,
                 bases=bases,
                 on_bytes=claim.record_received,
             )

@@ -8,7 +8,7 @@ A source that has nothing to send watches the claims of the others:
     would finish each of them far sooner         slow peers' uplinks for their own downloads
     other claims are arriving                    it keeps watching, because a silent claim may
                                                  only be waiting for its share of this node's line
-    nothing is arriving, and a claim has been    it takes that claim over
+    nothing is arriving, and a claim has been    it takes over the silent claims of that source
     silent for too long
 
 A source that has not sent anything yet assumes that it needs `UNMEASURED_PATIENCE_S` for a claim,
@@ -16,7 +16,8 @@ and takes only one, which shows its speed. A source that loses a claim becomes m
 Chunks therefore cannot move back and forth forever, however slow all lines are.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from math import inf
 from typing import Final, NamedTuple
@@ -57,6 +58,7 @@ class Claim:
     received_bytes: int = 0  # as transferred
     first_bytes_at: float = inf
     last_bytes_at: float = 0.0
+    is_storing: bool = False  # whether this node is writing chunks of it, and reads no more
     is_open: bool = True
     is_taken_over: bool = False
     cancel_request: Callable[[], None] | None = None  # None for an upload
@@ -67,6 +69,16 @@ class Claim:
             self.received_bytes += size
             self.last_bytes_at = loop_time()
             self.first_bytes_at = min(self.first_bytes_at, self.last_bytes_at)
+
+    @contextmanager
+    def storing(self) -> Iterator[None]:
+        """Mark the time in which this node writes chunks, which is not the source's silence."""
+        self.is_storing = True
+        try:
+            yield
+        finally:
+            self.is_storing = False
+            self.last_bytes_at = loop_time()
 
     @property
     def age_s(self) -> float:
@@ -81,6 +93,8 @@ class Claim:
     @property
     def silent_s(self) -> float:
         """The time since bytes last arrived, or since the batch was claimed."""
+        if self.is_storing:
+            return 0.0
         return loop_time() - max(self.began_at, self.last_bytes_at)
 
     @property
@@ -108,6 +122,7 @@ class ChunkSource:
     # How long this source tolerates the silence of another before it takes a claim over.
     patience_s: float = field(default_factory=lambda: UNMEASURED_PATIENCE_S)
     _min_patience_s: float = 0.0
+    _replaced_silent_at: float = -inf
 
     def record_batch(self, claim: Claim) -> None:
         """Record a batch that has ended or was taken over, and choose the size of the next."""
@@ -145,7 +160,13 @@ class ChunkSource:
             return trickling if self.total_bytes else trickling[:1]
         if any(claim.received_bytes and claim.silent_s < self.patience_s for claim in claims):
             return []
-        return list(filter(self._is_silent, claims))[:1]
+        silent = list(filter(self._is_silent, claims))
+        # If several peers are silent at once, the cause is more likely here. So each gets its own
+        # period of patience.
+        if not silent or loop_time() < self._replaced_silent_at + self.patience_s:
+            return []
+        self._replaced_silent_at = loop_time()
+        return [claim for claim in silent if claim.source is silent[0].source]
 
     def _is_trickling(self, claim: Claim) -> bool:
         """Return whether a claim is arriving, but this source would finish it far sooner."""
