@@ -9,7 +9,7 @@ from aeorsync.cluster.content_fetcher import ContentFetcher
 from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.push import PushPolicy, PushReceiver, run_push
 from aeorsync.errors import UnavailableError
-from tests.cluster.pairs import chunk_ids_of, content_of
+from tests.cluster.pairs import MIB, chunk_ids_of, content_of
 from tests.cluster.pull.film import ALONE_S, FAST, FILM, pull, remote_at, requested_share
 from tests.support.cycles import context
 from tests.support.loops import in_background, now, run, until
@@ -93,7 +93,7 @@ async def test_placed_files_come_from_several_holders_and_a_frozen_one_is_replac
     assert now() - began < ALONE_S * 1.25
     shares = list(map(requested_share, healthy))
     assert min(shares) > 0.25
-    assert sum(shares) < 1.25
+    assert sum(shares) == pytest.approx(1)
 
 
 def receiver(ours, downloads) -> FakePeer:
@@ -112,7 +112,7 @@ async def test_two_pushes_and_a_pull_send_each_chunk_once(ours, peers, downloads
         push(peers[0], target), push(peers[1], target), pull(ours, peers[2], downloads)
     )
     assert sum(report.bytes for report in reports) < len(FILM) * 1.01
-    assert all(report.bytes and not report.is_partial for report in reports)
+    assert all(report.bytes > MIB and not report.is_partial for report in reports)
     assert get(ours, "/film") == FILM
 
 
