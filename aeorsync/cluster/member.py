@@ -139,6 +139,7 @@ class Member:
             knowledge_s = self._tombstones.interval_s
         self.downloads = Downloads(self._has_several_sources, self._relays)
         self.referrals = Referrals()
+        # Receives changes from peers that this node cannot connect to.
         self.push_receiver = PushReceiver(self.downloads)
         self._context = PeerConnectionContext(
             repository,

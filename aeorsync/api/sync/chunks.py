@@ -162,7 +162,7 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
         mode = call.request.headers.get(CHUNKS_HEADER, "")
         if mode == _COMING_MODE and call.caller.is_peer:
             await call.node.member.downloads.wait_for_arrival(allowed, MAX_CHUNK_WAIT_S)
-        read = _select_reader(call.request, repository, bases)
+        read = _select_reader(call.request, mode, repository, bases)
         if read is _read_stored_frames and len(allowed) == len(names):
             stored = await blocking.run(stored_chunks_response, call.node, names)
             if stored is not None:
@@ -292,11 +292,13 @@ def _verified_bytes(repository: Repository, chunk: StoredChunk) -> bytes | memor
     return None
 
 
-def _select_reader(request: Request, repository: Repository, bases: DeltaBases) -> _FrameReader:
+def _select_reader(
+    request: Request, mode: str, repository: Repository, bases: DeltaBases
+) -> _FrameReader:
     """Return the function that reads chunks in the requested form."""
     if requested_encoding(request) is not Encoding.ZSTD:
         return _read_plain_frames  # checks them, too
-    if request.headers.get(CHUNKS_HEADER, "") not in {"", _OWN_MODE, _COMING_MODE}:
+    if mode not in {"", _OWN_MODE, _COMING_MODE}:
         return _read_verified_frames
     if any(bases.values()):
         return partial(_read_delta_frames, DeltaEncoder(repository), bases)

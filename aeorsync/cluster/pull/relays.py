@@ -99,11 +99,16 @@ class RelayedTransfer(ChunkTransfer):
         count = min(MAX_RELAY_REQUESTS, len(self._relays))
         await task_group(super().run(), *(self._fetch_from_relays() for _ in range(count)))
 
+    @property
+    def _knows_all_sources(self) -> bool:
+        """Whether the peer has named a source for every chunk."""
+        return not (self._undecided or self._is_asking)
+
     # The peer
 
     async def find_more_work(self) -> Claim | None:
         """See `ChunkTransfer.find_more_work`."""
-        if not (self._undecided or self._is_asking):
+        if self._knows_all_sources:
             return await super().find_more_work()
         if self._may_ask():
             await self._ask_for_sources()
@@ -164,7 +169,7 @@ class RelayedTransfer(ChunkTransfer):
         """Return whether to request a relay's backlog now. Few large requests cost the least."""
         if relay.source.open_claims or not relay.backlog:
             return False
-        if not (self._undecided or self._is_asking):
+        if self._knows_all_sources:
             return True
         return len(relay.backlog) > self.download.batch_chunks(self.source)
 

@@ -180,7 +180,7 @@ class ChunkSource:
         own_s = self.seconds_for(claim.size)
         # A pushing peer waits for its bandwidth limit before each upload.
         is_upload = claim.cancel_request is None
-        # A relay waits until it has the whole batch, perhaps from another relay.
+        # A relay waits until it has a part of the batch, perhaps from another relay.
         has_not_begun = self.total_bytes > 0 and not claim.received_bytes
         if is_upload or has_not_begun:
             return claim.silent_s >= max(self.patience_s, _WAIT_FACTOR * own_s)
