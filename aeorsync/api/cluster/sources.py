@@ -3,17 +3,10 @@
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import caller_node_id
-from aeorsync.api.web.endpoint import (
-    Call,
-    Json,
-    Routes,
-    integer_parameter,
-    json_response,
-    text_header,
-)
+from aeorsync.api.web.endpoint import Call, Json, Routes, integer_parameter, json_response
 from aeorsync.cluster.pull.referrals import ASK_THIS_NODE
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
-from aeorsync.wire.sync import IDS_TYPE, SourcesReply
+from aeorsync.wire.sync import SourcesReply
 
 _MAX_IDS = 1_000
 
@@ -24,7 +17,6 @@ routes = Routes()
     "POST",
     "/sync/sources",
     parameters=(
-        text_header("Content-Type", f"{IDS_TYPE}, always: up to {_MAX_IDS} raw chunk ids."),
         integer_parameter(
             "limit",
             "The response ends after this many chunks that this node sends itself.",
@@ -34,7 +26,10 @@ routes = Routes()
     takes_bytes=True,
 )
 async def find_sources(call: Call) -> Json[SourcesReply]:
-    """Name the node from which the calling peer should fetch each chunk."""
+    """Name the node from which the calling peer should fetch each chunk.
+
+    The body is up to 1,000 concatenated raw chunk ids.
+    """
     permissions.reject_administrator(call, "act as a node")
     max_own = call.query.integer("limit", 1) or _MAX_IDS
     names = parse_ids(await call.bytes(_MAX_IDS * HASH_SIZE))
