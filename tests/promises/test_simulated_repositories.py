@@ -28,6 +28,20 @@ def test_regression_schedule_passes(path: Path) -> None:
     assert ended.failure is None, ended.where
 
 
+@pytest.mark.parametrize(
+    ("name", "story"),
+    [
+        ("keeps only one file that a folder hid", "a_deleted_folder_leaves_a_file_and_a_symlink"),
+        ("takes every writer to have seen all", "a_clock_steps_back_just_after_the_comparison"),
+    ],
+)
+def test_rewrite_that_replaces_another_side_of_a_conflict_is_found(name: str, story: str) -> None:
+    [path] = [path for path in SCHEDULES if path.stem == story]
+    with broken(name):
+        ended = play(decode(path.read_bytes()))
+    assert ended.kind.startswith("BrokenError: over:"), ended.where
+
+
 def test_a_seed_gives_the_same_run_again() -> None:
     first, again = ([play(make("small", seed)).trace for seed in range(5)] for _ in range(2))
     assert first == again

@@ -3,10 +3,10 @@
 Nodes and clients are identified by an index, modulo their number.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import lru_cache
 from random import Random
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from aeorsync.core.auth.access import EVERYTHING as MAY_ALL
 from aeorsync.core.hashing import content_hash
@@ -74,11 +74,16 @@ def commit(
     operation: Callable[[Draft], object],
     seen: Claims | None = None,
     by: Intent = NODE_INTENT,
+    removed: Iterable[str] = (),
 ) -> Any:  # what the operation returns
-    """Run an operation to its end; one that fails leaves nothing."""
+    """Run an operation to its end; one that fails leaves nothing.
+
+    ``removed`` lists the paths that the operation deletes or moves away.
+    """
+    keys = {to_key(parse(path)) for path in removed}
     before, is_alone = node.disk.head(), not node.repository.queued_operations
     try:
-        return node.repository.commit(node.write(operation, seen), by).result(timeout=0)
+        return node.repository.commit(node.write(operation, seen, keys), by).result(timeout=0)
     except AeorError:
         kept_nothing = node.disk.head() == before or not is_alone
         require(kept_nothing, f"node {node.id} kept a part of what it refused")
@@ -188,7 +193,7 @@ async def _folder(run: Small, at: int, path: str) -> None:
 @step("delete")
 async def _delete(run: Small, at: int, path: str) -> None:
     """Somebody deletes what is there, with all that is in it."""
-    commit(run.node(at), lambda draft: delete(draft, parse(path), recursive=True))
+    commit(run.node(at), lambda draft: delete(draft, parse(path), recursive=True), removed=[path])
 
 
 @step("drop")
@@ -200,13 +205,14 @@ async def _drop(run: Small, client: int, at: int, path: str) -> None:
         run.node(at),
         lambda draft: delete(draft, parse(path), conditions=conditions),
         _only({to_key(parse(path)): seen}),
+        removed=[path],
     )
 
 
 @step("rename")
 async def _rename(run: Small, at: int, path: str, to: str) -> None:
     """Somebody gives a file or a folder another name."""
-    commit(run.node(at), lambda draft: rename(draft, parse(path), parse(to)))
+    commit(run.node(at), lambda draft: rename(draft, parse(path), parse(to)), removed=[path])
 
 
 @step("copy")
@@ -321,7 +327,10 @@ async def _bundle(
         ],
         known=node.repository.known_versions(),
     )
-    outcome = cast("Outcome", commit(node, lambda draft: run_bundle(draft, bundle), _only(seen)))
+    deleted = [path for kind, path, _ in changes if kind == "delete"]
+    outcome: Outcome = commit(
+        node, lambda draft: run_bundle(draft, bundle), _only(seen), removed=deleted
+    )
     for done in (*outcome.deletes, *outcome.puts):
         if done.version is not None and again is None:
             acknowledged(run, node, done.path, done.version)

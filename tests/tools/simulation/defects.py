@@ -20,6 +20,8 @@ from aeorsync.cluster.pull import cycle as cycles
 from aeorsync.core import hlc, merge
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version, decode_entry
+from aeorsync.storage.changes import operations
+from aeorsync.storage.changes.conflict_deletes import clashing_files
 from aeorsync.storage.commit import draft, sweep_guard, tree_retention, writer
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import PathState
@@ -137,6 +139,9 @@ DEFECTS: dict[str, Defect] = {
     "keeps what a failed operation did": _patched(Draft, "undo_operation", Draft.keep_operation),
     "hides what a deletion met": _patched(
         merge, "_is_new_after_deletion", lambda newer, older: older.deleted and not newer.deleted
+    ),
+    "keeps only one file that a folder hid": _patched(
+        operations, "clashing_files", lambda visible: clashing_files(visible)[:1]
     ),
     "keeps nothing that is saved over": _patched(
         writer, "retain_replaced_versions", lambda *_: None

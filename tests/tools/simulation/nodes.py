@@ -1,11 +1,12 @@
 """A node of a simulated cluster and its clock."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from copy import copy
 from dataclasses import dataclass, field
 
 from aeorsync.cluster.members.tombstones import TombstoneCollector
 from aeorsync.cluster.push import PushReceiver
+from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import to_key
 from aeorsync.core.tree import merkle
 from aeorsync.core.tree.nodes import EMPTY_ROOT, Reader
@@ -252,14 +253,36 @@ class Node:
             and any(True for _ in former_dots(draft.entry, key, old, author))
         )
 
+    def _spared(self, before: Entry) -> Seen:
+        """Return the versions that the removal of a folder must not replace.
+
+        Files and symlinks in conflict with a folder stay when it is deleted or moved. The best of
+        them is rewritten to replace the folder, and remains in conflict with the others.
+        """
+        visible = visible_versions(before)
+        if not visible.winner.is_folder:
+            return frozenset()
+        hidden = [side for side in visible.losers if not (side.deleted or side.is_folder)]
+        staying = {
+            version.dot
+            for version in before.versions
+            if any(is_same_state(version, side) for side in hidden[1:])
+        }
+        replaced = {version.dot for version in before.versions} - staying
+        return self.history.closure(staying) - self.history.closure(replaced)
+
     def write(
-        self, operation: Callable[[Draft], object], seen: Claims | None = None
+        self,
+        operation: Callable[[Draft], object],
+        seen: Claims | None = None,
+        removed: Collection[bytes] = (),
     ) -> Callable[[Draft], object]:
         """An operation that also says what its writer has really seen.
 
         Args:
             operation: What to do.
             seen: Tells it of each new version; None for all that is there.
+            removed: The keys that the operation deletes or moves away.
         """
         history = self.history
 
@@ -272,9 +295,13 @@ class Node:
                     if version.dot in was or version.dot in history.known:
                         continue
                     known = seen(key, version) if seen is not None else None
+                    claim = history.closure(was) if known is None else known
+                    has_seen_all = was <= claim
                     if known is not None and before is not None:
-                        known = self._renamed(draft, key, before, entry, version) | known
-                    history.claims[version.dot] = history.closure(was) if known is None else known
+                        claim |= self._renamed(draft, key, before, entry, version)
+                    if key in removed and has_seen_all and before is not None:
+                        claim -= self._spared(before)
+                    history.claims[version.dot] = claim
             return result
 
         return run

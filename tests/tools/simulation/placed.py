@@ -99,12 +99,15 @@ class PlacedNode(Node):
         self.collector = GarbageCollector(repository, self.clock)
 
     def write(
-        self, operation: Callable[[Draft], object], seen: Claims | None = None
+        self,
+        operation: Callable[[Draft], object],
+        seen: Claims | None = None,
+        removed: Collection[bytes] = (),
     ) -> Callable[[Draft], object]:
         """See `Node`; a node that is leaving takes nothing from clients."""
         if refusal := self.placement.roles.write_rejection_reason():
             raise ReadOnlyError(refusal)
-        return Node.write(self, operation, seen)
+        return Node.write(self, operation, seen, removed)
 
     def begin(self) -> None:
         """Say where it stands, as a new node does."""

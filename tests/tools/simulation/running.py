@@ -28,6 +28,7 @@ from tests.tools.simulation.making_placed import make_placed
 from tests.tools.simulation.making_whole import make_meshed, make_whole
 from tests.tools.simulation.mechanisms import record_mechanisms
 from tests.tools.simulation.placed import Placed
+from tests.tools.simulation.rewrites import claim_rewrites
 from tests.tools.simulation.small import Schedule, Small, inline_workers
 from tests.tools.simulation.steps import STEPS
 from tests.tools.simulation.thresholds import use_thresholds
@@ -153,7 +154,8 @@ def run_complete_nodes(
         ):
             run = create(loop, ways)
             try:
-                return loop.run_until_complete(story(run))
+                with claim_rewrites(run.history):
+                    return loop.run_until_complete(story(run))
             finally:
                 # What is left of the dead cannot end in good order, and need not.
                 sys.unraisablehook = lambda _: None
