@@ -16,7 +16,7 @@ from typing import Final
 import idna
 from blake3 import blake3
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import (
@@ -46,6 +46,7 @@ _EARLIEST_TIME: Final = datetime.fromtimestamp(EARLIEST_MS // 1000, UTC)
 _CURVE_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 """Number of keys on P-256."""
 _MAX_NAMES: Final = 100
+_ENDORSEMENT_PREFIX: Final = b"aeorsync next certificate authority\0"
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +140,10 @@ class CertificateAuthority:
             key, current.serial._replace(signed=at), (*names, *current.names), now
         )
 
+    def endorse(self, successor: str) -> bytes:
+        """Sign the certificate (PEM) of the authority that replaces this one."""
+        return self._key.sign(_ENDORSEMENT_PREFIX + successor.encode(), ec.ECDSA(hashes.SHA256()))
+
     def load_certificate(self, pem: bytes) -> NodeCertificate:
         """Return a certificate that this authority signed, with its key.
 
@@ -194,6 +199,22 @@ class CertificateAuthority:
             raise BadRequestError(
                 "cluster certificates need OpenSSL 3.2 or later in the cryptography package"
             ) from error
+
+
+def is_endorsed(authority: str, successor: str, endorsement: bytes) -> bool:
+    """Return whether an authority has named its successor with `CertificateAuthority.endorse`.
+
+    Both are certificates in PEM. Raises `ValueError` if ``authority`` is something else.
+    """
+    key = x509.load_pem_x509_certificate(authority.encode()).public_key()
+    if not isinstance(key, ec.EllipticCurvePublicKey):
+        return False
+    try:
+        message = _ENDORSEMENT_PREFIX + successor.encode()
+        key.verify(endorsement, message, ec.ECDSA(hashes.SHA256()))
+    except InvalidSignature:
+        return False
+    return True
 
 
 def _clamped_epoch_seconds(now: datetime) -> int:
