@@ -28,6 +28,7 @@ from aeorsync.cluster.pull.downloads import Download
 from aeorsync.cluster.pull.sources import SMALL_BATCH_BYTES, ChunkSource, Claim, MeasuredSpeed
 from aeorsync.cluster.pull.transfer import (
     BATCH_BYTES,
+    BATCH_TARGET_S,
     MAX_BATCHES_IN_FLIGHT,
     BatchRequest,
     ChunkTransfer,
@@ -166,12 +167,18 @@ class RelayedTransfer(ChunkTransfer):
                 await self.download.downloads.wait_for_change()
 
     def _is_due(self, relay: _Relay) -> bool:
-        """Return whether to request a relay's backlog now. Few large requests cost the least."""
+        """Return whether to request a relay's backlog now.
+
+        A request fills a slow relay's uplink, which delays the chunks that it is still receiving.
+        So if the peer is fast, relays are left alone until it has sent each of them its part.
+        """
         if relay.source.open_claims or not relay.backlog:
             return False
         if self._knows_all_sources:
             return True
-        return len(relay.backlog) > self.download.batch_chunks(self.source)
+        backlog_bytes = ceil(len(relay.backlog) * self.download.chunk_bytes)
+        is_peer_slow = self.source.seconds_for(backlog_bytes) > BATCH_TARGET_S
+        return is_peer_slow or backlog_bytes >= BATCH_BYTES
 
     async def _fetch_batch(self, relay: _Relay) -> None:
         """Fetch the next batch from a relay. What does not arrive returns to the peer's queue."""
