@@ -37,6 +37,7 @@ class Cost(NamedTuple):
     """What all nodes used together during some time."""
 
     sent_bytes: int
+    payload_bytes: int
     disk_bytes: int
     cpu_s: float
 
@@ -58,6 +59,7 @@ def _count_connections(node: NodeProcess) -> int:
 def _cost_so_far(cluster: NodeCluster) -> Cost:
     return Cost(
         total_sent(map(cluster.network.traffic, cluster.numbers)),
+        sum(map(cluster.network.payload_sent, cluster.numbers)),
         sum(_process_counter(node, "io", "write_bytes") for node in cluster.nodes),
         sum(map(cpu_seconds, cluster.nodes)),
     )
@@ -86,15 +88,16 @@ def _idle_and_small_write(cluster: NodeCluster) -> Iterator[Result]:
     yield "idle: memory per node", statistics.mean(memory_kib) / 1024, "MiB"
     yield "idle: TCP connections per node", statistics.mean(connections), "connections"
 
-    # The write is compared with the same half minute of the next period of idle work.
+    # The write is compared with the same half minute of the next period of idle work. Only the
+    # payload is compared, because the number of empty TCP packets of idle nodes drifts by a third.
     period_ends_at = time.monotonic() + min(_IDLE_PERIOD_S, scaled(_IDLE_PERIOD_S))
     content = os.urandom(_SMALL_BYTES)
     busy = _cost_of_half_minute(cluster, content)
     cluster.check(cluster.numbers, "small", content)
     time.sleep(max(0, period_ends_at - time.monotonic()))
-    extra_bytes = busy.sent_bytes - _cost_of_half_minute(cluster).sent_bytes
+    extra_bytes = busy.payload_bytes - _cost_of_half_minute(cluster).payload_bytes
     yield (
-        "1 kB write and 30 s: sent per receiver, above idle",
+        "1 kB write and 30 s: payload per receiver, above idle",
         extra_bytes / (size - 1) / 1e3,
         "kB",
     )

@@ -11,6 +11,8 @@ from typing import Final, NamedTuple
 from tests.support.namespaces import in_namespace, ip
 
 _UNUSED_MAC: Final = "02:00:00:00:ff:ff"
+_PACKET_HEADER_BYTES: Final = 66
+"""Ethernet, IPv4, and TCP with timestamps."""
 
 
 class Traffic(NamedTuple):
@@ -65,10 +67,18 @@ class Network:
 
     def traffic(self, number: int) -> Traffic:
         """Return the kernel's counters for a host's link."""
+        counters = self._read_counters(number)
+        return Traffic(sent=int(counters[8]), received=int(counters[0]))
+
+    def payload_sent(self, number: int) -> int:
+        """Return the bytes that a host has sent, without the headers of its TCP packets."""
+        sent_bytes, sent_packets = map(int, self._read_counters(number)[8:10])
+        return sent_bytes - sent_packets * _PACKET_HEADER_BYTES
+
+    def _read_counters(self, number: int) -> list[str]:
         with self.at(number):
             interfaces = Path("/proc/thread-self/net/dev").read_text()
-        counters = interfaces.partition("wire:")[2].split()
-        return Traffic(sent=int(counters[8]), received=int(counters[0]))
+        return interfaces.partition("wire:")[2].split()
 
     def remove(self) -> None:
         """Remove the hosts."""
