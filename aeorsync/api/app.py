@@ -64,6 +64,7 @@ from aeorsync.api.cluster import (
     public_address,
     push,
     roles,
+    rotations,
     sources,
     status,
 )
@@ -150,7 +151,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
             changes_since,
         ),
         *(diff, seen_versions, items, chunks, sources, push, comparisons, peers, cycles, status),
-        *(members, certificates, policies, joining, roles, placement, diverged),
+        *(members, certificates, policies, joining, roles, placement, diverged, rotations),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
         *(addresses, port_mapping, public_address, suspensions),

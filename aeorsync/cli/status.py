@@ -8,6 +8,7 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
+from aeorsync.cli.cluster.overview import describe_unconfirmed_nodes
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
 from aeorsync.cli.node_requests import escape_json, send_request
@@ -105,6 +106,7 @@ def _render_status(
         reply.get("full_disk"),
         reply.get("old_versions"),
         reply.get("untrusted_proxy"),
+        describe_unconfirmed_nodes(reply.get("unconfirmed_nodes") or []),
     )
     lines: list[RenderableType] = [
         head,
@@ -196,8 +198,8 @@ def _render_exposed_keys(
         Text("  Anyone who can read it can read and change everything:", "red"),
         *(Text(line, "red") for line in lines),
         Text("  1. Upgrade aeorsync on all machines that sync that folder.", "yellow"),
-        Text("  2. Give all nodes a new signing key, and revoke the root key:", "yellow"),
-        Text("     docs/reference/node-errors.md, Keys among the files", "yellow"),
+        Text("  2. Replace the signing key and the root keys, on a server:", "yellow"),
+        Text("     aeorsync key rotate -D DATA", "cyan"),
         Text("  3. Remove the files with all their versions:", "yellow"),
         *(Text(f"     {purge}", "cyan") for purge in purges),
     ]

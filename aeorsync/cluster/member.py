@@ -63,6 +63,8 @@ from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.pull.referrals import Referrals
 from aeorsync.cluster.push import PushPolicy, PushReceiver
+from aeorsync.cluster.rotation.cleanup import LOST_ADDRESSES
+from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.paths import TreePath
@@ -113,13 +115,14 @@ class Member:
         defaults: PeerConnectionDefaults = DEFAULTS,
         role: RoleSettings = NO_ROLE_SETTINGS,
         terms: ConsistencySettings = EVENTUAL,
+        rotations: RotationFollower | None = None,
     ) -> None:
         """Create all components; `start` runs them.
 
         ``advertised_url`` is the address that this node advertises to its peers
         (`CALLER_URL_HEADER`). Without ``facts``, the node publishes no metadata about itself.
         Without ``tombstone_retention_s``, tombstones never expire. Without ``commits``, the node
-        pushes only at intervals.
+        pushes only at intervals. Without ``rotations``, it follows no new signing key.
         """
         self.node_id = repository.head.node
         self.roster = Roster(repository, facts)
@@ -157,6 +160,7 @@ class Member:
             defaults,
             self.rights,
             self.downloads,
+            on_key_mismatch=None if rotations is None else rotations.exchange_notices,
         )
 
         def connections() -> Mapping[int, PeerConnection]:
@@ -290,6 +294,8 @@ class Member:
 
         async def add(address: str) -> None:
             try:
+                if await self.is_lost_address(parse_address(address)):
+                    raise ConflictError("a lost node had this address; remove it from --peers")
                 await self.add_peer(address)
             except AeorError as error:
                 _log.warning(
@@ -297,6 +303,12 @@ class Member:
                 )
 
         await asyncio.gather(*map(add, addresses))
+
+    async def is_lost_address(self, address: str) -> bool:
+        """Return whether a rotation has cut off an address, and no user has added it again."""
+        if any(peer.enabled and peer.address == address for peer in self.connections.records()):
+            return False
+        return address in (await blocking.run(LOST_ADDRESSES.read, self._context.repository) or ())
 
     async def change_peer(self, node_id: int, terms: PeerSettings) -> PeerState:
         """Change the settings of a peer connection atomically; durable on return.

@@ -99,6 +99,8 @@ class SrvPeerDiscovery:
         Returns the id of the node; None if no node responds.
         """
         member = self._member
+        if await member.is_lost_address(address):
+            return None
         node_id = await member.fetch_node_id_at(address)
         if node_id in {None, member.node_id}:
             return node_id

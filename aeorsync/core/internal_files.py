@@ -44,7 +44,9 @@ ADDRESS_CACHE_LOCK: Final = "aeorsync-addresses.lock"
 """The lock file in the directory of cached addresses, which belong to one machine."""
 EXAMINED_NAMES: Final = _DATA_FOLDER_NAMES | _LEDGER | {ADDRESS_CACHE_LOCK}
 """The names in a directory that `classify_folder` examines."""
-_KEYS: Final = frozenset({"signing.key", "root.key", "join.json", "profiles.json", "service.env"})
+_KEYS: Final = frozenset(
+    {"signing.key", "root.key", "join.json", "rotation.json", "profiles.json", "service.env"}
+)
 _SERVICE_LOGS: Final = frozenset(
     f"aeorsync-{name}.log{suffix}" for name in ("sync", "node") for suffix in ("", ".1")
 )

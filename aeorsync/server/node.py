@@ -1,6 +1,7 @@
 """Starts, runs and stops a node. Only this module creates and wires up its components.
 
-    start                listen -> open the data folder (first join a cluster, if configured)
+    start                listen -> open the data folder (first follow a new signing key, or join
+                         a cluster if configured)
                          -> start the peer connections -> ready
     SIGTERM or SIGINT    refuse new requests -> close event streams and peer connections
                          -> wait for running requests -> close the store
@@ -14,6 +15,7 @@ writes anything, and ``/system/health`` responds from the start.
 
 import asyncio
 import contextlib
+import itertools
 import os
 import socket
 from collections.abc import Callable, Sequence
@@ -23,6 +25,7 @@ from pathlib import Path
 
 import pyfastcdc  # noqa: F401  # a first write must not wait for it, nor for a free descriptor
 from blake3 import blake3
+from msgspec.structs import replace
 
 from aeorsync import __version__
 from aeorsync.adapters.aeordb.peers import AeordbPeers
@@ -42,7 +45,9 @@ from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.join import dialer
 from aeorsync.cluster.peers.records import PeerConnectionDefaults
 from aeorsync.cluster.peers.sync_stats import SyncStats
+from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.config.settings import AuthMode, Exit, Settings
+from aeorsync.core.auth.rotation import public_node_key, sign_node_key
 from aeorsync.errors import AeorError, CorruptError, StartupError
 from aeorsync.remote.forwarding import Forwarder
 from aeorsync.runtime import blocking
@@ -83,6 +88,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.roles import RoleSettings
 from aeorsync.storage.records.sync_history import SyncHistory
+from aeorsync.storage.rotation_files import RotationFiles
 from aeorsync.storage.signing_key import former_cluster_names
 
 log = get_logger(__name__)
@@ -125,11 +131,13 @@ def run(
     try:
         with contextlib.ExitStack() as stack:
             listeners = [stack.enter_context(listener) for listener in listen(settings)]
+            start_numbers = itertools.count()
 
             def serve(chosen: Settings, on_ready: Callable[[ReadyInfo], None]) -> Settings | None:
+                is_restart, read_settings = next(start_numbers) > 0, reread or (lambda: settings)
                 try:
                     return processes.run(
-                        _serve(chosen, listeners, on_ready, reread or (lambda: settings))
+                        _serve(chosen, listeners, on_ready, read_settings, is_restart=is_restart)
                     )
                 finally:
                     processes.ignore_signal(Signal.RELOAD)
@@ -177,6 +185,8 @@ async def _serve(
     listeners: Sequence[socket.socket],
     announce: Callable[[ReadyInfo], None],
     reread: SettingsReader,
+    *,
+    is_restart: bool,
 ) -> Settings | None:
     """Run a node until it is told to stop; returns the new settings if it is to restart."""
     stop = asyncio.Event()
@@ -191,7 +201,9 @@ async def _serve(
         stack.callback(gate.close)
         await web.start(listeners)
         port = listeners[0].getsockname()[1]
-        ready = await _start(stack, settings, gate, port, web, reloader.restart)
+        ready = await _start(
+            stack, settings, gate, port, web, reloader.restart, is_restart=is_restart
+        )
         reduce_gc_frequency()
         announce(ready)
         await blocking.run(DataFolder(ready.data).remove_unshown_key)
@@ -218,18 +230,20 @@ async def _wait_for_stop_or_restart(stop: asyncio.Event, reloader: Reloader) -> 
     return None if stopped.done() else change.result()
 
 
-async def _start(
+async def _start(  # each is a resource of the process
     stack: contextlib.AsyncExitStack,
     settings: Settings,
     gate: StartupGate,
     port: int,
     web: WebServer,
     restart: Callable[[], None],
+    *,
+    is_restart: bool,
 ) -> ReadyInfo:
     """Open the data folder and start the node; ``stack`` stops the node and closes the folder."""
     cluster_listeners = stack.enter_context(listen_on_cluster_port(settings))
     wall, folder = SystemClock(), DataFolder(settings.data)
-    data = await open_data(settings, folder, gate, port)
+    data = await open_data(settings, folder, gate, port, is_restart=is_restart)
     stack.push_async_callback(blocking.run, data.repository.close)
     configured, settings = (
         settings,
@@ -244,6 +258,7 @@ async def _start(
     sync_stats = await _open_stats(folder, data, bus)
     stack.push_async_callback(blocking.run, sync_stats.history.close)
     tls = NodeTls(settings, data.key, web.config.ssl)
+    rotations, signed_node_key = await blocking.run(_prepare_rotations, settings, folder, data)
     member = Member(
         data.repository,
         mint=partial(peer_token, data.key, wall),
@@ -252,7 +267,7 @@ async def _start(
         versionless=AeordbPeers(data.repository, aeordb_book, seal_secret, wall),
         own_url=own_url(settings, port),
         advertised_url=advertised_url(settings, port),
-        facts=own_metadata(settings, port),
+        facts=replace(own_metadata(settings, port), signed_node_key=signed_node_key),
         stats=sync_stats,
         commits=bus,
         tombstone_retention_s=settings.grave_retention,
@@ -266,6 +281,7 @@ async def _start(
         ),
         role=RoleSettings(settings.replica_only, settings.reject_local_writes),
         terms=ConsistencySettings(settings.consistency, settings.ack_timeout),
+        rotations=rotations,
     )
     srv = create_srv_discovery(settings, member)
     own_addresses = OwnAddresses(settings.advertise_url, has_cluster_certificate=settings.tls)
@@ -296,6 +312,7 @@ async def _start(
         find_lan_host=partial(lan_host, settings),
         srv_peers=srv,
         joiner=Joiner(settings, folder, data, member, gate, port, dialer(tls.trust), restart),
+        rotations=rotations,
         seen_hosts=tls.requested_hosts,
         leader=LeaderTracker(data.repository.catch_up),
         forwarder=Forwarder(tls.trust),
@@ -315,6 +332,8 @@ async def _start(
     await public.load()
     supervisor.start("public address", public.run)
     supervisor.start("public port mapping", public.mapper.run)
+    if rotations is not None:
+        supervisor.start("rotations", partial(rotations.run, member.roster.facts, restart))
     gate.open(node)
     supervisor.start("certificate", tls.renew_periodically)
     supervisor.start("port mapping", port_mapper.run)
@@ -341,6 +360,21 @@ async def _start(
         else None,
         fingerprint=tls.fingerprint,
     )
+
+
+def _prepare_rotations(
+    settings: Settings, folder: DataFolder, data: OpenedData
+) -> tuple[RotationFollower | None, bytes]:
+    """Return the node's follower of rotations, and the node key to publish. Blocking."""
+    node_id = data.repository.head.node
+    if settings.shared is not None or settings.identity_file is not None:
+        return None, sign_node_key(data.key, node_id, b"")
+    follower = RotationFollower(folder, data.repository, data.key)
+    try:
+        node_key = RotationFiles(folder.path).load_or_create_node_key()
+    except OSError:
+        return follower, b""  # a node also starts on a full disk
+    return follower, sign_node_key(data.key, node_id, public_node_key(node_key))
 
 
 def _record_service_url(settings: Settings, data: OpenedData, port: int) -> None:

@@ -31,10 +31,18 @@ from aeorsync.cluster.members.join import (
     redeem_code,
     require_merge_consent,
 )
-from aeorsync.config.settings import AuthMode, Settings
+from aeorsync.cluster.rotation.completion import complete_rotation
+from aeorsync.cluster.rotation.follower import follow_missed_rotations
+from aeorsync.config.settings import AuthMode, Exit, Settings
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey
-from aeorsync.errors import DeniedError, StartupError, UnauthorizedError
+from aeorsync.errors import (
+    DeniedError,
+    DiskFullError,
+    RetryableStartupError,
+    StartupError,
+    UnauthorizedError,
+)
 from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
@@ -105,16 +113,23 @@ class IdentityKeys:
 
 
 async def open_data(
-    settings: Settings, folder: DataFolder, gate: StartupGate, port: int
+    settings: Settings,
+    folder: DataFolder,
+    gate: StartupGate,
+    port: int,
+    *,
+    is_restart: bool = False,
 ) -> OpenedData:
     """Open the configured data and load its keys.
+
+    ``is_restart`` is true if the node has just been running in this process.
 
     Raises:
         StartupError: The data cannot be opened, its keys are missing or do not match, or the
             join failed. Only the id of a node that may have been admitted is left behind.
     """
     if settings.shared is None:
-        repository, keys = await _open_folder(settings, folder, gate, port)
+        repository, keys = await _open_folder(settings, folder, gate, port, is_restart=is_restart)
     else:
         repository, keys = await blocking.run(_open_shared, settings, folder, settings.shared)
     try:
@@ -137,7 +152,7 @@ def _open_shared(
 
 
 async def _open_folder(
-    settings: Settings, folder: DataFolder, gate: StartupGate, port: int
+    settings: Settings, folder: DataFolder, gate: StartupGate, port: int, *, is_restart: bool
 ) -> tuple[Repository, IdentityKeys | None]:
     """Open the data folder, and join a cluster first if the settings say so."""
     dial = _initial_dialer(settings)
@@ -165,6 +180,8 @@ async def _open_folder(
         )
         try:
             keys = await blocking.run(load_or_create_identity, settings, repository)
+            if keys is None and folder.has_key:
+                await _complete_rotations(folder, repository, is_restart=is_restart)
             if settings.join and not _has_joined(folder, repository, settings.join):
                 settings, dial = await _prepare_join(settings, settings.join, dial)
             request_join = partial(
@@ -180,6 +197,22 @@ async def _open_folder(
     if granted is not None:
         await blocking.run(folder.save_granted_join, granted)
     return repository, keys
+
+
+async def _complete_rotations(
+    folder: DataFolder, repository: Repository, *, is_restart: bool
+) -> None:
+    """Change to the cluster's newest signing key, before the node serves or calls anyone."""
+    try:
+        await blocking.run(complete_rotation, folder, repository)
+        if not is_restart:
+            await follow_missed_rotations(folder, repository)
+    except (OSError, DiskFullError) as error:
+        text = (
+            f"the signing key could not be replaced: {error}. The node does not start with the "
+            "old key. Once the cause is fixed, its next start completes the change"
+        )
+        raise RetryableStartupError(text, Exit.DATA_UNUSABLE) from error
 
 
 # Joining a cluster first

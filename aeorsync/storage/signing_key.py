@@ -101,6 +101,19 @@ def approve_key(store: LocalRecordStore, key: SigningKey) -> None:
     _APPROVED_KEY.write(store, key.fingerprint)
 
 
+def replace_folder_key(folder: DataFolder, repository: Repository, key: SigningKey) -> None:
+    """Give a node that is not serving another key in its data folder; durable on return.
+
+    The data approves the key first, so the node can still start after a crash at any point.
+    """
+    approve_key(repository, key)
+    # Otherwise an unfinished join would restore the key of that cluster at the next start.
+    folder.remove_granted_join()
+    prevent_rejoin(repository, key)
+    folder.save_signing_key(key)
+    load_or_create_key(folder, repository)
+
+
 def prevent_rejoin(repository: Repository, key: SigningKey) -> None:
     """Prevent a node with a manually imported key from rejoining where it joined before.
 

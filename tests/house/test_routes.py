@@ -25,6 +25,7 @@ def test_routes_are_unique_declare_only_our_errors_and_few_are_public() -> None:
         "/system/health",
         "/system/ready",
         "/system/authority.pem",
+        "/system/rotations",
         "/auth/token",
         "/auth/refresh",
         "/auth/logins",
@@ -57,7 +58,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     of_peers = {"diff", "seen", "chunks", "offer", "offer/chunks", "nodes", "clock", "wake"}
     of_peers |= {"search", "join", "leave", "repair", "trigger", "stop", "exposure", "sources"}
     of_peers |= {"cycles", "joining", "holding", "locate", "trash", "fetch-past", "device-reports"}
-    care = {"/versions/import", "/system/repair", "/system/gc"}
+    care = {"/versions/import", "/system/repair", "/system/gc", "/system/rotations"}
     care |= {"/operations"}  # for third-party clients without this header
     consoles = {"nodes/add", "nodes/remove", "replicate", "stop"}
     known = reading | logins | sending | care | {f"/sync/{name}" for name in of_peers}

@@ -672,6 +672,28 @@ def test_nodes_start_join_leave_and_are_removed(
     assert download(nas, "/from-desktop.txt") == "desktop"
 
 
+def test_after_a_theft_one_command_shuts_the_thief_out_and_the_laptop_keeps_working(
+    internet: Internet, nas: Machine, laptop: Machine
+) -> None:
+    sign_in_as_ada(nas, laptop)
+    upload(laptop, "/plan.txt", "the plan")
+    spare = internet.add_machine("spare", "home", "192.168.1.22")
+    joining = Recipe(internet, "Add a second node", "servers.md", nas)
+    joining.invite("invite --node")
+    joining.start("--join")
+    nas.wait_until(lambda: "spare" in nas.run("aeorsync cluster status", code=None).stdout)
+    joining.run("cluster status")
+    stolen_key = root_key(nas)
+    spare.power_off()
+
+    page = Recipe(internet, None, "stolen.md", nas)
+    page.replies = {"in your hands? [y/N]": "n", "signing key? [y/N]": "y"}
+    assert_mentions(page.run("key rotate"), "membership of spare", "this node: has the new key")
+    assert "may still open" not in page.run("status")
+    assert nas.http_status("https://localhost:6830/files/plan.txt", stolen_key) == 401
+    assert download(laptop, "/plan.txt") == "the plan"
+
+
 def test_an_administrator_gets_all_files_out_of_a_node(
     internet: Internet, nas: Machine, laptop: Machine
 ) -> None:

@@ -342,6 +342,7 @@ def maintain_data_folder(run: Commands, home: Path) -> None:
     run("import -D restored backup", "1 of them new")
     run("key export -D data -o cluster.key")
     run("key import cluster.key -D restored -y", "has the signing key")
+    run("key rotate -D data -y", "this node: has the new key")
     run("emergency-reset -D data -y", "aeor_k_")
     run("leave -D data -y", "has left")
     run("move -D data --to ./larger")

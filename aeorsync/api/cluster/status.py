@@ -53,6 +53,8 @@ class StatusReply(msgspec.Struct, frozen=True):
         untrusted_proxy: The proxy through which a sign-in was last refused, and how to trust it.
             Null if there was none since the node started.
         backup: The status of the backup. Null with a shared store.
+        unconfirmed_nodes: The names of the nodes that have not confirmed the new signing key since
+            it was replaced. The old key may still open them.
     """
 
     node_id: int
@@ -76,6 +78,7 @@ class StatusReply(msgspec.Struct, frozen=True):
     old_versions: str | None
     untrusted_proxy: str | None
     backup: BackupStatus | None
+    unconfirmed_nodes: list[str]
 
 
 @routes.add("GET", "/sync/status")
@@ -108,6 +111,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             lost_packs=_not_ready_message(member.rebalancer.moves) if has_lost else None,
             untrusted_proxy=node.own_addresses.untrusted_proxy,
             backup=await node.backup_status(),
+            unconfirmed_nodes=node.rotations.unconfirmed_names() if node.rotations else [],
             full_disk=disk_warning(await blocking.run(disk_used_fraction, node.folder)),
             old_versions=await blocking.run(
                 eviction.describe_evictions, node.repository, node.wall.now_ms()

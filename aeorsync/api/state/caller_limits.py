@@ -72,6 +72,7 @@ class Limits:
         self.person_passwords = PersonPasswords(self.hasher)
         self.link_usage = LinkUsageBuffer()
         self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)  # by API key
+        self.rotation_requests = RateLimit(120, 60)  # by address, in a minute
         self.sso_requests = RateLimit(120, 60)  # steps of single sign-on by address, in a minute
         self.walks = WalkLimit()
         self.thumbnails = WalkLimit("thumbnails")

@@ -2,16 +2,15 @@
 
 A node that joins a cluster gets its signing key automatically. ``aeorsync key`` is for keeping a
 copy in a safe place, for nodes that cannot reach each other when they are set up, and for
-replacing a key that leaked. The key is a secret: it is written to a file of mode 0600, or to
+replacing a key that was lost. The key is a secret: it is written to a file of mode 0600, or to
 standard output if the user requests it, and appears in no log and no message. A *fingerprint*
 identifies a key.
 """
 
 import json
-import sys
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import typer
 from rich.text import Text
@@ -22,15 +21,16 @@ from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.setting_option import DataFolderOption, setting_option
 from aeorsync.config.settings import Exit, load
 from aeorsync.core.plurals import format_count
-from aeorsync.core.text import decode_text
-from aeorsync.errors import BadRequestError, StartupError
+from aeorsync.errors import StartupError
 from aeorsync.runtime import command_lines
 
-if TYPE_CHECKING:
-    from aeorsync.core.auth.tokens import SigningKey
-
 commands = Commands()
-_MAX_KEY_BYTES: Final = 1024
+_KeepOption = Annotated[
+    list[str] | None, option("--keep NODE", "Another node that you still have. Repeatable.")
+]
+_LostOption = Annotated[
+    list[str] | None, option("--lost NODE", "A node to remove permanently. Repeatable.")
+]
 
 _LEFT_CLUSTER_MESSAGE: Final = """\
 {data} has left cluster {old}.
@@ -48,7 +48,29 @@ Skip this if another machine still runs as that node from a copy of this folder.
 
 @commands.group("key")
 def key() -> None:
-    """Export or import the cluster's signing key."""
+    """Replace, export or import the cluster's signing key."""
+
+
+@key.command("rotate")
+def rotate(  # one parameter per option
+    *,
+    data: DataFolderOption,
+    keep: _KeepOption = None,
+    lost: _LostOption = None,
+    wait: Annotated[int, option("--wait SECONDS", "How long to wait for the nodes.", min=0)] = 30,
+    yes: YesOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Replace the signing key, root keys and links after a node or a backup was lost.
+
+    Run it on a remaining server. The nodes keep serving, and one that is off gets the key when it
+    starts. It asks about each other node that --keep and --lost do not name. The exit code is 31
+    unless all remaining nodes have confirmed the new key.
+    """
+    # Imported here: help and usage errors do not need the stores.
+    from aeorsync.cli.admin.rotate_key import RotateOptions, rotate_key  # noqa: PLC0415
+
+    rotate_key(data, RotateOptions(keep or [], lost or [], wait, yes, as_json))
 
 
 @key.command("export")
@@ -63,8 +85,10 @@ def export_key(
     """Write the signing key to a new file that only you can read.
 
     The node may be running. Anyone who has the key can read and write everything in the cluster.
+    While a node has not confirmed a rotation, the file also says what that node must revoke.
     """
     # Imported here: help and usage errors do not need it.
+    from aeorsync.cli.admin.key_file import export_key_file  # noqa: PLC0415
     from aeorsync.runtime.durable import write_atomically  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415
 
@@ -77,20 +101,21 @@ def export_key(
             "on another node of the cluster"
         )
         raise StartupError(text, Exit.DATA_UNUSABLE)
-    key = folder.read_signing_key()
+    exported = export_key_file(folder)
+    key = exported.key
     if output == "-":
         text = (
             "warning: this is the cluster's signing key: whoever has it can read and write"
             " everything"
         )
         typer.secho(text, err=True, fg=typer.colors.YELLOW)
-        print(json.dumps({"signing_key": key.to_text()}) if as_json else key.to_text())  # noqa: T201
+        print(exported.to_json() if as_json else exported.to_text())  # noqa: T201
         return
     target = Path(output)
     if target.exists():
         raise UsageError(f"{target} exists; choose a new name")
     try:
-        write_atomically(target, key.to_text().encode() + b"\n", mode=0o600)
+        write_atomically(target, exported.to_text().encode() + b"\n", mode=0o600)
     except OSError as error:
         text = f"{target} cannot be written: {error.strerror}"
         raise StartupError(text, Exit.FAILED) from error
@@ -115,6 +140,12 @@ def import_key(  # noqa: PLR0913  # one flag per setting
     postgres: Annotated[str | None, setting_option("postgres")] = None,
     s3: Annotated[str | None, setting_option("s3")] = None,
     config: Annotated[str | None, setting_option("config")] = None,
+    revoke: Annotated[
+        bool,
+        flag("--revoke", "A node or backup was lost: also revoke all root keys and links."),
+    ] = False,
+    keep: _KeepOption = None,
+    lost: _LostOption = None,
     yes: YesOption = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -123,33 +154,19 @@ def import_key(  # noqa: PLR0913  # one flag per setting
     The data folder is created if it does not exist. Everything signed with the old key becomes
     invalid: tokens (log in again), ETags and bases (read the files again), and connections to
     nodes that still have the old key.
+
+    A file that was exported after aeorsync key rotate also revokes what the rotation has revoked.
+    With any other file, --revoke does that. --keep and --lost imply it.
     """
     given = {"store": store, "postgres": postgres, "s3": s3, "auth": auth, "config": config}
     settings = load({**given, "data": str(data)})
-    key = _read_key(source)
     # Imported here: help and usage errors do not need the stores.
-    from aeorsync.cli.admin.replace_key import replace_key  # noqa: PLC0415
+    from aeorsync.cli.admin.key_file import read_key_file  # noqa: PLC0415
+    from aeorsync.cli.admin.replace_key import ImportOptions, replace_key  # noqa: PLC0415
 
-    replace_key(settings, key, is_agreed=yes, as_json=as_json)
-
-
-def _read_key(source: str) -> "SigningKey":
-    from aeorsync.core.auth.tokens import SigningKey  # noqa: PLC0415
-
-    try:
-        if source == "-":
-            data = sys.stdin.buffer.read(_MAX_KEY_BYTES)
-        else:
-            with Path(source).open("rb") as file:
-                data = file.read(_MAX_KEY_BYTES)
-        return SigningKey.from_file(decode_text(data))
-    except OSError as error:
-        raise UsageError(f"{source} cannot be read: {error.strerror}") from error
-    except BadRequestError as error:
-        # The content is not shown, because it may still be a key.
-        raise UsageError(
-            f"{source} does not contain a signing key (one line of base64)"
-        ) from error
+    must_revoke = bool(revoke or keep or lost)
+    options = ImportOptions(must_revoke, keep or [], lost or [], yes, as_json)
+    replace_key(settings, read_key_file(source), options)
 
 
 @commands.command("leave")

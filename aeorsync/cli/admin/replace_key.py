@@ -1,16 +1,26 @@
-"""Implements `cli.admin.identity`. A separate module, since the stores load slowly."""
+"""Implements ``aeorsync key import``. A separate module, since the stores load slowly."""
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 from rich.text import Text
 
+from aeorsync.cli.admin import lost_nodes
+from aeorsync.cli.admin.key_file import KeyFile
+from aeorsync.cli.commands import UsageError
 from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
+from aeorsync.cli.printing import print_warning
 from aeorsync.cluster.members.join import count_cluster_contents
+from aeorsync.cluster.rotation.cleanup import apply_cleanup, preview_cleanup
+from aeorsync.cluster.rotation.completion import record_cleanup, record_succession
+from aeorsync.cluster.rotation.pins import list_other_members
 from aeorsync.config.settings import Exit, Settings
+from aeorsync.config.values import CommandError
+from aeorsync.core.auth.rotation import Cleanup
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError, UnavailableError
 from aeorsync.runtime import log
@@ -25,68 +35,169 @@ from aeorsync.storage.data_folder import (
 )
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import new_root_key
+from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.rotation_files import CleanupResult, RotationFiles
 from aeorsync.storage.signing_key import (
     approve_key,
     bind_key,
     is_accepted_key,
     is_last_key,
     prevent_rejoin,
+    replace_folder_key,
 )
 from aeorsync.storage.store.lock import FolderLock
 
+_UNREVOKED_WARNING: Final = (
+    "Root keys and public links still work. If a node or a backup was lost, run this command "
+    "again with --revoke before you start the node."
+)
 
-def replace_key(settings: Settings, key: SigningKey, *, is_agreed: bool, as_json: bool) -> None:
+
+class ImportOptions(NamedTuple):
+    """The options of ``aeorsync key import``."""
+
+    must_revoke: bool
+    keep: list[str]
+    lost: list[str]
+    is_agreed: bool
+    as_json: bool
+
+
+class _PlannedCleanup(NamedTuple):
+    """A cleanup, and the text of its root key if this command has made that key."""
+
+    cleanup: Cleanup
+    root_key: str | None = None
+
+
+def replace_key(settings: Settings, imported: KeyFile, options: ImportOptions) -> None:
     """Replace the signing key of a stopped node. Fails if the node is running.
 
-    The repository records the new key before the replacement and confirms it afterwards, so the
-    node can still start after a crash in between.
+    A cleanup comes first, so that a crash never leaves the new key beside the old root keys.
     """
     log.set_up("pretty")  # else warnings of the stores would go to standard output
-    folder, file = DataFolder(settings.data), settings.identity_file
+    key, folder, file = imported.key, DataFolder(settings.data), settings.identity_file
     location = folder.path if file is None else file
     with _lock_stopped_node(settings, folder) as repository:
         old = _current_signing_key(folder, file)
-        if old == key and (repository is None or is_accepted_key(repository, key)):
+        is_in_use = old == key and (repository is None or is_accepted_key(repository, key))
+        if is_in_use and not options.must_revoke:
             text = f"{location} has the signing key {key.fingerprint} already; nothing was changed"
-            result = {"fingerprint": key.fingerprint, "replaced": False}
-            print_response(result, lambda _: [Text(text)], as_json=as_json)
+            unchanged = {"fingerprint": key.fingerprint, "replaced": False}
+            print_response(unchanged, lambda _: [Text(text)], as_json=options.as_json)
             return
-        consequences = (
-            "" if is_agreed or repository is None else _describe_consequences(repository, key)
-        )
-        if old is not None or consequences:
-            known = "(missing)" if old is None else old.fingerprint
-            confirm(
-                f"{consequences}Replace the signing key {known} of "
-                f"{location} with {key.fingerprint}? "
-                "All tokens, ETags and bases it signed become invalid.",
-                assume_yes=is_agreed,
-            )
-        if repository is not None:
-            approve_key(repository, key)
-        root_key = None
+        plan = _plan_cleanup(settings, repository, imported, options)
+        _confirm_import(repository, location, old, key, is_agreed=options.is_agreed)
+        root_key, ended = None, None
+        if repository is not None and plan is not None:
+            root_key, ended = plan.root_key, _clean_up(settings, repository, key, plan.cleanup)
+            if old is not None:
+                record_succession(repository, old, key)
         if file is None:
-            # Otherwise an unfinished join would restore the key of that cluster at the next start.
-            folder.remove_granted_join()
-            folder.save_signing_key(key)
+            _save_key_in_folder(folder, repository, key)
         else:
-            root_key = _save_key_in_identity_file(file, key)
-        if repository is not None:
-            bind_key(repository, key, location)
-            prevent_rejoin(repository, key)
+            # If the file has the key and the data has not, another node has just renewed the file.
+            is_exposed = plan is not None and (old != key or is_in_use)
+            root_key = _save_key_in_identity_file(file, repository, key, is_exposed=is_exposed)
+        if root_key is not None and ended is not None:
+            lost_nodes.replace_root_key_file(folder, root_key)
+            lost_nodes.renew_logins(ended, root_key)
+    _report(location, (old, key), root_key, ended, as_json=options.as_json)
+    if old is not None and repository is not None and plan is None:
+        print_warning(_UNREVOKED_WARNING)
+
+
+def _plan_cleanup(
+    settings: Settings, repository: Repository | None, imported: KeyFile, options: ImportOptions
+) -> _PlannedCleanup | None:
+    """Return the cleanup that the options or the file call for, and print what it will end."""
+    if repository is None:
+        if options.must_revoke:
+            raise UsageError(f"no node has its data in {settings.data}; nothing was changed")
+        return None
+    own_id = repository.head.node
+    members = list_other_members(repository, NodeMetadataStore(repository))
+    carried = imported.cleanup
+    if carried is not None and own_id in carried.lost:
+        raise CommandError(
+            "the cluster has removed this node as lost; nothing was changed. To bring its files "
+            "back, run aeorsync leave, and start it with --join URL --merge"
+        )
+    if options.must_revoke:
+        choice = lost_nodes.choose_nodes(members, options.keep, options.lost)
+        root_key, record = None, None
+        if settings.identity_file is None:
+            root_key, record = new_root_key(repository.now_ms())
+        kept: dict[int, bytes | None] = dict.fromkeys((own_id, *choice.kept))
+        plan = _PlannedCleanup(Cleanup(kept, choice.lost, record), root_key)
+    elif carried is not None and carried.kept.keys() & {own_id, *members}:
+        plan = _PlannedCleanup(carried)
+    else:
+        return None  # nothing was lost, or this node was not in that cluster
+    lost_nodes.print_what_ends(members, plan.cleanup.lost, "on this node")
+    return plan
+
+
+def _confirm_import(
+    repository: Repository | None,
+    location: Path,
+    old: SigningKey | None,
+    key: SigningKey,
+    *,
+    is_agreed: bool,
+) -> None:
+    consequences = (
+        "" if is_agreed or repository is None else _describe_consequences(repository, key)
+    )
+    if old == key and not consequences:
+        confirm("Continue?", assume_yes=is_agreed)
+    elif old is not None or consequences:
+        known = "(missing)" if old is None else old.fingerprint
+        confirm(
+            f"{consequences}Replace the signing key {known} of "
+            f"{location} with {key.fingerprint}? "
+            "All tokens, ETags and bases it signed become invalid.",
+            assume_yes=is_agreed,
+        )
+
+
+def _clean_up(
+    settings: Settings, repository: Repository, key: SigningKey, cleanup: Cleanup
+) -> CleanupResult:
+    result = preview_cleanup(repository, cleanup)
+    if settings.identity_file is None:
+        record_cleanup(RotationFiles(settings.data), repository, key, cleanup)
+    apply_cleanup(repository, cleanup)
+    return result
+
+
+def _report(
+    location: Path,
+    keys: tuple[SigningKey | None, SigningKey],
+    root_key: str | None,
+    ended: CleanupResult | None,
+    *,
+    as_json: bool,
+) -> None:
+    old, key = keys
     text = f"{location} has the signing key {key.fingerprint} now"
-    if old is not None:
+    if old is not None and old != key:
         text += (
             f"; {old.fingerprint} was removed. No longer valid: tokens (log in again), ETags "
             "and bases (read the files again), connections to nodes with another key (import "
             "the key there, too)"
         )
-    result = {"fingerprint": key.fingerprint, "replaced": old is not None}
+    lines = [Text(text)]
+    result: dict[str, object] = {"fingerprint": key.fingerprint, "replaced": old is not None}
     if root_key is not None:
         result["root_key"] = root_key
-        text += f"\nRoot key of {file}, shown only this once. Keep it safe:\n  {root_key}"
-    print_response(result, lambda _: [Text(text)], as_json=as_json)
+        lines += lost_nodes.render_root_key(root_key)
+    if ended is not None:
+        result["tasks"] = tasks = lost_nodes.list_remaining_tasks(ended)
+        lines.append(Text("The old root keys and links are revoked."))
+        lines += lost_nodes.render_tasks(tasks)
+    print_response(result, lambda _: lines, as_json=as_json)
 
 
 def _current_signing_key(folder: DataFolder, file: Path | None) -> SigningKey | None:
@@ -100,15 +211,36 @@ def _current_signing_key(folder: DataFolder, file: Path | None) -> SigningKey | 
         return None
 
 
-def _save_key_in_identity_file(file: Path, key: SigningKey) -> str | None:
-    """Save a signing key in an identity file. Return the root key if the file is new."""
-    identity = read_identity(file)
-    if identity is not None:
+def _save_key_in_folder(
+    folder: DataFolder, repository: Repository | None, key: SigningKey
+) -> None:
+    RotationFiles(folder.path).remove_pending()  # the owner's choice overrides it
+    if repository is None:
+        folder.remove_granted_join()
+        folder.save_signing_key(key)
+    else:
+        replace_folder_key(folder, repository, key)
+
+
+def _save_key_in_identity_file(
+    file: Path, repository: Repository | None, key: SigningKey, *, is_exposed: bool
+) -> str | None:
+    """Save a signing key in an identity file. Return its root key if that is new.
+
+    The data approves the key first, so the node can still start after a crash at any point.
+    """
+    if repository is not None:
+        approve_key(repository, key)
+    identity, root_key = read_identity(file), None
+    if identity is None or is_exposed:
+        root_key, record = new_root_key(SystemClock().now_ms())
+        replace_identity(file, Identity(key.to_text(), record))
+    elif identity.signing_key != key.to_text():  # a file that has the key may be read-only
         replace_identity(file, replace(identity, signing_key=key.to_text()))
-        return None
-    text, record = new_root_key(SystemClock().now_ms())
-    replace_identity(file, Identity(key.to_text(), record))
-    return text
+    if repository is not None:
+        bind_key(repository, key, file)
+        prevent_rejoin(repository, key)
+    return root_key
 
 
 def _describe_consequences(repository: Repository, key: SigningKey) -> str:

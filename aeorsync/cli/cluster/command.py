@@ -20,9 +20,10 @@ from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.node_requests import JsonResponse, escape_json, print_response, send_request
-from aeorsync.cli.output.confirm import YesOption, confirm
+from aeorsync.cli.output.confirm import YesOption, ask_yes_no, confirm
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import make_console, printable_text
+from aeorsync.cli.printing import print_warning
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
@@ -160,7 +161,8 @@ def info(*, caller: RequestOptions) -> None:
 def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
     """Permanently remove a lost node. Other nodes stop waiting for it and reject it.
 
-    To only stop syncing between two nodes, use aeorsync peers remove.
+    To only stop syncing between two nodes, use aeorsync peers remove. If the machine was stolen,
+    use aeorsync key rotate instead, which also makes its keys useless.
     """
     node = caller.node
     member = find_node(node, name, MEMBERS_ROUTE)
@@ -175,6 +177,17 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     reply: JsonResponse = caller.request("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
     caller.report(reply, f"{display_name} is removed from the cluster")
     warn_of_disconnected_peers(node, besides=member["node_id"])
+    _advise_rotation(display_name, may_ask=not yes and sys.stdin.isatty())
+
+
+def _advise_rotation(name: str, *, may_ask: bool) -> None:
+    """Tell the user that a removed node still has the keys, unless it is known to be safe."""
+    if may_ask and not ask_yes_no(f"Was {name} or its disk lost or stolen?", default=True):
+        return
+    print_warning(
+        f"The data folder of {name} can still open the cluster. If someone else may have it, run "
+        "this on a remaining server: aeorsync key rotate -D DATA"
+    )
 
 
 @cluster.command("leave")

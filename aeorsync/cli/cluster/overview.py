@@ -94,6 +94,7 @@ class Overview(TypedDict):
     full_disk: str | None
     old_versions: str | None
     held_back: str | None
+    unconfirmed_nodes: list[str]
     consistency: list[str]
     unwritten: list[UnwrittenFolder]
     conflict_count: int
@@ -136,6 +137,7 @@ def fetch_overview(node: TargetNode) -> Overview:
         "full_disk": status.get("full_disk"),
         "old_versions": status.get("old_versions"),
         "held_back": status.get("held_back"),
+        "unconfirmed_nodes": status.get("unconfirmed_nodes") or [],
         "consistency": _consistency_levels(status, policies),
         "unwritten": find_folders_without_writers(members, policies),
         "conflict_count": len(conflicts["items"]),
@@ -369,8 +371,21 @@ def _suggested_command(target: TargetNode | None, *arguments: str) -> str:
     return node_command(target, *arguments) if target else command_line(*arguments)
 
 
+def describe_unconfirmed_nodes(names: list[str]) -> str | None:
+    """Return the warning for nodes that may still have a replaced signing key, or None."""
+    if not names:
+        return None
+    return (
+        f"the old signing key may still open {join_printable(names)}. A node that is off gets the "
+        "new key when it starts. To one that is running, carry it by hand: aeorsync key export "
+        "here, and aeorsync key import there"
+    )
+
+
 def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[str]:
     """Yield a message for each problem that needs attention."""
+    if warning := describe_unconfirmed_nodes(reply.get("unconfirmed_nodes", [])):
+        yield warning
     for text in filter(
         None, (reply.get("shut_out"), reply.get("lost_packs"), reply.get("held_back"))
     ):

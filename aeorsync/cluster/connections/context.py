@@ -57,6 +57,8 @@ class PeerConnectionContext:
     direct_sources: Callable[[], set[int]] = set
     # Called after a change that may have removed a direct source; set by the registry, too.
     on_connection_change: Callable[[], None] = lambda: None
+    # Called when a peer may have another signing key; None if this node cannot follow rotations.
+    on_key_mismatch: Callable[[PeerConnectionRecord], Awaitable[None]] | None = None
     turns: FirstPullTurns = field(default_factory=FirstPullTurns)
     recent_trees: RecentTrees = field(init=False)
 

@@ -276,8 +276,11 @@ class PeerConnectionRegistry:
 
     async def _find_peer_address(self, record: PeerConnectionRecord) -> str | None:
         """Search for the address at which the node of a peer connection responds."""
+        # A paused connection may lead to a lost machine, which must get no token.
         others = [
-            connection for connection in self.all.values() if connection.record.id != record.id
+            connection
+            for connection in self.all.values()
+            if connection.record.id != record.id and connection.record.enabled
         ]
         vacant = [one for connection in others for one in connection.record.others[:1]]
         vacant += [connection.record.address for connection in others if not connection.is_active]

@@ -55,6 +55,7 @@ from aeorsync.errors import (
     NotFoundError,
     UnauthorizedError,
     UnavailableError,
+    UntrustedError,
 )
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
@@ -122,6 +123,9 @@ async def keep_connected(
             connection.handle_disconnect(error)
             if connection.context.rejection is not None:
                 await connection.context.rejection.record_error(connection.record.peer_id, error)
+            on_key_mismatch = connection.context.on_key_mismatch
+            if on_key_mismatch and isinstance(error, UnauthorizedError | UntrustedError):
+                await on_key_mismatch(connection.record)
         except BaseException as error:
             is_ours = isinstance(error, asyncio.CancelledError)
             connection.handle_disconnect(

@@ -62,6 +62,7 @@ class NodeMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
     limited: tuple[int, ...] = ()
     # The addresses for clients; None if the node is too old to publish them.
     published: tuple[PublishedAddress, ...] | None = None
+    signed_node_key: bytes = b""  # see `cluster.rotation.pins`
 
 
 class _MetadataRecord(msgspec.Struct, frozen=True):
@@ -75,6 +76,7 @@ class _MetadataRecord(msgspec.Struct, frozen=True):
     linked: tuple[int, ...] = ()
     limited: tuple[int, ...] = ()
     published: list[object] | None = None
+    signed_node_key: bytes = b""
 
 
 def parse_node_metadata(data: bytes) -> NodeMetadata:
@@ -98,6 +100,7 @@ def parse_node_metadata(data: bytes) -> NodeMetadata:
         linked=record.linked,
         limited=record.limited,
         published=None if record.published is None else _valid_published(record.published),
+        signed_node_key=record.signed_node_key,
     )
 
 

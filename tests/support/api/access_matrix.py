@@ -436,6 +436,7 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("POST", "/addresses"): [Row("/addresses", ADMIN, {"url": REFUSING_URL}, 400)],
     ("DELETE", "/addresses"): [Row("/addresses?url=127.0.0.1", ADMIN, status=404)],
     ("GET", "/system/authority.pem"): [Row("/system/authority.pem", ANYBODY)],
+    ("POST", "/system/rotations"): [Row("/system/rotations", ANYBODY, {})],
     ("GET", "/sync/certificates"): [Row("/sync/certificates", ROOT, status=LET_IN)],
     ("DELETE", "/sync/certificates/{node_id}"): [
         Row("/sync/certificates/5", ADMIN, status=LET_IN)

@@ -1,0 +1,224 @@
+"""Implements ``aeorsync key rotate``. A separate module, since the stores load slowly.
+
+The command stores a rotation in the data folder. A running node completes it and sends it to the
+others. The command then reads from the same folder which nodes have confirmed the new key.
+"""
+
+import time
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+
+from rich.text import Text
+
+from aeorsync.cli.admin import lost_nodes
+from aeorsync.cli.node_requests import print_response
+from aeorsync.cli.output.confirm import confirm
+from aeorsync.cli.output.text import print_lines
+from aeorsync.cli.printing import print_notice
+from aeorsync.cluster.rotation.completion import complete_rotation
+from aeorsync.cluster.rotation.pins import observe_members
+from aeorsync.config.values import CommandError, Exit
+from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.rotation import (
+    NODE_KEY_SIZE,
+    SECRET_SIZE,
+    Cleanup,
+    Rotation,
+    make_notice,
+    public_node_key,
+)
+from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.errors import StartupError
+from aeorsync.runtime import log, randomness
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.storage.data_folder import DataFolder, open_repository
+from aeorsync.storage.random_ids import new_node_id
+from aeorsync.storage.records.accounts import new_root_key
+from aeorsync.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.rotation_files import KnownNodes, RotationFiles
+from aeorsync.storage.signing_key import is_last_key
+
+_POLL_S: Final = 0.2
+_THIS_NODE: Final = "this node"
+_NodeState = Literal["done", "waiting", "by hand"]
+_STATE_TEXTS: Final = {
+    "done": "has the new key",
+    "waiting": "has NOT confirmed the new key. If it is off, it gets the key when it starts",
+    "by hand": (
+        "STILL HAS THE OLD KEY, and cannot receive the new one. Run aeorsync key export here. "
+        "Then stop that node, upgrade it, and run aeorsync key import there"
+    ),
+}
+_KEY_ELSEWHERE_MESSAGE: Final = (
+    "the signing key of this node is not in {data}; nothing was changed. With an identity file "
+    "or a shared store, stop the node and use aeorsync key import --revoke"
+)
+
+
+class RotateOptions(NamedTuple):
+    """The options of the command."""
+
+    keep: list[str]
+    lost: list[str]
+    wait_s: float
+    is_agreed: bool
+    as_json: bool
+
+
+def rotate_key(data: Path, options: RotateOptions) -> None:
+    """Begin a rotation in a data folder, and report which nodes have confirmed it."""
+    log.set_up("pretty")  # else warnings of the stores would go to standard output
+    folder, files = DataFolder(data), RotationFiles(data)
+    if not folder.has_key and (data / "ledger.sqlite3").exists():
+        raise StartupError(_KEY_ELSEWHERE_MESSAGE.format(data=data), Exit.DATA_UNUSABLE)
+    folder.check_initialized()
+    old, new = folder.read_signing_key(), folder.generate_signing_key()
+    root_key, root_record = new_root_key(SystemClock().now_ms())
+    with _open_if_stopped(folder) as repository:
+        known = _read_members(folder, repository, old)
+        choice = lost_nodes.choose_nodes(known.members, options.keep, options.lost)
+        lost_nodes.print_what_ends(known.members, choice.lost, "on all nodes")
+        confirm("Replace the signing key?", assume_yes=options.is_agreed)
+        try:
+            rotation = _make_rotation(files, known, (old, new), choice, root_record)
+            has_begun = files.begin(rotation)
+        except OSError as error:
+            text = f"{data} cannot be written to: {error.strerror}; nothing was changed"
+            raise StartupError(text, Exit.DATA_UNUSABLE) from error
+        if not has_begun:
+            raise _unfinished_rotation_error()
+        if not options.as_json:  # now, so that an interruption cannot lose it
+            print_lines(*lost_nodes.render_root_key(root_key))
+        lost_nodes.replace_root_key_file(folder, root_key)
+        if repository is not None:
+            complete_rotation(folder, repository)
+            _read_members(folder, repository, new)
+            print_notice("The node is not running. Other nodes get the key when you start it.")
+    if repository is None:
+        _wait_for_nodes(files, rotation, new, options.wait_s)
+    _report(files.read_known_nodes(), rotation, root_key, as_json=options.as_json)
+
+
+@contextmanager
+def _open_if_stopped(folder: DataFolder) -> Iterator[Repository | None]:
+    """Open the data of a stopped node, so that it cannot start meanwhile; None if it runs."""
+    try:
+        repository = open_repository(folder, new_node_id())
+    except StartupError as error:
+        if error.exit_code != Exit.DATA_LOCKED:
+            raise
+        repository = None
+    if repository is None:
+        yield None
+        return
+    with closing(repository):
+        yield repository
+
+
+def _read_members(
+    folder: DataFolder, repository: Repository | None, key: SigningKey
+) -> KnownNodes:
+    """Return what a node knows of the others. For a stopped node, update that record first."""
+    files = RotationFiles(folder.path)
+    if files.pending_path.exists():
+        raise _unfinished_rotation_error()
+    known = files.read_known_nodes()
+    if repository is not None:
+        if not is_last_key(repository, key):
+            raise StartupError(_KEY_ELSEWHERE_MESSAGE.format(data=folder.path), Exit.DATA_UNUSABLE)
+        known = observe_members(known, repository, NodeMetadataStore(repository), key)
+        files.save_known_nodes(known)
+    elif known.cluster != key.fingerprint:
+        raise StartupError(
+            f"the node in {folder.path} is still starting, or runs an older version; nothing was "
+            "changed. Stop it, and run this command again",
+            Exit.DATA_LOCKED,
+        )
+    return known
+
+
+def _unfinished_rotation_error() -> CommandError:
+    return CommandError(
+        "another rotation is not completed yet; nothing was changed. If the node is not running, "
+        "start it"
+    )
+
+
+def _make_rotation(
+    files: RotationFiles,
+    known: KnownNodes,
+    keys: tuple[SigningKey, SigningKey],
+    choice: lost_nodes.NodeChoice,
+    root_key: KeyRecord,
+) -> Rotation:
+    old, new = keys
+    next_node_key, node_keys = randomness.token_bytes(NODE_KEY_SIZE), known.node_keys()
+    kept = {node_id: node_keys.get(node_id) for node_id in choice.kept}
+    kept[known.node_id] = public_node_key(next_node_key)
+    cleanup = Cleanup(kept, choice.lost, root_key)
+    notice = make_notice(
+        old,
+        new,
+        cleanup,
+        sender=known.node_id,
+        node_key=files.load_or_create_node_key(),
+        secret=randomness.token_bytes(SECRET_SIZE),
+    )
+    return Rotation(new.to_text(), cleanup, notice, next_node_key)
+
+
+def _wait_for_nodes(
+    files: RotationFiles, rotation: Rotation, new: SigningKey, wait_s: float
+) -> None:
+    """Wait for this node and all that have a box. Ctrl-C only ends the wait."""
+    print_notice(f"Waiting up to {wait_s:g} s for the nodes to confirm ...")
+    awaited = [rotation.notice.sender, *rotation.notice.boxes]
+    deadline = time.monotonic() + wait_s
+    with suppress(KeyboardInterrupt):
+        while time.monotonic() < deadline:
+            known = files.read_known_nodes()
+            if all(known.has_confirmed(node_id, new.fingerprint) for node_id in awaited):
+                return
+            time.sleep(_POLL_S)
+
+
+def _node_states(known: KnownNodes, rotation: Rotation, cluster: str) -> dict[str, _NodeState]:
+    """Return the state of each remaining member, also of one that appeared meanwhile."""
+    names = {known.node_id: _THIS_NODE}
+    for node_id, member in known.current_members().items():
+        if node_id not in rotation.cleanup.lost:
+            names[node_id] = str(node_id) if member.name == _THIS_NODE else member.name
+    states: dict[str, _NodeState] = {}
+    for node_id, name in names.items():
+        if known.has_confirmed(node_id, cluster):
+            states[name] = "done"
+        elif rotation.cleanup.kept.get(node_id):
+            states[name] = "waiting"
+        else:
+            states[name] = "by hand"
+    return states
+
+
+def _report(known: KnownNodes, rotation: Rotation, root_key: str, *, as_json: bool) -> None:
+    cluster = SigningKey.from_text(rotation.signing_key).fingerprint
+    states, tasks = _node_states(known, rotation, cluster), []
+    if known.last_rotation is not None and known.last_rotation.cluster == cluster:
+        lost_nodes.renew_logins(known.last_rotation.result, root_key)
+        tasks = lost_nodes.list_remaining_tasks(known.last_rotation.result)
+    lines = [
+        Text(f"{name}: {_STATE_TEXTS[state]}", "green" if state == "done" else "red")
+        for name, state in states.items()
+    ]
+    lines += lost_nodes.render_tasks(tasks)
+    result = {"fingerprint": cluster, "root_key": root_key, "nodes": states, "tasks": tasks}
+    print_response(result, lambda _: lines, as_json=as_json)
+    if unconfirmed := [name for name, state in states.items() if state != "done"]:
+        raise CommandError(
+            f"the old key may still open {', '.join(unconfirmed)}. aeorsync status names each "
+            "node until it has confirmed the new key",
+            Exit.PROBLEMS,
+            is_reported=as_json,
+        )

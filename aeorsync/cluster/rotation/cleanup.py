@@ -1,0 +1,112 @@
+"""Ends what a lost data folder still opens after the signing key is replaced. Blocking.
+
+    in the lost folder                      the cleanup
+    ------------------                      -----------
+    a root key, which can join a node and   revokes all root keys, with their sessions
+    so fetch the new signing key
+    the key that link URLs derive from      revokes all public links
+    the id and addresses of a member        removes that member, and stops calling all nodes that
+                                            were not kept, because each call carries a peer token
+
+Each node does this itself, before it serves a request or calls a peer with the new key. Waiting
+for the revocations to replicate would leave it open meanwhile. Each step can be repeated.
+"""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from aeorsync.cluster.peers.records import (
+    DisconnectedNodes,
+    PeerConnectionRecord,
+    PeerConnectionStore,
+    RemovalSide,
+)
+from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.rotation import Cleanup
+from aeorsync.core.auth.tokens import ROOT
+from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.records.json_records import RecordEditor
+from aeorsync.storage.records.members import Members
+from aeorsync.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.rotation_files import CleanupResult
+from aeorsync.storage.store.local_records import LocalRecord, as_json
+
+LOST_ADDRESSES: Final = LocalRecord("signing key", "lost addresses", as_json(frozenset[str]))
+"""The addresses of nodes that were not kept. ``--peers`` and SRV records may still name them."""
+
+
+def preview_cleanup(repository: Repository, cleanup: Cleanup) -> CleanupResult:
+    """Return what `apply_cleanup` would end."""
+    accounts, now_ms = Accounts(repository), repository.now_ms()
+    new_root_id = None if cleanup.root_key is None else cleanup.root_key.key_id
+    keys = [key for key in accounts.all() if not key.is_revoked and key.key_id != new_root_id]
+    links = [key for key in keys if key.public_link]
+    usable_links = (key.public_link for key in links if key.is_usable(now_ms))
+    link_paths = {link.path for link in usable_links if link}
+    return CleanupResult(
+        root_keys=tuple(key.key_id for key in keys if _is_root_key(accounts, key)),
+        links=tuple(key.key_id for key in links),
+        link_paths=tuple(sorted(link_paths)),
+        paused_peers=tuple(
+            peer.address
+            for peer in _connections_not_kept(repository, cleanup)
+            if peer.enabled and peer.node_id not in cleanup.lost
+        ),
+    )
+
+
+def apply_cleanup(repository: Repository, cleanup: Cleanup) -> None:
+    """Revoke the keys and links, and cut off the nodes that were not kept; durable on return."""
+    _revoke_keys(repository, cleanup)
+    _record_lost_addresses(repository, cleanup)
+    _cut_off_nodes(repository, cleanup)
+
+
+def _is_root_key(accounts: Accounts, key: KeyRecord) -> bool:
+    if key.user_id != ROOT or key.is_grant or key.public_link:
+        return False
+    access = accounts.access(key)
+    return access is not None and access.is_unrestricted
+
+
+def _revoke_keys(repository: Repository, cleanup: Cleanup) -> None:
+    accounts, exposed = Accounts(repository), preview_cleanup(repository, cleanup)
+
+    def operation(keys: RecordEditor[KeyRecord]) -> None:
+        accounts.revoke_in(keys, [*exposed.root_keys, *exposed.links])
+        if cleanup.root_key is not None and keys.get(cleanup.root_key.key_id) is None:
+            keys.put(cleanup.root_key.key_id, cleanup.root_key)
+
+    accounts.keys.commit(operation).result()
+
+
+def _connections_not_kept(repository: Repository, cleanup: Cleanup) -> list[PeerConnectionRecord]:
+    connections = PeerConnectionStore(repository).load_all()
+    return [peer for peer in connections if peer.node_id not in cleanup.kept]
+
+
+def _record_lost_addresses(repository: Repository, cleanup: Cleanup) -> None:
+    addresses = set(LOST_ADDRESSES.read(repository) or ())
+    for peer in _connections_not_kept(repository, cleanup):
+        addresses.update((peer.address, *peer.others))
+    for node_id, metadata in NodeMetadataStore(repository).all().items():
+        if node_id not in cleanup.kept:
+            addresses.update(metadata.addresses)
+    LOST_ADDRESSES.write(repository, frozenset(addresses))
+
+
+def _cut_off_nodes(repository: Repository, cleanup: Cleanup) -> None:
+    """Remove the lost nodes. Those that the owner did not name at all are only disconnected."""
+    members, store = Members(repository), PeerConnectionStore(repository)
+    for node_id in set(members.current_ids()) - cleanup.kept.keys() - {repository.head.node}:
+        if node_id in cleanup.lost:
+            members.remove(node_id)
+        else:
+            DisconnectedNodes(repository).add(node_id, RemovalSide.THERE)
+    for peer in _connections_not_kept(repository, cleanup):
+        if peer.node_id in cleanup.lost:
+            store.remove(peer)
+        else:
+            store.save(replace(peer, enabled=False))

@@ -1,0 +1,87 @@
+"""Moves a node that is not serving to a new signing key. Blocking.
+
+A rotation is stored in ``rotation.json`` first, and that file is removed last. Each step between
+can be repeated, so after a crash the next start completes the rotation before it serves anything.
+"""
+
+from typing import Final
+
+from msgspec.structs import replace
+
+from aeorsync.cluster.rotation.cleanup import apply_cleanup, preview_cleanup
+from aeorsync.cluster.rotation.pins import list_other_members
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
+from aeorsync.core.auth.rotation import Cleanup, Notice
+from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.runtime.log import get_logger
+from aeorsync.storage.data_folder import DataFolder
+from aeorsync.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.rotation_files import LastRotation, Pin, RotationFiles
+from aeorsync.storage.signing_key import replace_folder_key
+from aeorsync.storage.store.local_records import LocalRecord, as_json
+from aeorsync.wire.rotation import MAX_ROTATIONS, Succession
+
+NOTICES: Final = LocalRecord("signing key", "notices", as_json(list[Notice]))
+"""The notices that this node has followed, oldest first. It passes them on to other nodes."""
+SUCCESSIONS: Final = LocalRecord("signing key", "successions", as_json(list[Succession]))
+"""The certificate authorities that this node has changed to, oldest first. Devices follow them."""
+
+_log = get_logger(__name__)
+
+
+def complete_rotation(folder: DataFolder, repository: Repository) -> None:
+    """Carry out the pending rotation of a data folder, if it has one."""
+    files = RotationFiles(folder.path)
+    rotation = files.read_pending()
+    if rotation is None:
+        return
+    old, new = folder.read_signing_key(), SigningKey.from_text(rotation.signing_key)
+    if old.fingerprint not in {rotation.notice.replaced, new.fingerprint}:
+        _log.error("a rotation was dropped, because another one has replaced the key first")
+        files.remove_pending()
+        return
+    record_cleanup(files, repository, new, rotation.cleanup)
+    apply_cleanup(repository, rotation.cleanup)
+    record_succession(repository, old, new)
+    notices = NOTICES.read(repository) or []
+    if rotation.notice not in notices:
+        NOTICES.write(repository, [*notices, rotation.notice][-MAX_ROTATIONS:])
+    if rotation.node_key is not None:
+        files.save_node_key(rotation.node_key)
+    replace_folder_key(folder, repository, new)
+    files.remove_pending()
+    _log.info("the signing key was replaced", key=new.fingerprint, by=rotation.notice.sender)
+
+
+def record_cleanup(
+    files: RotationFiles, repository: Repository, new: SigningKey, cleanup: Cleanup
+) -> None:
+    """Record what a cleanup is about to end, and adopt its node keys.
+
+    They include the sender's next node key, and those of nodes that this node has never met.
+    """
+    known = files.read_known_nodes()
+    if known.last_rotation is not None and known.last_rotation.cleanup == cleanup:
+        return  # a repetition after a crash would find nothing left to end
+    members = list_other_members(repository, NodeMetadataStore(repository))
+    known = replace(known, members=members)
+    remaining = {*known.current_members(), *cleanup.kept}
+    awaited = sorted(remaining - {*cleanup.lost, repository.head.node})
+    result = preview_cleanup(repository, cleanup)
+    rotation = LastRotation(new.fingerprint, cleanup, result, tuple(awaited))
+    pins = {node_id: Pin(cleanup.kept.get(node_id)) for node_id in awaited}
+    files.save_known_nodes(replace(known, pins=pins, last_rotation=rotation))
+
+
+def record_succession(repository: Repository, old: SigningKey, new: SigningKey) -> None:
+    """Let the old certificate authority name the new one, so that devices can follow.
+
+    Each node signs this itself. A thief could sign anything that it accepted from outside.
+    """
+    authority = get_cluster_ca(new).certificate
+    successions = SUCCESSIONS.read(repository) or []
+    if old == new or (successions and successions[-1].authority == authority):
+        return
+    succession = Succession(authority, get_cluster_ca(old).endorse(authority))
+    SUCCESSIONS.write(repository, [*successions, succession][-MAX_ROTATIONS:])

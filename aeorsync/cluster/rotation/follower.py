@@ -1,0 +1,178 @@
+"""Follows rotations that begin in this node's data folder or on other nodes.
+
+    when                                this node
+    ----                                ---------
+    it starts                           asks its peers for notices, before it serves anything
+    a peer rejects its token or has     asks that peer for a notice, or sends it one
+    another certificate authority
+    ``rotation.json`` appears           restarts within its process, which completes the rotation
+
+Two nodes with different signing keys cannot authenticate each other, so notices travel without a
+token, over unverified connections. `core.auth.rotation` explains why that is safe.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final
+
+import msgspec
+
+from aeorsync.cluster.members.join import Dial, dialer
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
+from aeorsync.cluster.rotation.completion import NOTICES, complete_rotation
+from aeorsync.cluster.rotation.pins import observe_members
+from aeorsync.core.auth.rotation import Notice, Rotation, open_notice
+from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.errors import DECODE_ERRORS, AeorError, StartupError
+from aeorsync.remote.trust import trust_any_certificate
+from aeorsync.runtime import blocking
+from aeorsync.runtime.concurrency.task_group import wait_for_event
+from aeorsync.runtime.log import get_logger
+from aeorsync.storage.data_folder import DATA_UNUSABLE, DataFolder
+from aeorsync.storage.records.members import MEMBERS
+from aeorsync.storage.records.node_metadata import NODES, NodeMetadataStore
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.rotation_files import RotationFiles
+from aeorsync.storage.store.base import Change
+from aeorsync.wire.rotation import ROTATIONS_PATH, RotationsReply, RotationsRequest
+
+POLL_S: Final = 1.0
+"""Pause between two checks for ``rotation.json``."""
+REQUEST_TIMEOUT_S: Final = 2.0
+"""Time for which a silent peer can delay the start of a node."""
+_DIAL_UNVERIFIED: Final = dialer(trust_any_certificate)
+
+_log = get_logger(__name__)
+
+
+class RotationFollower:
+    """The rotations of a node that has its signing key in its data folder."""
+
+    def __init__(
+        self,
+        folder: DataFolder,
+        repository: Repository,
+        key: SigningKey,
+        dial: Dial = _DIAL_UNVERIFIED,
+    ) -> None:
+        """Read the node's files. Blocking; afterwards, it belongs to one event loop."""
+        self._files = RotationFiles(folder.path)
+        self._repository = repository
+        self._key = key
+        self._dial = dial
+        self._known = self._files.read_known_nodes()
+        self._wakeup = asyncio.Event()
+        self._have_members_changed = True
+
+    def unconfirmed_names(self) -> list[str]:
+        """Return the members that may still have the key from before the last rotation."""
+        node_ids = self._known.unconfirmed_ids(self._key.fingerprint)
+        return [self._known.members[node_id].name for node_id in node_ids]
+
+    async def run(self, metadata: NodeMetadataStore, restart: Callable[[], None]) -> None:
+        """Keep the pins up to date, and call ``restart`` once a rotation is pending."""
+        loop = asyncio.get_running_loop()
+
+        def record_member_change(_: list[Change]) -> None:
+            self._have_members_changed = True
+            with suppress(RuntimeError):  # the event loop is closed
+                loop.call_soon_threadsafe(self._wakeup.set)
+
+        self._repository.watch_records(record_member_change, MEMBERS, NODES)
+        while not await blocking.run(self._files.pending_path.exists):
+            if self._have_members_changed:
+                await blocking.run(self._update_pins, metadata)
+            await wait_for_event(self._wakeup, POLL_S)
+            self._wakeup.clear()
+        restart()
+        await asyncio.Event().wait()
+
+    def _update_pins(self, metadata: NodeMetadataStore) -> None:
+        self._have_members_changed = False
+        known = observe_members(self._known, self._repository, metadata, self._key)
+        if known == self._known:
+            return
+        try:
+            self._files.save_known_nodes(known)
+        except OSError:
+            self._have_members_changed = True  # the disk is full, so try again later
+        else:
+            self._known = known
+
+    def find_notice(self, cluster: str | None) -> Notice | None:
+        """Return the notice that replaces the key with this fingerprint, or None. Blocking."""
+        notices = NOTICES.read(self._repository) or []
+        return next((notice for notice in reversed(notices) if notice.replaced == cluster), None)
+
+    async def follow(self, notice: Notice) -> None:
+        """Begin the rotation of a notice if it is valid for this node; otherwise ignore it."""
+        rotation = await blocking.run(self._open, notice)
+        if rotation is None:
+            return
+        try:
+            await blocking.run(self._files.begin, rotation)
+        except OSError as error:
+            _log.error("the new signing key cannot be stored", why=error.strerror)
+        self._wakeup.set()
+
+    def _open(self, notice: Notice) -> Rotation | None:
+        node_id, node_key = self._repository.head.node, self._files.load_or_create_node_key()
+        return open_notice(notice, self._key, node_id, node_key, self._known.node_keys())
+
+    async def exchange_notices(self, peer: PeerConnectionRecord) -> None:
+        """Bring this node or a peer to the newer of their two signing keys, if a notice allows."""
+        reply = await self._request(peer)
+        if reply is None or reply.cluster == self._key.fingerprint:
+            return
+        if reply.notice is not None:
+            await self.follow(reply.notice)
+        elif notice := await blocking.run(self.find_notice, reply.cluster):
+            await self._request(peer, notice)
+
+    async def find_missed_rotation(self) -> Rotation | None:
+        """Ask all peers whether the signing key was replaced. Raises `StartupError` if twice."""
+        peers = await blocking.run(PeerConnectionStore(self._repository).load_all)
+        replies = await asyncio.gather(*(self._request(peer) for peer in peers if peer.enabled))
+        rotations = {}
+        for reply in filter(None, replies):
+            if reply.notice and (rotation := await blocking.run(self._open, reply.notice)):
+                rotations[rotation.signing_key] = rotation
+        if len(rotations) > 1:
+            senders = sorted(str(rotation.notice.sender) for rotation in rotations.values())
+            raise StartupError(
+                f"the nodes {' and '.join(senders)} have each replaced the signing key, and one "
+                "of them may be in the wrong hands; nothing was changed. Run aeorsync key export "
+                "on a node that you trust, and aeorsync key import here",
+                DATA_UNUSABLE,
+            )
+        return next(iter(rotations.values()), None)
+
+    async def _request(
+        self, peer: PeerConnectionRecord, notice: Notice | None = None
+    ) -> RotationsReply | None:
+        """Return a peer's reply; None if there is none, or the peer takes no part in rotations."""
+        if peer.node_id not in self._known.node_keys():
+            return None
+        body = msgspec.json.encode(RotationsRequest(self._key.fingerprint, notice))
+        with suppress(AeorError, *DECODE_ERRORS):
+            async with self._dial(peer.address, None) as remote:
+                response = await remote.connection.call(
+                    "POST", ROTATIONS_PATH, body, deadline_s=REQUEST_TIMEOUT_S
+                )
+            return msgspec.json.decode(response, type=RotationsReply)
+        return None
+
+
+async def follow_missed_rotations(
+    folder: DataFolder, repository: Repository, dial: Dial = _DIAL_UNVERIFIED
+) -> None:
+    """Complete, in order, the rotations that happened while this node was not running."""
+    while True:
+        key = await blocking.run(folder.read_signing_key)
+        follower = await blocking.run(RotationFollower, folder, repository, key, dial)
+        rotation = await follower.find_missed_rotation()
+        if rotation is None:
+            return
+        await blocking.run(RotationFiles(folder.path).begin, rotation)
+        await blocking.run(complete_rotation, folder, repository)

@@ -1,0 +1,52 @@
+"""Records the members of the cluster, and pins the node key that each of them publishes.
+
+A node publishes its node key in its metadata, signed with the signing key. That statement also
+confirms a rotation: only a node that uses the new key can make it.
+
+    the member publishes                            its pin
+    --------------------                            -------
+    its first key under the current signing key     becomes that key
+    another key under the same signing key          has no key any more. The member was restored
+                                                    from a backup, or somebody poses as it
+    nothing under the current signing key           stays as it is
+"""
+
+from msgspec.structs import replace
+
+from aeorsync.core.auth.rotation import verify_node_key
+from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.storage.records.members import Members
+from aeorsync.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.rotation_files import KnownMember, KnownNodes, Pin
+
+
+def observe_members(
+    known: KnownNodes, repository: Repository, metadata: NodeMetadataStore, key: SigningKey
+) -> KnownNodes:
+    """Return ``known`` with the current members and their statements. Blocking."""
+    own_id, pins = repository.head.node, dict(known.pins)
+    for node_id, published in metadata.all().items():
+        public_key = verify_node_key(key, node_id, published.signed_node_key)
+        if public_key is not None and node_id != own_id:
+            pins[node_id] = _next_pin(pins.get(node_id), Pin(public_key or None, key.fingerprint))
+    members = list_other_members(repository, metadata)
+    return replace(known, node_id=own_id, cluster=key.fingerprint, members=members, pins=pins)
+
+
+def list_other_members(
+    repository: Repository, metadata: NodeMetadataStore
+) -> dict[int, KnownMember]:
+    """Return the other members, including removed ones, by node id. Blocking."""
+    names = metadata.names()
+    return {
+        node_id: KnownMember(names.get(node_id, str(node_id)), member.joined_at, member.is_removed)
+        for node_id, member in Members(repository).all().items()
+        if node_id != repository.head.node
+    }
+
+
+def _next_pin(pinned: Pin | None, published: Pin) -> Pin:
+    if pinned is None or pinned.cluster != published.cluster:
+        return published
+    return pinned if pinned.key == published.key else Pin(None, pinned.cluster)

@@ -1,0 +1,210 @@
+"""After a rotation, nothing in a lost data folder opens the remaining nodes."""
+
+import json
+import shutil
+import socket
+from contextlib import ExitStack
+
+import httpx
+import pytest
+
+from aeorsync.config.settings import Exit
+from tests.support.commands.processes import aeorsync, peer_token, refused_start
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, wait_until
+
+LIMITED = {"label": "laptop", "rules": [{"/work/**": "crudl---"}, {"**": "--------"}]}
+
+
+@pytest.fixture(autouse=True)
+def _own_logins(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+
+
+@pytest.fixture
+def start(tmp_path):
+    """Start a cluster of nodes with these names."""
+    with ExitStack() as stack:
+
+        def start_nodes(first, *others):
+            nodes = [stack.enter_context(NodeProcess(tmp_path / first, "--name", first))]
+            for name in others:
+                nodes.append(
+                    stack.enter_context(nodes[0].start_peer(tmp_path / name, "--name", name))
+                )
+            nodes[0].put("/work/plan.txt", b"plan")
+            await_idle(*nodes)
+            return nodes
+
+        yield start_nodes
+
+
+def rotate(node, *flags, code=0):
+    done = aeorsync("key", "rotate", "-D", node.data, "--yes", "--json", *flags, code=code)
+    report = json.loads(done.stdout)
+    node.key = report["root_key"]
+    return report
+
+
+def status_of(node, key):
+    return node.request("GET", "/files/work/plan.txt", key).status_code
+
+
+def await_key(node, key):
+    def is_accepted():
+        try:
+            return status_of(node, key) == 200
+        except httpx.TransportError:
+            return False  # the node is restarting
+
+    wait_until(is_accepted)
+    node.key = key
+
+
+def unconfirmed(node):
+    return node.get("/sync/status")["unconfirmed_nodes"]
+
+
+def test_the_lost_folder_opens_no_running_or_returning_node_and_its_address_gets_no_call(start):
+    lost, sender, running, away = start("lost", "sender", "running", "away")
+    old_root, old_token = lost.key, peer_token(lost)
+    limited = lost.post("/auth/keys", **LIMITED)["key"]
+    link = httpx.URL(lost.post("/auth/keys", public_link={"path": "/work"})["url"]).path
+    await_idle(lost, sender, running, away)
+    away.stop()
+    lost.kill()
+
+    choice = ("--lost", "lost", "--keep", "running", "--keep", "away", "--wait", "1")
+    report = rotate(sender, *choice, code=Exit.PROBLEMS)
+    assert report["nodes"].keys() == {"this node", "running", "away"}
+    assert report["nodes"]["away"] == "waiting"
+    await_key(sender, sender.key)
+    await_key(running, sender.key)
+    wait_until(lambda: unconfirmed(sender) == ["away"])
+    assert "may still open away" in aeorsync("status", *sender.client_flags).stdout
+
+    with socket.create_server(("127.0.0.1", lost.port)) as thief:
+        away.flags = (*away.flags, "--peers", lost.url)
+        away.start()
+        assert status_of(away, old_root) == 401
+        await_key(away, sender.key)
+        wait_until(lambda: unconfirmed(sender) == [])
+        await_idle(sender, running, away)
+        thief.setblocking(False)
+        question, _ = thief.accept()  # before it serves, a node asks all its peers for notices
+        with question:
+            assert b"authorization" not in question.recv(4096).lower()
+        with pytest.raises(BlockingIOError):
+            thief.accept()
+    for node in (sender, running, away):
+        assert (status_of(node, old_root), status_of(node, limited)) == (401, 200)
+        assert node.request("POST", "/sync/diff", old_token, json={}).status_code == 401
+        assert httpx.get(f"{node.url}{link}/plan.txt").is_client_error
+        assert node.members()[lost.node_id]["removed_at"]
+
+
+def test_a_node_follows_several_rotations_that_it_has_missed(start):
+    first, second, away = start("first", "second", "away")
+    away.stop()
+    rotate(first, "--keep", "second", "--keep", "away", "--wait", "0", code=Exit.PROBLEMS)
+    await_key(second, first.key)
+    wait_until(lambda: unconfirmed(second) == ["away"])
+    rotate(second, "--keep", "first", "--keep", "away", "--wait", "0", code=Exit.PROBLEMS)
+    await_key(first, second.key)
+    await_key(second, second.key)
+    away.start()
+    assert away.request("GET", "/sync/status").status_code == 401
+    await_key(away, second.key)
+    assert away.get("/sync/status")["cluster"] == second.get("/sync/status")["cluster"]
+
+
+def test_success_means_that_all_nodes_have_the_key_and_a_lost_copy_cannot_undo_it(start, tmp_path):
+    sender, other = start("sender", "other")
+    sender.stop()
+    copy = shutil.copytree(sender.data, tmp_path / "copy")
+    sender.start()
+    old_cluster = sender.get("/sync/status")["cluster"]
+    aeorsync("login", sender.url, "--key", sender.key)
+    report = rotate(sender, "--keep", "other")
+    assert report["nodes"] == {"this node": "done", "other": "done"}
+    other.key = sender.key
+    assert other.get("/sync/status")["cluster"] == report["fingerprint"]
+    assert aeorsync("cat", "/work/plan.txt").stdout == "plan"  # the owner's login was renewed
+
+    aeorsync("key", "rotate", "-D", copy, "--keep", "other", "--yes", code=Exit.PROBLEMS)
+    with NodeProcess(copy) as thief:
+        notice = thief.post("/system/rotations", cluster=old_cluster)["notice"]
+    assert other.post("/system/rotations", notice=notice)["cluster"] == report["fingerprint"]
+    assert not (other.data / "rotation.json").exists()
+
+
+def test_a_restored_node_gets_key_and_cleanup_by_hand(start, tmp_path):
+    lost, sender, restored = start("lost", "sender", "restored")
+    old_root = lost.key
+    restored.stop()
+    (restored.data / "node.key").unlink()  # backups omit it
+    restored.start()
+    await_idle(lost, sender, restored)
+    lost.kill()
+
+    report = rotate(sender, "--lost", "lost", "--keep", "restored", code=Exit.PROBLEMS)
+    assert report["nodes"] == {"this node": "done", "restored": "by hand"}
+    aeorsync("key", "export", "-D", sender.data, "-o", tmp_path / "key")
+    refused = aeorsync("key", "import", tmp_path / "key", "-D", lost.data, "--yes", code=1)
+    assert "removed this node as lost" in refused.stderr
+    sender.stop()
+    restored.stop()
+    aeorsync("key", "import", tmp_path / "key", "-D", restored.data, "--yes")
+    restored.start()
+    assert (status_of(restored, old_root), status_of(restored, sender.key)) == (401, 200)
+    restored.key = sender.key
+    assert [peer["node_id"] for peer in restored.peers()] == [sender.node_id]
+    sender.start()
+    wait_until(lambda: unconfirmed(sender) == [])
+
+
+def test_a_node_that_is_offered_two_keys_does_not_start(start):
+    first, second, away = start("first", "second", "away")
+    for node in (first, second, away):
+        node.stop()
+    rotate(first, "--lost", "second", "--keep", "away", code=Exit.PROBLEMS)
+    rotate(second, "--lost", "first", "--keep", "away", code=Exit.PROBLEMS)
+    first.start()
+    second.start()
+    assert "aeorsync key import" in refused_start(Exit.DATA_UNUSABLE, away.data)
+
+
+def test_no_node_gets_the_key_unless_the_owner_names_it(start):
+    sender, _ = start("sender", "other")
+    key_before = (sender.data / "signing.key").read_bytes()
+    for flags in ((), ("--keep", "stranger"), ("--keep", "other", "--lost", "other")):
+        done = aeorsync("key", "rotate", "-D", sender.data, "--yes", *flags, code=Exit.USAGE)
+        assert "nothing was changed" in done.stderr
+    assert (sender.data / "signing.key").read_bytes() == key_before
+    assert not (sender.data / "rotation.json").exists()
+
+
+def test_with_an_identity_file_an_import_revokes_what_a_rotation_would(tmp_path):
+    auth = ("--auth", f"file://{tmp_path / 'identity'}")
+    with NodeProcess(tmp_path / "data", *auth) as node:
+        node.put("/work/plan.txt")
+        old_roots = [node.key, node.post("/auth/keys", label="spare", root=True)["key"]]
+        limited = node.post("/auth/keys", **LIMITED)["key"]
+        refused = aeorsync("key", "rotate", "-D", node.data, "--yes", code=Exit.DATA_UNUSABLE)
+        assert "key import --revoke" in refused.stderr
+        node.stop()
+        (tmp_path / "new.key").write_text("A" * 42 + "8=\n")
+        command = ("key", "import", tmp_path / "new.key", "-D", node.data, *auth, "--yes")
+        assert "again with --revoke" in aeorsync(*command).stderr
+        new_root = json.loads(aeorsync(*command, "--revoke", "--json").stdout)["root_key"]
+        node.start()
+        statuses = [status_of(node, key) for key in (*old_roots, limited, new_root)]
+        assert statuses == [401, 401, 200, 200]
+
+
+def test_the_open_endpoint_limits_the_size_and_rate_of_requests(start):
+    (node,) = start("alone")
+    with httpx.Client(base_url=node.url, trust_env=False) as stranger:
+        assert stranger.post("/system/rotations", content=bytes(2 << 20)).status_code == 413
+        statuses = [stranger.post("/system/rotations", json={}).status_code for _ in range(120)]
+    assert statuses == [200] * 119 + [429]
