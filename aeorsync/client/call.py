@@ -42,6 +42,7 @@ from aeorsync.errors import (
 )
 from aeorsync.moved import add_released_names
 from aeorsync.remote.address_cache import Roaming
+from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.bandwidth import BandwidthLimit, LimitedConnection
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import (
@@ -51,7 +52,6 @@ from aeorsync.remote.messages import (
     request_id_header,
     undecodable_response_error,
 )
-from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import randomness
 from aeorsync.wire.headers import CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER
 from aeorsync.wire.limits import MIB
@@ -167,7 +167,7 @@ def connect(
     """
     if not url.lower().startswith(("http://", "https://")):
         raise BadRequestError(f"{url!r} is not a server URL: start it with http:// or https://")
-    trust = None if authorities is None else load_trust(Path(authorities))
+    trust = None if authorities is None else load_client_trust(Path(authorities))
     # A key that was read from a file ends with a line break.
     secret = None if key is None else key.strip()
     if secret is not None and not (secret.isascii() and secret.isprintable()):

@@ -2,7 +2,8 @@
 
     $XDG_CONFIG_HOME/aeorsync/profiles.json     else ~/.config/aeorsync/profiles.json
     (on Windows, else %LOCALAPPDATA%/aeorsync/profiles.json)
-    .../authorities/<fingerprint>.pem           CA certificates that the user chose to trust
+    .../authorities/<fingerprint>.pem           CAs that the user chose to trust, or their
+                                                successors (`remote.authority_file`)
 
     {"profiles": {"default": {"url": "https://files.example:6830", "key": "aeor_k_..."}}}
 
@@ -24,6 +25,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.config.values import Exit, config_error
+from aeorsync.core.auth.fingerprints import STORED_AUTHORITIES
 from aeorsync.core.regexes import lazy_regex
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
@@ -73,12 +75,7 @@ class Profile(msgspec.Struct, frozen=True):
         """
         if self.cluster_ca is None or not self.url.startswith("https:"):
             return None
-        from aeorsync.remote.address_cache import cluster_fingerprint  # noqa: PLC0415  # loads TLS
-
-        try:
-            return cluster_fingerprint(self.cluster_ca)
-        except StartupError:  # a command that uses this login reports its unreadable file
-            return None
+        return _fingerprint_in(self.cluster_ca)
 
 
 class Profiles:
@@ -132,18 +129,30 @@ class Profiles:
         return self._write({**self._load(), profile.name: kept})
 
     def ca_fingerprint_of(self, url: str) -> str | None:
-        """Return the fingerprint of the CA that was trusted when logging in to a server."""
-        kept = (one.cluster_ca for one in self.all() if one.url == url)
-        folder = self._ca_directory
-        return next((ca.stem for ca in kept if ca is not None and ca.parent == folder), None)
+        """Return the fingerprint of the stored CA that the login to a server trusts."""
+        for login in self.all():
+            file = login.cluster_ca
+            if login.url == url and file is not None and file.parent == self._ca_directory:
+                return _fingerprint_in(file)
+        return None
 
     def store_ca_certificate(self, fingerprint: str, certificate: str) -> Path:
-        """Store a CA certificate for a login that trusts it, and return its path."""
+        """Store a CA certificate for a login that trusts it, and return its path.
+
+        Logins to one cluster share a file. A file that has moved on to a successor of this CA is
+        not overwritten, because its logins must not trust the old CA again.
+        """
         if self._ca_directory is None:
             raise config_error(
                 f"cannot store the login because the home folder is unknown; set {HOME_VARIABLE}"
             )
+        for stored in sorted(self._ca_directory.glob("*.pem")):
+            if _fingerprint_in(stored) == fingerprint:
+                return stored
         file = self._ca_directory / f"{fingerprint}.pem"
+        copies = count(2)
+        while _fingerprint_in(file) is not None:
+            file = file.with_stem(f"{fingerprint}-{next(copies)}")
         try:
             for folder in (file.parent.parent, file.parent):
                 durable.make_folders(folder, mode=0o700)
@@ -154,7 +163,7 @@ class Profiles:
 
     @property
     def _ca_directory(self) -> Path | None:
-        return None if self.file is None else self.file.parent.absolute() / "authorities"
+        return None if self.file is None else self.file.parent.absolute() / STORED_AUTHORITIES
 
     def remove(self, name: str) -> bool:
         """Delete a login; returns whether it existed."""
@@ -204,6 +213,16 @@ class Profiles:
         except OSError as error:
             raise _write_error(self.file, error) from error
         return self.file
+
+
+def _fingerprint_in(ca_file: Path) -> str | None:
+    """Return the fingerprint of the cluster CA in a file, or None if it has none."""
+    from aeorsync.remote.address_cache import cluster_fingerprint  # noqa: PLC0415  # loads TLS
+
+    try:
+        return cluster_fingerprint(ca_file)
+    except StartupError:  # a command that uses the file reports that it is unreadable
+        return None
 
 
 def _write_error(file: Path, error: OSError) -> StartupError:

@@ -180,9 +180,10 @@ def is_learned_address(
     cluster = login.pinned_cluster() if url.startswith("https:") else None
     if cluster is None:
         return False
-    from aeorsync.remote.address_cache import AddressCache  # noqa: PLC0415  # loaded by now
+    from aeorsync.remote.address_cache import cluster_cache  # noqa: PLC0415  # loaded by now
 
-    return url in AddressCache(app_directory("XDG_STATE_HOME", environment), cluster).read().urls
+    cache = cluster_cache(app_directory("XDG_STATE_HOME", environment), login.cluster_ca)
+    return cache is not None and url in cache.read().urls
 
 
 def _all_profiles(environment: Mapping[str, str]) -> list[Profile]:

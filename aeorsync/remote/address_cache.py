@@ -2,6 +2,7 @@
 
     $XDG_STATE_HOME/aeorsync/addresses/<fingerprint of the cluster's CA>.json
 
+After a key rotation, a stored login keeps the name that it had (`remote.authority_file`).
 Every address is only a candidate for a TLS handshake, so the file holds nothing that must be
 trusted or kept. A missing or damaged file counts as empty, and is written again.
 """
@@ -17,6 +18,7 @@ from urllib.parse import urlsplit
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.internal_files import ADDRESS_CACHE_LOCK
 from aeorsync.core.regexes import lazy_regex
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
@@ -116,9 +118,9 @@ class KnownAddresses(msgspec.Struct, frozen=True):
 class AddressCache:
     """The cache file of one cluster. All methods block."""
 
-    def __init__(self, state: Path, fingerprint: str) -> None:
+    def __init__(self, state: Path, name: str) -> None:
         """Locate the file in aeorsync's state directory."""
-        self.file = state / "addresses" / f"{fingerprint}.json"
+        self.file = state / "addresses" / f"{name}.json"
 
     def read(self) -> KnownAddresses:
         """Return the stored addresses."""
@@ -157,9 +159,21 @@ def cluster_fingerprint(ca_file: Path | None) -> str | None:
     Raises StartupError if the file cannot be loaded.
     """
     # Imported here because OpenSSL takes long to load.
-    from aeorsync.remote.trust import load_trust, pinned_fingerprint  # noqa: PLC0415
+    from aeorsync.remote.trust import load_trust, pinned_authority  # noqa: PLC0415
 
-    return None if ca_file is None else pinned_fingerprint(load_trust(ca_file))
+    certificate = None if ca_file is None else pinned_authority(load_trust(ca_file))
+    return None if certificate is None else fingerprint(certificate)
+
+
+def cluster_cache(state: Path, ca_file: Path | None) -> AddressCache | None:
+    """Return the cache of the cluster whose CA is in a file. See `cluster_fingerprint`."""
+    from aeorsync.remote.authority_file import (  # noqa: PLC0415  # loads OpenSSL
+        AuthorityFile,
+        load_client_trust,
+    )
+
+    trust = None if ca_file is None else load_client_trust(ca_file)
+    return AddressCache(state, trust.cache_name) if isinstance(trust, AuthorityFile) else None
 
 
 def parse_cache_file(content: bytes) -> KnownAddresses:

@@ -7,9 +7,9 @@ import msgspec
 
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.remote.address_cache import Roaming
+from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import CALL_TIMEOUT_S, request_id_header
-from aeorsync.remote.trust import load_trust
 
 _Struct = TypeVar("_Struct")
 
@@ -39,7 +39,7 @@ async def request_json(  # the parts of a request
     ``path`` is percent-encoded, and ``body`` is sent as JSON. ``ca_file`` is a PEM file of CAs to
     trust instead of the system's. For errors, see `remote.connection`.
     """
-    trust = None if ca_file is None else load_trust(ca_file)
+    trust = None if ca_file is None else load_client_trust(ca_file)
     connection = Connection(
         url, None if bearer is None else lambda: bearer, trust=trust, roaming=roaming
     )

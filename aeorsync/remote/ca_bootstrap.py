@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.errors import DECODE_ERRORS, AeorError, NotFoundError, UntrustedError
+from aeorsync.remote.authority_file import AuthorityFile, load_client_trust
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import load_trust, trust_any_certificate, trust_cluster
+from aeorsync.remote.trust import trust_any_certificate, trust_cluster
 
 CA_CERTIFICATE_PATH: Final = "/system/authority.pem"
 _DEADLINE_S: Final = 10.0
@@ -38,7 +39,7 @@ async def fetch_trusted_ca(address: str, authorities: Path | None) -> str:
 
     ``authorities`` is a PEM file of CAs to trust instead of the system's.
     """
-    trust = None if authorities is None else load_trust(authorities)
+    trust = None if authorities is None else load_client_trust(authorities)
     return (await _get(address, CA_CERTIFICATE_PATH, trust)).decode("ascii", "replace")
 
 
@@ -83,7 +84,7 @@ def trust_prompt(address: str, fingerprint: str) -> str:
     )
 
 
-async def _get(address: str, path: str, trust: ssl.SSLContext | None) -> bytes:
+async def _get(address: str, path: str, trust: ssl.SSLContext | AuthorityFile | None) -> bytes:
     connection = Connection(address, trust=trust)
     try:
         body, _ = await connection.look(path, deadline_s=_DEADLINE_S)

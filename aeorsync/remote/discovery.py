@@ -1,8 +1,9 @@
 """Finds the nodes of a cluster on the local network with multicast DNS.
 
 A node announces `SERVICE_TYPE`, with the start of its CA's fingerprint in the TXT record
-(`server.announcer`). Anyone on the network can send such an answer, so the results are only
-candidates for a TLS handshake. Clients query, and never announce anything.
+(`server.announcer`). The record also has the cluster's former names, so that a device that missed
+a key rotation finds the node. Anyone on the network can send such an answer, so the results are
+only candidates for a TLS handshake. Clients query, and never announce anything.
 
 Two queries are sent on each interface. One asks for multicast answers, because a firewall such as
 ufw admits only those. The other asks for unicast answers, which need neither the mDNS port nor a
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
 SERVICE_TYPE: Final = "_aeorsync._tcp.local."
 FINGERPRINT_PROPERTY: Final = b"ca"
 FINGERPRINT_DIGITS: Final = 16
+FORMER_NAMES_PROPERTY: Final = b"formerly"
 MAX_RESULTS: Final = 8
 _MAX_SERVICES: Final = 64
 """Maximum number of announced services that one query examines."""
@@ -39,11 +41,13 @@ _MAX_PORT: Final = 65535
 log = logging.getLogger(__name__)
 
 
-async def discover_nodes(fingerprint: str, timeout_s: float = 2.0) -> list[str]:
+async def discover_nodes(
+    fingerprint: str, timeout_s: float = 2.0, *, cluster_name: str | None = None
+) -> list[str]:
     """Return at most `MAX_RESULTS` unverified ``https`` URLs for the CA with this fingerprint.
 
-    The list is empty if no node answers in time, or if there is no network. Callers must respect
-    `config.switches.is_discovery_enabled`.
+    The list includes nodes that formerly had ``cluster_name``. It is empty if no node answers in
+    time, or if there is no network. Callers must respect `config.switches.is_discovery_enabled`.
     """
     # Imported late because it is slow to load, and most commands never need it.
     from zeroconf import Error, IPVersion  # noqa: PLC0415
@@ -59,7 +63,9 @@ async def discover_nodes(fingerprint: str, timeout_s: float = 2.0) -> list[str]:
                 queriers.append(await stack.enter_async_context(querier))
             except (OSError, Error) as error:
                 log.debug("the local network cannot be searched for nodes: %s", error)
-        return await _collect_urls(queriers, fingerprint, timeout_s) if queriers else []
+        if not queriers:
+            return []
+        return await _collect_urls(queriers, fingerprint, cluster_name, timeout_s)
 
 
 def _list_query_addresses() -> list[str]:
@@ -80,7 +86,10 @@ def _list_query_addresses() -> list[str]:
 
 
 async def _collect_urls(
-    queriers: Sequence["AsyncZeroconf"], fingerprint: str, timeout_s: float
+    queriers: Sequence["AsyncZeroconf"],
+    fingerprint: str,
+    cluster_name: str | None,
+    timeout_s: float,
 ) -> list[str]:
     """Browse for services, and resolve them concurrently so that a silent one delays nothing."""
     from zeroconf import BadTypeInNameException, DNSQuestionType  # noqa: PLC0415
@@ -98,6 +107,9 @@ async def _collect_urls(
             info = AsyncServiceInfo(SERVICE_TYPE, name)
             if await info.async_request(zeroconf, timeout_s * 1000, question_type(zeroconf)):
                 announced = info.properties.get(FINGERPRINT_PROPERTY)
+                former_names = info.properties.get(FORMER_NAMES_PROPERTY) or b""
+                if cluster_name and cluster_name.encode() in former_names.split(b","):
+                    announced = fingerprint[:FINGERPRINT_DIGITS].encode()
                 found = parse_answer(fingerprint, announced, info.parsed_addresses(), info.port)
                 urls.update(dict.fromkeys(found))
         except (BadRequestError, BadTypeInNameException) as error:

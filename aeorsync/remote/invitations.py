@@ -27,8 +27,9 @@ from aeorsync.errors import (
     UnauthorizedError,
     UntrustedError,
 )
+from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import load_trust, trust_any_certificate
+from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime import blocking, randomness
 from aeorsync.wire.invitations import (
     HelloReply,
@@ -63,7 +64,7 @@ async def redeem_invitation(
     """
     if ca_file is None or not address.startswith("https:"):
         guest = replace(guest, device_keys=())
-    trust = trust_any_certificate() if ca_file is None else load_trust(ca_file)
+    trust = trust_any_certificate() if ca_file is None else load_client_trust(ca_file)
     connection = Connection(address, trust=trust)
     try:
         try:

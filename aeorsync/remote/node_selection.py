@@ -33,6 +33,7 @@ import httpx
 from msgspec.structs import replace
 
 from aeorsync.core.addresses import is_local_address, is_loopback_url
+from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.serials import Serial
 from aeorsync.errors import BadRequestError
 from aeorsync.remote.address_cache import (
@@ -44,8 +45,10 @@ from aeorsync.remote.address_cache import (
     parse_address_list,
 )
 from aeorsync.remote.address_race import AddressRace, Dial
+from aeorsync.remote.authority_file import AuthorityFile
 from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.messages import CONNECT_TIMEOUT_S, DEFAULT_HEADERS
+from aeorsync.remote.trust import OutdatedAuthorityError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.wire.addresses import (
@@ -87,21 +90,23 @@ class NodeSelector:
     def __init__(
         self,
         named_url: str,
-        fingerprint: str,
+        authority: AuthorityFile,
         roaming: Roaming,
         dial: Dial,
         get_token: Callable[[], str] | None,
     ) -> None:
-        """``fingerprint`` is that of the CA with which ``dial`` verifies each server."""
+        """``authority`` is the CA with which ``dial`` verifies each server."""
         self.node_id: int | None = None
         self.url = named_url
         self.known = KnownAddresses()
         self.lists_addresses = False
         self._named_url = named_url
-        self._fingerprint = fingerprint
+        self._authority = authority
         self._is_named_only = roaming.nodes == "named"
         self._keeps_first_node = roaming.nodes == "one" and not roaming.may_restart
-        self._cache = None if roaming.state is None else AddressCache(roaming.state, fingerprint)
+        self._cache: AddressCache | None = None
+        if roaming.state is not None:
+            self._cache = AddressCache(roaming.state, authority.cache_name)
         self._may_discover = roaming.discovery and not is_loopback_url(named_url)
         self._dial = dial
         self._get_token = get_token
@@ -219,7 +224,10 @@ class NodeSelector:
     async def _discover(self) -> list[str]:
         from aeorsync.remote.discovery import discover_nodes  # noqa: PLC0415  # rarely needed
 
-        return await discover_nodes(self._fingerprint)
+        authority = self._authority
+        return await discover_nodes(
+            fingerprint(authority.certificate), cluster_name=authority.cluster_name
+        )
 
     # Judging
 
@@ -327,10 +335,12 @@ class NodeSelector:
 
     def _failure(self, race: AddressRace, *, has_skipped: bool) -> OSError:
         """Return the error of a race, which is mainly that of the named URL."""
-        error = race.errors.get(self._named_url)
         if has_skipped:
             return OSError(None, "only nodes that cannot take its place respond")
-        return error or TimeoutError()
+        for error in race.errors.values():
+            if isinstance(error.__cause__, OutdatedAuthorityError):
+                return error
+        return race.errors.get(self._named_url) or TimeoutError()
 
     # The cache
 

@@ -18,15 +18,22 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 from urllib.parse import unquote
+from weakref import WeakSet
 
 import httpx
 
 from aeorsync.core.addresses import SCHEME_PORTS
 from aeorsync.remote.address_race import HEAD_START_S, close_late_connection
+from aeorsync.remote.authority_file import AuthorityFile
 from aeorsync.remote.http1 import Http1Connection, Origin
 from aeorsync.remote.liveness import LivenessCheck, LivenessTimeouts
 from aeorsync.remote.proxies import Proxy
-from aeorsync.remote.trust import UNKNOWN_CA_CODES, MemberTrust
+from aeorsync.remote.trust import (
+    UNKNOWN_CA_CODES,
+    UNKNOWN_ROOT_CODE,
+    MemberTrust,
+    trust_any_certificate,
+)
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.runtime.system import network
@@ -69,7 +76,7 @@ class ConnectionPool(httpx.AsyncBaseTransport):
 
     def __init__(
         self,
-        trust: ssl.SSLContext | MemberTrust | None,
+        trust: ssl.SSLContext | MemberTrust | AuthorityFile | None,
         size: int,
         keep_s: float,
         times: LivenessTimeouts = LivenessTimeouts(),  # noqa: B008  # never changes
@@ -81,10 +88,15 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         self.size = size
         self.keep_s = keep_s  # seconds after which an idle connection is not used again
         self._members: MemberTrust | None = None
+        self._authority: AuthorityFile | None = None
+        self._verified: WeakSet[Http1Connection] = WeakSet()  # by the current CA of `_authority`
         self._trusts: list[ssl.SSLContext] = []
         if isinstance(trust, MemberTrust):
             self._members = trust
             self._trusts += [trust.members, trust.others]
+        elif isinstance(trust, AuthorityFile):
+            self._authority = trust
+            self._trusts.append(trust.context)
         elif trust is not None:
             self._trusts.append(trust)
         self._proxy = proxy
@@ -252,6 +264,8 @@ class ConnectionPool(httpx.AsyncBaseTransport):
         """Connect to one address. For TLS, use the first context that trusts the server."""
         if origin[0] != "https":
             return await self._open_with_context(None, origin, address, proxy)
+        if self._authority is not None:
+            return await self._open_following_rotation(self._authority, origin, address, proxy)
         failure: OSError = OSError("no certificate authority is trusted")
         for trust in self._trusts[:]:
             try:
@@ -266,6 +280,45 @@ class ConnectionPool(httpx.AsyncBaseTransport):
                 self._trusts.insert(0, trust)
                 return line
         raise failure
+
+    async def _open_following_rotation(
+        self,
+        authority: AuthorityFile,
+        origin: Origin,
+        address: tuple[socket.AddressFamily, SocketAddress],
+        proxy: Proxy | None,
+    ) -> Http1Connection:
+        """Connect to a node of a cluster, and start again if its CA is replaced meanwhile."""
+        connect = partial(self._open_with_context, origin=origin, address=address, proxy=proxy)
+        while True:
+            trust = self._refresh_trust(authority)
+            try:
+                line = await connect(trust)
+            except ssl.SSLCertVerificationError as error:
+                failure = error
+            else:
+                if self._refresh_trust(authority) is trust:
+                    self._verified.add(line)
+                    return line
+                line.abort()
+                continue
+            if failure.verify_code == UNKNOWN_ROOT_CODE:
+                from aeorsync.remote import ca_succession  # noqa: PLC0415  # slow to load
+
+                connect_unverified = partial(connect, trust_any_certificate())
+                await ca_succession.follow_rotation(authority, connect_unverified)
+            if self._refresh_trust(authority) is trust:
+                raise failure
+
+    def _refresh_trust(self, authority: AuthorityFile) -> ssl.SSLContext:
+        """Return the current CA's context, and close the connections that an old CA verified."""
+        authority.reload()
+        if authority.context not in self._trusts:
+            self._trusts = [authority.context]
+            for line in list(self._verified):
+                line.fail(httpx.ReadError("the cluster has replaced its certificate authority"))
+            self._verified.clear()
+        return authority.context
 
     async def _open_with_context(
         self,

@@ -1,7 +1,7 @@
 """A connection pool that reaches a cluster at any of its addresses (`remote.node_selection`).
 
-Requests are written for the named URL, and sent over connections to the selected address. No HTTP
-byte is sent on a connection before the cluster's CA has verified it.
+Requests are written for the named URL, and sent over connections to the selected address. None is
+sent on a connection before the cluster's CA has verified it.
 
     a new connection is needed          the addresses are raced, the one in use first
     this machine's address has changed  all connections are dropped, as after sleep
@@ -26,6 +26,7 @@ import httpx
 from aeorsync.core.addresses import is_local_address
 from aeorsync.errors import BadRequestError, NodeChangedError
 from aeorsync.remote.address_cache import Roaming
+from aeorsync.remote.authority_file import AuthorityFile
 from aeorsync.remote.http1 import Http1Connection, Origin
 from aeorsync.remote.node_selection import NodeSelector, node_of
 from aeorsync.remote.pool import RECEIVERS_EXTENSION, ConnectionPool, origin_of
@@ -42,17 +43,16 @@ class RoamingPool(ConnectionPool):
     def __init__(
         self,
         url: str,
-        trust: ssl.SSLContext,
+        authority: AuthorityFile,
         size: int,
         keep_s: float,
         *,
-        fingerprint: str,
         roaming: Roaming,
         get_token: Callable[[], str] | None,
     ) -> None:
-        """``trust`` must trust only the CA with this ``fingerprint``."""
-        super().__init__(trust, size, keep_s)
-        self.selector = NodeSelector(url, fingerprint, roaming, self._dial, get_token)
+        """Create the pool without connecting."""
+        super().__init__(authority, size, keep_s)
+        self.selector = NodeSelector(url, authority, roaming, self._dial, get_token)
         self._named_url = url
         self._may_move = roaming.nodes == "any"
         self._moved_to: str | None = None

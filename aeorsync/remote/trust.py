@@ -16,13 +16,15 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from aeorsync.core.auth.fingerprints import ORGANIZATION, fingerprint
+from aeorsync.core.auth.fingerprints import ORGANIZATION
 from aeorsync.errors import StartupError, UntrustedError
 
 TLS_EXIT_CODE: Final = 9
 """The exit code for an unusable certificate, key or CA file."""
 
-_SELF_SIGNED: Final = (18, 19)
+UNKNOWN_ROOT_CODE: Final = 19
+"""OpenSSL's verification code for a server that sends its untrusted CA, as a node does."""
+_SELF_SIGNED: Final = (18, UNKNOWN_ROOT_CODE)
 UNKNOWN_CA_CODES: Final = frozenset({2, 18, 19, 20, 21})
 """OpenSSL's verification codes for a certificate from an untrusted CA."""
 _WRONG_NAME: Final = (62, 64)
@@ -30,6 +32,15 @@ _WRONG_NAME: Final = (62, 64)
 _NO_TLS: Final = frozenset(
     {"WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG", "HTTP_REQUEST"}
 )
+
+
+class OutdatedAuthorityError(ssl.SSLCertVerificationError):
+    """The CA in a file that the user supplied has signed a successor."""
+
+    def __init__(self, file: Path) -> None:
+        """``file`` is the user's file."""
+        super().__init__(f"{file} is outdated")
+        self.file = file
 
 
 @cache
@@ -57,10 +68,12 @@ def load_trust(authorities: Path) -> ssl.SSLContext:
     return trust
 
 
-def pinned_fingerprint(trust: ssl.SSLContext) -> str | None:
-    """Return the fingerprint of the only CA of a context, or None unless it is a cluster's."""
-    known = [] if trust.check_hostname else trust.get_ca_certs(binary_form=True)
-    return fingerprint(ssl.DER_cert_to_PEM_cert(known[0])) if len(known) == 1 else None
+def pinned_authority(trust: ssl.SSLContext) -> str | None:
+    """Return the only CA of a context (PEM), or None unless it is a cluster's."""
+    known = [] if trust.check_hostname else trust.get_ca_certs()
+    if len(known) != 1 or not _is_cluster_ca(known[0]):
+        return None
+    return ssl.DER_cert_to_PEM_cert(trust.get_ca_certs(binary_form=True)[0])
 
 
 def _relax_x509_checks(trust: ssl.SSLContext) -> ssl.SSLContext:
@@ -113,6 +126,13 @@ def tls_error(address: str, error: BaseException) -> UntrustedError | None:
     The causes of ``error`` are checked too.
     """
     for cause in _iter_causes(error):
+        if isinstance(cause, OutdatedAuthorityError):
+            return UntrustedError(
+                f"the cluster of {address} has replaced its certificate authority, so nothing "
+                f"was sent. {cause.file} contains the old one, and aeorsync does not change your "
+                "files. Replace it with the output of this command on a server: aeorsync "
+                "certificates authority"
+            )
         if isinstance(cause, ssl.SSLCertVerificationError):
             untrusted = UntrustedError(f"{address} {_explain_verification_error(cause)}")
             untrusted.is_unknown_ca = cause.verify_code in UNKNOWN_CA_CODES

@@ -42,7 +42,9 @@ async def start_publishing_addresses(
         announcer = None
         if settings.tls and settings.announce:
             authority = await blocking.run(get_cluster_ca, node.signing_key)
-            announcer = Announcer(node.member.node_id, port, authority.fingerprint)
+            announcer = Announcer(
+                node.member.node_id, port, authority.fingerprint, node.previous_fingerprints
+            )
             supervisor.start("announcer", announcer.run)
         base_url = f"{settings.scheme}://:{port}"
         watcher = _InterfaceWatcher(node, listening, base_url, announcer)

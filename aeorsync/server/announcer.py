@@ -1,14 +1,20 @@
 """Announces this node on the local network with multicast DNS; see `remote.discovery`.
 
 The announcement has the node's id, port and IP addresses, and the start of the fingerprint of its
-CA. A TLS handshake with the node reveals the same. Host and node names are not announced.
+CA. A TLS handshake with the node reveals the same. It also has the fingerprints of the cluster's
+former signing keys, which earlier handshakes revealed. Host and node names are not announced.
 """
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from importlib import import_module
 
-from aeorsync.remote.discovery import FINGERPRINT_DIGITS, FINGERPRINT_PROPERTY, SERVICE_TYPE
+from aeorsync.remote.discovery import (
+    FINGERPRINT_DIGITS,
+    FINGERPRINT_PROPERTY,
+    FORMER_NAMES_PROPERTY,
+    SERVICE_TYPE,
+)
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.server.interfaces import InterfaceAddress
@@ -21,10 +27,14 @@ log = get_logger(__name__)
 class Announcer:
     """Answers discovery queries for one node. Belongs to one event loop."""
 
-    def __init__(self, node_id: int, port: int, fingerprint: str) -> None:
+    def __init__(
+        self, node_id: int, port: int, fingerprint: str, former_names: Sequence[str] = ()
+    ) -> None:
         self._name = f"aeorsync-{node_id}"
         self._port = port
-        self._fingerprint = fingerprint
+        self._properties = {FINGERPRINT_PROPERTY: fingerprint[:FINGERPRINT_DIGITS].encode()}
+        if former_names:
+            self._properties[FORMER_NAMES_PROPERTY] = ",".join(former_names).encode()
         self._addresses: tuple[InterfaceAddress, ...] = ()
         self._changed = asyncio.Event()
 
@@ -68,7 +78,7 @@ class Announcer:
             SERVICE_TYPE,
             f"{self._name}.{SERVICE_TYPE}",
             port=self._port,
-            properties={FINGERPRINT_PROPERTY: self._fingerprint[:FINGERPRINT_DIGITS].encode()},
+            properties=self._properties,
             server=f"{self._name}.local.",
             addresses=[ip.packed for ip in hosts],
         )

@@ -2,16 +2,12 @@
 
 import asyncio
 import json
-import ssl
-from contextlib import AsyncExitStack, suppress
-from datetime import UTC, datetime
+from contextlib import suppress
 
 import pytest
 
-from aeorsync.client.call import BaseCalls, connect
-from aeorsync.core.auth.certificates import KEY_SIZE, CertificateAuthority
+from aeorsync.client.call import connect
 from aeorsync.core.auth.fingerprints import fingerprint
-from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import (
     BadRequestError,
     NodeChangedError,
@@ -22,110 +18,13 @@ from aeorsync.errors import (
 from aeorsync.remote import discovery, node_selection, roaming_pool
 from aeorsync.remote.address_cache import (
     MAX_LIST_SIZE,
-    AddressCache,
     KnownAddresses,
     Roaming,
     cluster_fingerprint,
     parse_address_list,
 )
+from tests.remote.fake_cluster import FOREIGN, OURS, FakeAddress, FakeCluster, node_of
 from tests.support import certificates
-
-OURS, FOREIGN = (CertificateAuthority(SigningKey(letter * 32)) for letter in (b"k", b"f"))
-
-
-class FakeAddress:
-    """One address of a fake node, which responds with its node's ID."""
-
-    def __init__(self, cluster, node_id):
-        self.cluster, self.node_id = cluster, node_id
-        self.requests = []
-        self.hosts = set()
-        self.status = self.list_status = 200
-        self.list_body = None
-        self.dies_on_write = False
-        self.writers = []
-
-    def stop(self):
-        self.server.close()
-        for writer in self.writers:
-            if not writer.is_closing():
-                writer.transport.abort()
-
-    async def serve(self, reader, writer):
-        self.writers.append(writer)
-        with suppress(OSError, asyncio.IncompleteReadError):
-            while True:
-                first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
-                fields = dict(line.lower().split(": ", 1) for line in lines if line)
-                await reader.readexactly(int(fields.get("content-length", 0)))
-                self.requests.append(first.removesuffix(" HTTP/1.1"))
-                self.hosts.add(fields["host"])
-                if self.dies_on_write and not first.startswith("GET"):
-                    return self.stop()
-                status, body = self.status, json.dumps({"node": self.node_id}).encode()
-                if first.startswith("GET /addresses"):
-                    status = self.list_status if status == 200 else status
-                    body = self.list_body or self.cluster.list_from(self.node_id)
-                writer.write(b"HTTP/1.1 %d X\r\nContent-Length: %d\r\n\r\n" % (status, len(body)))
-                writer.write(body)
-        return writer.transport.abort()
-
-
-class FakeCluster:
-    """Fake nodes on loopback, and clients that share an address cache."""
-
-    def __init__(self, folder):
-        self.folder = folder
-        self.stack = AsyncExitStack()
-        self.published, self.roles = [], {}
-        self.ca_file = folder / "ca.pem"
-        self.ca_file.write_text(OURS.certificate)
-        self.cache = AddressCache(folder / "state", fingerprint(OURS.certificate))
-
-    async def __aenter__(self):
-        return self
-
-    async def __aexit__(self, *_):
-        await self.stack.aclose()
-        for _ in range(20):  # closing a TLS connection takes several iterations of the loop
-            await asyncio.sleep(0)
-
-    def context(self, node_id, authority=OURS):
-        file = self.folder / "node.pem"
-        file.write_bytes(authority.issue(b"s" * KEY_SIZE, node_id, ["x"], datetime.now(UTC)).pem)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(file)
-        return context
-
-    async def add(self, node_id, *, authority=OURS, publish=True, port=0):
-        made = FakeAddress(self, node_id)
-        made.tls = self.context(node_id, authority)
-        made.server = await asyncio.start_server(made.serve, "127.0.0.1", port, ssl=made.tls)
-        made.port = made.server.sockets[0].getsockname()[1]
-        made.url = f"https://127.0.0.1:{made.port}"
-        self.stack.callback(made.stop)
-        self.roles.setdefault(node_id, "full")
-        if publish:
-            self.published.append(made)
-        return made
-
-    def list_from(self, node_id):
-        items = [
-            {"url": one.url, "node_id": one.node_id, "node": "n", "source": "added", "role": "x"}
-            for one in self.published
-        ]
-        nodes = [{"node_id": one, "name": "n", "role": role} for one, role in self.roles.items()]
-        return json.dumps({"items": items, "nodes": nodes, "node_id": node_id}).encode()
-
-    def client(self, named, nodes="any", **options):
-        roaming = Roaming(state=self.folder / "state", nodes=nodes, **options)
-        client = BaseCalls(connect(named.url, "key", self.ca_file, roaming), 1)
-        self.stack.push_async_callback(client.close)
-        return client
-
-
-async def node_of(client, method="GET"):
-    return (await client.call(method, "/x"))["node"]
 
 
 @pytest.fixture
@@ -146,7 +45,7 @@ async def test_new_client_reaches_a_learned_address_and_then_starts_there(fakes)
         assert fakes.cache.read().routes[named.url].last_url == outside.url
 
 
-async def test_server_with_a_wrong_certificate_is_sent_no_http_byte(fakes):
+async def test_node_of_another_cluster_is_only_asked_for_rotations(fakes):
     async with fakes:
         named, outside = await fakes.add(1), await fakes.add(1)
         await node_of(fakes.client(named))
@@ -156,7 +55,8 @@ async def test_server_with_a_wrong_certificate_is_sent_no_http_byte(fakes):
         outside.stop()
         with pytest.raises(UntrustedError):
             await node_of(fakes.client(named))
-        assert decoy.requests == []
+        assert set(decoy.requests) == {"POST /system/rotations"}
+        assert not decoy.has_received_key
 
 
 async def test_silent_address_and_captive_portal_are_failed_candidates(fakes):
@@ -225,7 +125,7 @@ async def test_command_waits_for_its_node_to_restart_although_another_is_availab
 
 
 async def test_discovered_node_behind_a_filter_is_skipped(fakes, monkeypatch):
-    async def discover(_fingerprint):
+    async def discover(_fingerprint, **_):
         return [partial_node.url]
 
     monkeypatch.setattr(discovery, "discover_nodes", discover)
@@ -358,7 +258,7 @@ async def test_401_is_believed_only_after_asking_the_other_nodes(fakes):
 
 
 async def test_discovery_is_queried_only_if_enabled_and_no_address_responds(fakes, monkeypatch):
-    async def discover(_fingerprint):
+    async def discover(_fingerprint, **_):
         queries.append(1)
         return [decoy.url, moved.url]
 
@@ -372,7 +272,9 @@ async def test_discovery_is_queried_only_if_enabled_and_no_address_responds(fake
             await node_of(fakes.client(named))
         assert queries == []
         assert await node_of(fakes.client(named, discovery=True)) == 1
-        assert (queries, decoy.requests) == ([1], [])
+        assert queries == [1]
+        assert set(decoy.requests) <= {"POST /system/rotations"}
+        assert not decoy.has_received_key
 
 
 async def test_client_on_an_outside_address_returns_to_a_local_one(fakes, monkeypatch):

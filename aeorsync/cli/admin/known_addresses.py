@@ -98,9 +98,8 @@ def _describe(known: "KnownAddresses", urls: Iterable[str]) -> list[ClusterAddre
 
 def _cache_of(node: TargetNode) -> "AddressCache | None":
     # Imported here because help and usage errors must not load `remote`.
-    from aeorsync.remote.address_cache import AddressCache, cluster_fingerprint  # noqa: PLC0415
+    from aeorsync.remote.address_cache import cluster_cache  # noqa: PLC0415
 
-    fingerprint = cluster_fingerprint(node.cluster_ca)
-    if fingerprint is None:
+    if node.cluster_ca is None:
         return None
-    return AddressCache(app_directory("XDG_STATE_HOME"), fingerprint)
+    return cluster_cache(app_directory("XDG_STATE_HOME"), node.cluster_ca)

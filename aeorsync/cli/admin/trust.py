@@ -112,6 +112,10 @@ def establish_trusted_ca(address: str, flag: str | None) -> Path | None:
             Exit.NODE_UNREACHABLE,
         )
     profiles = Profiles.for_current_user()
+    if all(login.pinned_cluster() != found for login in profiles.all()):
+        # If a known cluster has rotated its key, contacting it makes its logins follow.
+        with suppress(AeorError):
+            asyncio.run(_logins_verified_at(address, _logins_by_cluster()))
     if given is None and profiles.ca_fingerprint_of(address) != found:
         _confirm_fingerprint(address, found, profiles.ca_fingerprint_of(address))
     return profiles.store_ca_certificate(found, ca_certificate)

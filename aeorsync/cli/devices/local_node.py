@@ -29,8 +29,9 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
+from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import load_trust, trust_any_certificate
+from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime.system import processes, services
 from aeorsync.runtime.system.interface.processes import Signal
 from aeorsync.runtime.system.interface.services import ServiceDefinition
@@ -211,7 +212,7 @@ async def _responds(
     url: str, path: str = "/system/health", *, ca_file: Path | None = None
 ) -> bool:
     """Whether a server responds, even with an error status or an untrusted certificate."""
-    trust = trust_any_certificate() if ca_file is None else load_trust(ca_file)
+    trust = trust_any_certificate() if ca_file is None else load_client_trust(ca_file)
     connection = Connection(url, trust=trust)
     try:
         await connection.look(path, deadline_s=_PROBE_TIMEOUT_S)

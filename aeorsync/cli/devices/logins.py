@@ -22,7 +22,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError, UntrustedError
 from aeorsync.folder.ledger.registry import FolderRegistry
-from aeorsync.remote.address_cache import AddressCache, cluster_fingerprint
+from aeorsync.remote.address_cache import cluster_cache, cluster_fingerprint
 from aeorsync.runtime import clock
 from aeorsync.service.mounts import mount_states
 from aeorsync.service.user_records import user_registry
@@ -140,9 +140,9 @@ def store_login(node: TargetNode, local: Path, entry: SyncFolder | None) -> Prof
         for one in stored
         if cluster is not None and one.url != node.url and one.pinned_cluster() == cluster
     ]
-    if cluster is not None and elsewhere:
+    if elsewhere and (cache := cluster_cache(app_directory("XDG_STATE_HOME"), node.cluster_ca)):
         with suppress(OSError):  # the key must be stored anyway, since the code is used up
-            AddressCache(app_directory("XDG_STATE_HOME"), cluster).remember(node.url)
+            cache.remember(node.url)
     names = profiles.names_for_key(node.url, node.key)
     if not names and (same := next((one for one in elsewhere if one.key == node.key), None)):
         return same

@@ -6,6 +6,8 @@ from aeorsync.errors import BadRequestError
 
 ORGANIZATION: Final = "aeorsync"
 """The organization name of every CA that a cluster derives from its signing key."""
+STORED_AUTHORITIES: Final = "authorities"
+"""The name of the directory in which logins store CAs (`remote.authority_file`)."""
 _DIGITS: Final = 64
 
 

@@ -11,6 +11,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.core.auth.certificates import CertificateAuthority
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.errors import UntrustedError
 from aeorsync.remote.connection import Connection
 
 ADDRESS = "https://nas:6830"
@@ -38,6 +39,9 @@ def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeServer:
         await connection.close()
         return made.is_trusted
 
+    async def fetch_trusted_ca(address: str, _file: Path | None) -> str:
+        raise UntrustedError(f"{address} has another CA")
+
     def confirm(question: str, *, assume_yes: bool) -> None:
         assert not assume_yes
         made.questions.append(question)
@@ -45,6 +49,7 @@ def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> FakeServer:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.delenv("AEORSYNC_FINGERPRINT", raising=False)
     monkeypatch.setattr(trust, "fetch_untrusted_ca", ask)
+    monkeypatch.setattr(trust, "fetch_trusted_ca", fetch_trusted_ca)
     monkeypatch.setattr(trust, "is_trusted", is_trusted)
     monkeypatch.setattr(trust, "confirm", confirm)
     monkeypatch.setattr("sys.stdin.isatty", lambda: True, raising=False)

@@ -89,6 +89,7 @@ from aeorsync.folder.scan import ignore, patterns
 from aeorsync.remote import messages as remote_asking
 from aeorsync.remote import peer, sse
 from aeorsync.remote.address_cache import parse_address_list, parse_cache_file
+from aeorsync.remote.ca_succession import parse_successions
 from aeorsync.remote.discovery import parse_answer
 from aeorsync.remote.framed import error_from_frame
 from aeorsync.remote.peer import read_diff_page, read_tree_nodes, read_unchanged_reply
@@ -1458,6 +1459,14 @@ PARSERS: Final[tuple[Parser, ...]] = (
         parse_address_record,
         lines('{"url":"https://home.example:6830","node_id":7}'),
         ("storage.records.added_addresses:parse_address_record",),
+    ),
+    Parser(
+        "successors of a certificate authority",
+        parse_successions,
+        lines(
+            '{"cluster":"0a","notice":null,"successions":[{"authority":"a","endorsement":"AA=="}]}'
+        ),
+        ("remote.ca_succession:parse_successions",),
     ),
     Parser(
         "discovery answer",
