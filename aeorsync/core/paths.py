@@ -135,6 +135,15 @@ def is_system(path: str) -> bool:
     return _is_system_name(path.removeprefix("/").partition("/")[0])
 
 
+def reject_system(path: TreePath) -> None:
+    """Raise the `NotFoundError` of `parse` if a derived path lies in the system namespace.
+
+    The system name is allowed below the top level, so `join` can move it to the top.
+    """
+    if is_system(path):
+        raise NotFoundError("no such path")
+
+
 def _is_system_name(first: str) -> bool:
     folded = normalize("NFKC", normalize("NFKC", first).casefold())
     visible = _IGNORABLE.sub("", folded)

@@ -83,6 +83,7 @@ def to_tree_path(view: View, requested: TreePath, access: Access) -> TreePath:
     at = ROOT
     for name in paths.to_names(requested):
         at = _existing_unicode_form(view, join(_follow_to_folder(view, at, access), name), access)
+        paths.reject_system(at)  # a symlink may lead to the root
     return at
 
 

@@ -17,7 +17,17 @@ from aeorsync.core.ancestors import is_content_base
 from aeorsync.core.auth.access import EVERYTHING, Access, Op, not_found_error
 from aeorsync.core.deletion_series import series_start
 from aeorsync.core.merge import VisibleVersions, visible_versions, was_emptied
-from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, is_inside, join, name, to_key
+from aeorsync.core.paths import (
+    ROOT,
+    TreePath,
+    ancestors,
+    from_key,
+    is_inside,
+    join,
+    name,
+    reject_system,
+    to_key,
+)
 from aeorsync.core.policies import PolicyTable
 from aeorsync.core.versions import (
     EMPTY_CONTENT_HASH,
@@ -423,6 +433,7 @@ def copy(
     An existing folder of that name also gets the contents; an existing file is replaced.
     """
     to = join(folder, name(path))
+    reject_system(to)
     if path in (ROOT, to, folder) or is_inside(folder, path):
         raise BadRequestError(f"{path} cannot be copied onto or into itself")
     _, inside = _read_copy_source(draft, path, access)

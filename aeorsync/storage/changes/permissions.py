@@ -8,13 +8,14 @@
                                  visible but denied  the whole operation is rejected
 
 Missing parent folders are created without a check. A denied operation raises `NotFoundError`, and
-so does a hidden file in place of a parent folder.
+so does a hidden file in place of a parent folder. No client may write to the system namespace,
+whatever its access.
 """
 
 from collections.abc import Iterable
 
 from aeorsync.core.auth.access import Access, Op, not_found_error
-from aeorsync.core.paths import TreePath, ancestors, from_key, to_key
+from aeorsync.core.paths import TreePath, ancestors, from_key, reject_system, to_key
 from aeorsync.core.versions import Kind
 from aeorsync.errors import NotFoundError
 from aeorsync.storage.commit.draft import Draft
@@ -33,6 +34,7 @@ def refusal_error(access: Access, path: TreePath, text: str | None = None) -> No
 
 def require_put(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may write to a path."""
+    reject_system(path)
     if not access.is_unrestricted:
         op = Op.CREATE if draft.live(path) is None else Op.UPDATE
         _require_permission(draft, path, access, op)
@@ -40,6 +42,7 @@ def require_put(draft: Draft, path: TreePath, access: Access) -> None:
 
 def require_create(draft: Draft, path: TreePath, access: Access) -> None:
     """Check that the client may create a path."""
+    reject_system(path)
     if not access.is_unrestricted:
         _require_permission(draft, path, access, Op.CREATE)
 
