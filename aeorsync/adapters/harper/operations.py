@@ -412,8 +412,9 @@ async def find_node(call: Call, name: str) -> int | None:
     for peer in node.member.peers():
         known[peer.node_id].update(_address_forms((peer.address,)))
     found = [one for one in known.keys() - removed if name in known[one]]
-    if not found:
-        # The node may be at an address that this node does not know yet.
+    if not found and not call.caller.login:
+        # The node may be at an address that this node does not know yet. Asking there sends a peer
+        # token, so it is not done for an administrator (`permissions.reject_administrator`).
         with suppress(BadRequestError):
             responder_id = await node.member.fetch_node_id_at(_route_to_url(call, name))
             found = [one for one in known.keys() - removed if one == responder_id]

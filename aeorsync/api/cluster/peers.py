@@ -6,6 +6,7 @@ from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 import msgspec
+from msgspec import UNSET
 from msgspec.structs import replace
 from starlette.responses import Response
 
@@ -118,8 +119,14 @@ async def add_peer(call: Call) -> Json[PeerState]:
     is_local=True,
 )
 async def update_peer(call: Call) -> Json[PeerState]:
-    """Update the settings of a peer connection."""
+    """Update the settings of a peer connection. An administrator cannot change its address."""
     node_id, settings = _peer_id(call), await call.body(PeerPatch)
+    if call.caller.login and settings.address is not UNSET:
+        current_address = call.node.member.connections.require(node_id).record.address
+        if parse_address(settings.address) != current_address:
+            permissions.reject_administrator(call, "change the address of a peer")
+        # The peer may move before the change is stored, and must not be moved back.
+        settings = replace(settings, address=UNSET)
     settings = await blocking.run(with_stored_paths, call.node.repository, settings)
     peer = await call.node.member.change_peer(node_id, settings)
     return json_response((await with_peer_names(call.node, [peer]))[0])
@@ -176,6 +183,7 @@ async def compare_clocks(call: Call) -> Json[ClockReply] | Response:
 @routes.add("POST", "/sync/leave", request=LeaveRequest)
 async def handle_peer_disconnect(call: Call) -> Json[LeaveReply]:
     """Report that a peer removed its connection, so that this node removes its own."""
+    permissions.reject_administrator(call, "act as a node")
     request = await call.body(LeaveRequest)
     member = call.node.member
     is_for_this_node = request.told in {None, member.node_id}
@@ -186,6 +194,7 @@ async def handle_peer_disconnect(call: Call) -> Json[LeaveReply]:
 @routes.add("POST", "/sync/wake", request=WakeRequest, status=202)
 async def handle_wakeup(call: Call) -> Json[WakeReply]:
     """Report that a peer has new changes, so that this node pulls from it."""
+    permissions.reject_administrator(call, "act as a node")
     request = await call.body(WakeRequest)
     address = _caller_address(call) if call.caller.is_peer else None
     call.node.member.wake_peer_connection(request.node_id, repair=request.repair, address=address)

@@ -59,7 +59,8 @@ def reject_peer(call: Call, reason: str) -> None:
 def reject_administrator(call: Call, action: str) -> None:
     """Reject a login for an action that hands over the cluster's key or its accounts.
 
-    Revoking a stolen login could not undo such an action.
+    Revoking a stolen login could not undo such an action. Choosing an address that the node calls
+    as a peer is one: the first request already carries a peer token, which can write a root key.
     """
     if call.caller.login:
         raise DeniedError(

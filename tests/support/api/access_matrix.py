@@ -395,7 +395,11 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("POST", "/sync/repair"): [Row("/sync/repair", ROOT, {}, LET_IN)],
     ("GET", "/sync/peers"): [Row("/sync/peers", ROOT)],
     ("POST", "/sync/peers"): [Row("/sync/peers", ROOT, {}, LET_IN)],
-    ("PATCH", "/sync/peers/{node_id}"): [Row("/sync/peers/5", ROOT, {}, LET_IN)],
+    # `tests/api/cluster/test_peer_addresses.py` tests what an administrator may not choose.
+    ("PATCH", "/sync/peers/{node_id}"): [
+        Row("/sync/peers/5", ROOT, {}, LET_IN),
+        Row("/sync/peers/5", ROOT, {"address": REFUSING_URL}, LET_IN),
+    ],
     ("DELETE", "/sync/peers/{node_id}"): [Row("/sync/peers/5", ROOT, status=LET_IN)],
     ("GET", "/sync/status"): [Row("/sync/status", ROOT)],
     ("GET", "/api/console/cluster/status"): [Row("/api/console/cluster/status", ADMIN)],
