@@ -22,6 +22,7 @@ from tests.support.nodes import NodeProcess
 
 USUAL_SIZES = (3, 6, 12, 25)
 _HALF_MINUTE_S = 30
+_STREAM_LIFETIME_S = 150
 _IDLE_PERIOD_S = 300
 """Clock probes repeat every 60 s, and event streams are renewed every 150 s."""
 _SMALL_BYTES = 1000
@@ -77,7 +78,8 @@ def _cost_of_half_minute(cluster: NodeCluster, small_file: bytes | None = None) 
 
 def _idle_and_small_write(cluster: NodeCluster) -> Iterator[Result]:
     size = len(cluster.nodes)
-    _cost_of_half_minute(cluster)  # lets the work that follows a join end
+    # After a change, each connection sends an acknowledgement when it next renews its stream.
+    time.sleep(min(_STREAM_LIFETIME_S, scaled(_STREAM_LIFETIME_S)))
     first_half, second_half = _cost_of_half_minute(cluster), _cost_of_half_minute(cluster)
     idle = Cost(*map(sum, zip(first_half, second_half, strict=True)))
     memory_kib = [_process_counter(node, "status", "VmRSS") for node in cluster.nodes]

@@ -90,7 +90,7 @@ def test_the_lost_folder_opens_no_running_or_returning_node_and_its_address_gets
         await_key(away, sender.key)
         wait_until(lambda: unconfirmed(sender) == [])
         await_idle(sender, running, away)
-        thief.setblocking(False)
+        thief.settimeout(0)
         question, _ = thief.accept()  # before it serves, a node asks all its peers for notices
         with question:
             assert b"authorization" not in question.recv(4096).lower()
