@@ -68,6 +68,7 @@ _WAITING_PLACES: Final = {
     "PushLoop._watch_commits",
     "Rebalancer.run",
     "Reloader.next_settings",
+    "RotationFollower.run",
     "SearchService._wait_for_changes",
     "SearchService.run",
     "SnapshotTreeFetcher._wait_before_retry",
