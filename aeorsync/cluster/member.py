@@ -366,11 +366,15 @@ class Member:
 
         The mesh does not recreate the peer connection until a user adds it again.
         """
-        peer_id = self.connections.require(node_id).record.peer_id
-        await blocking.run(self.roster.disconnected_nodes.add, peer_id, RemovalSide.HERE)
+        peer = self.connections.require(node_id).record
+        is_lost = await self.is_lost_address(peer.address)
+        await blocking.run(self.roster.disconnected_nodes.add, peer.peer_id, RemovalSide.HERE)
         record = await self.connections.remove_by_node_id(node_id)
         if record is None:
             raise NotFoundError(f"there is no peer {node_id}")
+        if is_lost:  # the notice would carry a peer token
+            reason = "a key rotation did not keep it, so it was not called"
+            return PeerConnectionRemoval(record.peer_id, peer_told=False, reason=reason)
         return await notify_removal(self._context, record)
 
     async def forget_peer(self, node_id: int) -> PeerConnectionRecord | None:

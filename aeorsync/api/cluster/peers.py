@@ -121,15 +121,23 @@ async def add_peer(call: Call) -> Json[PeerState]:
 async def update_peer(call: Call) -> Json[PeerState]:
     """Update the settings of a peer connection. An administrator cannot change its address."""
     node_id, settings = _peer_id(call), await call.body(PeerPatch)
-    if call.caller.login and settings.address is not UNSET:
-        current_address = call.node.member.connections.require(node_id).record.address
-        if parse_address(settings.address) != current_address:
-            permissions.reject_administrator(call, "change the address of a peer")
-        # The peer may move before the change is stored, and must not be moved back.
-        settings = replace(settings, address=UNSET)
+    if call.caller.login:
+        settings = await _limit_to_administrator(call, node_id, settings)
     settings = await blocking.run(with_stored_paths, call.node.repository, settings)
     peer = await call.node.member.change_peer(node_id, settings)
     return json_response((await with_peer_names(call.node, [peer]))[0])
+
+
+async def _limit_to_administrator(call: Call, node_id: int, settings: PeerPatch) -> PeerPatch:
+    """Reject changes that would send a peer token to an address that root has not approved."""
+    member = call.node.member
+    address = member.connections.require(node_id).record.address
+    if settings.address is not UNSET and parse_address(settings.address) != address:
+        permissions.reject_administrator(call, "change the address of a peer")
+    if settings.enabled is True and await member.is_lost_address(address):
+        permissions.reject_administrator(call, "resume a peer that a key rotation did not keep")
+    # The peer may move before the change is stored, and must not be moved back.
+    return replace(settings, address=UNSET)
 
 
 @routes.add(

@@ -7,6 +7,7 @@ import pytest
 
 import aeorsync
 from aeorsync.cluster.peers.records import RemovalSide
+from aeorsync.cluster.rotation.cleanup import LOST_ADDRESSES
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.wire.headers import CALLER_URL_HEADER, FROM_HEADER
@@ -162,3 +163,27 @@ def test_an_administrator_cannot_speak_for_a_node_to_undo_its_disconnection(call
     call.json("DELETE", PEER)
     assert admin("POST", url, json={"node_id": PEER_ID}).status_code == 403
     assert call.here.node.member.roster.disconnected_nodes.all() == {PEER_ID: RemovalSide.HERE}
+
+
+@pytest.fixture
+def cut_off(call):
+    """Leave the connection as a key rotation does if it does not keep the peer."""
+    call.json("PATCH", PEER, json={"enabled": False})
+    LOST_ADDRESSES.write(call.repository, frozenset({KNOWN}))
+
+
+@pytest.mark.usefixtures("cut_off")
+def test_only_root_resumes_a_connection_that_a_key_rotation_paused(call, admin):
+    reply = admin("PATCH", PEER, json={"enabled": True})
+    assert reply.status_code == 403
+    assert_mentions(reply.json()["error"], "root key", "resume")
+    assert not admin.json("PATCH", PEER, json={"label": "lost"})["enabled"]
+    assert call.json("PATCH", PEER, json={"enabled": True})["enabled"]
+
+
+@pytest.mark.usefixtures("cut_off")
+def test_syncing_or_removing_a_connection_that_a_key_rotation_paused_calls_nobody(admin, network):
+    admin.json("POST", f"/sync/trigger?peer={PEER_ID}&force_activate=true")
+    admin.json("POST", f"/sync/repair?peer={PEER_ID}")
+    reply = admin.json("DELETE", PEER)
+    assert (reply["removed"], reply["peer_told"], network.dialed) == (True, False, [])
