@@ -26,6 +26,7 @@ from tests.tools.product.scripts import (
     LATER_FEATURES,
     LINK_NAME,
     MOUNTED,
+    RELAYS_SEED_OFFSET,
     SECRET_NAME,
     SETUP,
     SYSTEMS,
@@ -52,7 +53,7 @@ _OTHER_OPTIONS: Final = (
 
 
 def draw_features(source: random.Random, seed: int) -> frozenset[str]:
-    omitted = ("mount", "apps", *HOMES, "backup")
+    omitted = ("mount", "apps", *HOMES, "backup", "relays")
     omitted += LATER_FEATURES if seed < FIRST_FULL_SEED else ()
     omitted += SYSTEMS if seed < FIRST_SYSTEMS_SEED else ()
     omitted += DESKTOP_FEATURES if seed < FIRST_DESKTOP_SEED else ()
@@ -64,6 +65,8 @@ def draw_features(source: random.Random, seed: int) -> frozenset[str]:
             chosen = chosen - {*LATER_FEATURES} | {HOMES[seed % 2]}
         if seed % FIRST_DESKTOP_SEED >= BACKUP_SEED_OFFSET:
             chosen.add("backup")
+        if seed % FIRST_DESKTOP_SEED >= RELAYS_SEED_OFFSET:
+            chosen |= {"peer", "relays"}
     return frozenset(chosen if "peer" in chosen else chosen - {"placement"})
 
 
@@ -119,6 +122,7 @@ class StepGenerator:
             (self._use_a_private_mount, "mount", 5),
             *((self._use_a_home, feature, 8) for feature in HOMES),
             (self._back_up, "backup", 12),
+            (self._save_a_huge_file, "relays", 10),
         ]
         self._weights = {
             activity: weight
@@ -255,6 +259,11 @@ class StepGenerator:
 
     def _restart(self) -> Iterator[Step]:
         yield ["restart", str(self._source.randrange(2))]
+
+    def _save_a_huge_file(self) -> Iterator[Step]:
+        who = self._actor("save")
+        yield ["save-huge", who, self._new_file()]
+        yield from self._maybe_sync(who)
 
     def _back_up(self) -> Iterator[Step]:
         yield ["back_up_node", str(self._source.randrange(2))]

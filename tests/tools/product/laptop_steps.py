@@ -24,10 +24,16 @@ def _may_use(laptop: Laptop, path: str) -> bool:
     return not (laptop.is_limited and is_denied(path)) and not laptop.is_private(path)
 
 
-def save(world: World, laptop: Laptop, path: str, style: str = "in-place") -> None:
+def save(
+    world: World, laptop: Laptop, path: str, style: str = "in-place", body: bytes = b""
+) -> None:
     disk = laptop.tree()
     if _may_use(laptop, path) and (kind_at(disk, path) == "file" or can_create(disk, path)):
-        laptop.write(path, world.model.contents.new(), is_renamed=style != "in-place")
+        laptop.write(path, body or world.model.contents.new(), is_renamed=style != "in-place")
+
+
+def save_huge(world: World, laptop: Laptop, path: str) -> None:
+    save(world, laptop, path, body=world.model.contents.new_huge())
 
 
 def take_own_file(_: World, laptop: Laptop, path: str) -> None:
@@ -194,7 +200,7 @@ STEPS: Final = {
     step.__name__.replace("_", "-"): step
     for step in (
         *(save, append, edit_line, delete, rename, symlink, chmod, resolve, sleep, take_own_file),
-        *(project, secret, release_withheld, diary, copy_diary, unmark, backup),
+        *(project, secret, release_withheld, diary, copy_diary, unmark, backup, save_huge),
     )
 }
 

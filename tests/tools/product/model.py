@@ -23,6 +23,9 @@ _MARKER: Final = re.compile(rb"marker-\d{4}-[0-9a-f]{12}")
 _NOISE: Final = 200
 """Random bytes after a marker. They prevent compression, so a search finds it in a pack."""
 _LARGE_BYTES: Final = 600_000
+_HUGE_BYTES: Final = 6_000_000
+"""More than the 4 MiB from which nodes share a download and relay it (clusters.md)."""
+_MARKER_DISTANCE: Final = 10_000
 
 
 class InvariantError(Exception):
@@ -110,7 +113,7 @@ class ContentRegistry:
         """Return a new content; with ``text``, that text after the marker in a comment."""
         number = len(self._numbers) + 1
         source = random.Random(number)
-        marker = f"marker-{number:04}-{source.randbytes(6).hex()}".encode()
+        marker = _draw_marker(number, source)
         body = b"# " + marker + b"\n" + (text or source.randbytes(_NOISE))
         self._hashes[marker], self._numbers[digest(body)] = digest(body), number
         self._bodies[digest(body)] = body
@@ -119,6 +122,14 @@ class ContentRegistry:
     def new_large(self) -> bytes:
         """Return a new content that fills several blocks of a mount's cache."""
         return self.new(random.Random(len(self._numbers)).randbytes(_LARGE_BYTES))
+
+    def new_huge(self) -> bytes:
+        """Return a new content that nodes relay. Its marker recurs, so each chunk is found."""
+        number = len(self._numbers) + 1
+        source = random.Random(number)
+        marker = _draw_marker(number, source)
+        count = _HUGE_BYTES // _MARKER_DISTANCE
+        return self.new(marker.join(source.randbytes(_MARKER_DISTANCE) for _ in range(count)))
 
     def extend(self, content: str) -> tuple[str, bytes] | None:
         """Return the hash of a content after an append, and the bytes to append.
@@ -171,6 +182,10 @@ class ContentRegistry:
 
     def name(self, content: str) -> str:
         return f"#{self._numbers[content]}" if content in self._numbers else content[:20]
+
+
+def _draw_marker(number: int, source: random.Random) -> bytes:
+    return f"marker-{number:04}-{source.randbytes(6).hex()}".encode()
 
 
 def _random_line(source: random.Random) -> bytes:

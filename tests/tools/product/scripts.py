@@ -89,11 +89,23 @@ HOME_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 3 // 4
 """In the last quarter of these ranges, laptops and apps reach `TOP` through a person's home."""
 BACKUP_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 9 // 10
 """In the last tenth of these ranges, nodes are also backed up."""
+RELAYS_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 19 // 20
+"""In the last twentieth, three nodes exchange files that are large enough to be relayed."""
 HOMES: Final = ("own-home", "shared-home")
 """With the first, `TOP` is Ada's own folder and a share of the others. The second swaps that."""
 SHARED_TOP: Final = "Shared with me/docs"
 """Where `TOP` is in the home of a person with whom it is shared."""
-SETUP: Final = ("watching", "peer", "new-node", *SYSTEMS, "mount", "apps", *HOMES, "backup")
+SETUP: Final = (
+    "watching",
+    "peer",
+    "new-node",
+    *SYSTEMS,
+    "mount",
+    "apps",
+    *HOMES,
+    "backup",
+    "relays",
+)
 """Parts of a run that are costly, and are therefore switched on and off like features."""
 
 

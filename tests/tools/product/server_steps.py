@@ -82,6 +82,10 @@ def save_large(world: World, route: Route, path: str) -> None:
     save(world, route, path, body=world.model.contents.new_large())
 
 
+def save_huge(world: World, route: Route, path: str) -> None:
+    save(world, route, path, body=world.model.contents.new_huge())
+
+
 def draft(world: World, route: Route, path: str) -> None:
     """Create a text file whose edits can be merged."""
     if "merging" in world.features and can_create(world.trees[route.node], path):
@@ -354,8 +358,8 @@ def heal(world: World) -> None:
 ROUTE_STEPS: Final = {"open": open_file} | {
     step.__name__.replace("_", "-"): step
     for step in (
-        *(save, save_large, fork_save, draft, edit_line, delete, fill, rename, copy, symlink),
-        *(resolve, probe, roam, share),
+        *(save, save_large, save_huge, fork_save, draft, edit_line, delete, fill, rename, copy),
+        *(symlink, resolve, probe, roam, share),
     )
 }
 SITE_STEPS: Final = {

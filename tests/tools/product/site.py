@@ -93,7 +93,11 @@ class Account:
 
 
 class Deployment:
-    """One node, or two that replicate, set up with the features of a script."""
+    """One node, or two that replicate, set up with the features of a script.
+
+    Relays need a third node. It has no accounts, and stays with the first node during a cut, so
+    the model still has two sides.
+    """
 
     def __init__(
         self, base: Path, features: frozenset[str], stack: ExitStack, runner: CommandRunner | None
@@ -109,6 +113,10 @@ class Deployment:
         if "peer" in features:
             self.nodes.append(self._start_peer("node1"))
             nodes.await_peer_connections(*self.nodes)
+        self._account_nodes = [*self.nodes]
+        if {"peer", "relays"} <= features:
+            self.nodes.append(self._start_peer("node2"))
+            await_idle(*self.nodes)
         self.is_cut = False
         self._roots: dict[NodeProcess, tuple[object, str]] = {}
         self._trees: dict[tuple[int, str], Seen] = {}
@@ -155,7 +163,7 @@ class Deployment:
             made = self.root.json("keys", "create", name, "--write", TOP, "--deny", denied)
         else:
             made = self.observer(self.nodes[0]).post("/auth/keys", json={"label": name}).json()
-        chosen = self.nodes[node % len(self.nodes)]
+        chosen = self._account_nodes[node % len(self._account_nodes)]
         return Account(self.base / name, chosen, made["key"], self.ca_file, self._runner)
 
     def person(self, name: str, node: int, *, is_owner: bool) -> Account:
@@ -168,7 +176,7 @@ class Deployment:
         key = login.key
         if name == "apps":
             key = approve_app(self.http(first, key).request)
-        chosen = self.nodes[node % len(self.nodes)]
+        chosen = self._account_nodes[node % len(self._account_nodes)]
         return Account(self.base / name, chosen, key, self.ca_file, self._runner)
 
     def http(self, node: NodeProcess, key: str | None, address: str | None = None) -> httpx.Client:
@@ -239,13 +247,20 @@ class Deployment:
         return next((one.content_hash for one in history.versions if one.id == version), version)
 
     def await_replication(self) -> None:
-        """Wait until the nodes have the same tree, unless the connection between them is cut."""
-        if len(self.nodes) > 1 and not self.is_cut:
-            nodes.wait_until(lambda: len({*map(self._root_hash, self.nodes)}) == 1)
+        """Wait until the nodes that can reach each other have the same tree."""
+        connected = self._first_side if self.is_cut else self.nodes
+        if len(connected) > 1:
+            nodes.wait_until(lambda: len({*map(self._root_hash, connected)}) == 1)
+
+    @property
+    def _first_side(self) -> list[NodeProcess]:
+        """The nodes that a cut separates from the second node."""
+        return [self.nodes[0], *self.nodes[2:]]
 
     def set_cut(self, *, is_cut: bool) -> None:
         if len(self.nodes) > 1 and is_cut != self.is_cut:
-            nodes.pause(*self.nodes, is_paused=is_cut)
+            for node in self._first_side:
+                nodes.pause(node, self.nodes[1], is_paused=is_cut)
             self.is_cut = is_cut
             if not is_cut:
                 nodes.await_peer_connections(*self.nodes)
