@@ -56,6 +56,19 @@ def test_a_node_is_published_and_discovered_at_its_new_address(internet: Interne
     assert discover(laptop, fingerprint) == [f"https://{SECOND}:6830"]
 
 
+def test_a_device_finds_a_node_that_has_moved_and_rotated_its_key(internet: Internet) -> None:
+    nas = internet.add_machine("nas", "home", FIRST)
+    laptop = internet.add_machine("laptop", "home", LAPTOP)
+    fingerprint = start_node(nas)
+    nas.run("echo a > a; aeorsync put a /notes/a")
+    laptop.write("key", nas.aeorsync("keys create laptop --read /notes")["key"])
+    laptop.run(f"aeorsync login https://{FIRST}:6830 --fingerprint {fingerprint} < key")
+
+    nas.run("aeorsync key rotate -D data --yes")
+    internet.move(nas, "home", SECOND)
+    laptop.wait_until(lambda: laptop.run("aeorsync ls /notes", code=None).returncode == 0)
+
+
 def test_other_nodes_list_a_changed_address_and_an_ipv6_one(internet: Internet) -> None:
     nas = internet.add_machine("nas", "home", FIRST)
     attic = internet.add_machine("attic", "home", LAPTOP)
