@@ -188,7 +188,8 @@ def test_with_an_identity_file_an_import_revokes_what_a_rotation_would(tmp_path)
     auth = ("--auth", f"file://{tmp_path / 'identity'}")
     with NodeProcess(tmp_path / "data", *auth) as node:
         node.put("/work/plan.txt")
-        old_roots = [node.key, node.post("/auth/keys", label="spare", root=True)["key"]]
+        spare = aeorsync("keys", "create", "spare", "--root", "--json", *node.client_flags)
+        old_roots = [node.key, json.loads(spare.stdout)["key"]]
         limited = node.post("/auth/keys", **LIMITED)["key"]
         refused = aeorsync("key", "rotate", "-D", node.data, "--yes", code=Exit.DATA_UNUSABLE)
         assert "key import --revoke" in refused.stderr
