@@ -48,6 +48,7 @@ from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollect
 from aeorsync.cluster.members.version_cleanup import thin_versions_periodically
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
 from aeorsync.cluster.peers.records import (
+    LOST_ADDRESSES,
     PeerConnectionDefaults,
     PeerConnectionRecord,
     PeerConnectionRemoval,
@@ -63,7 +64,6 @@ from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.pull.referrals import Referrals
 from aeorsync.cluster.push import PushPolicy, PushReceiver
-from aeorsync.cluster.rotation.cleanup import LOST_ADDRESSES
 from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.addresses import parse_address

@@ -21,8 +21,7 @@ from aeorsync.runtime.durable import sync_folder, write_atomically
 from aeorsync.runtime.system import files
 from aeorsync.storage.data_folder import DATA_UNUSABLE
 
-NODE_KEY_FILE: Final = "node.key"
-KNOWN_NODES_FILE: Final = "node-keys.json"
+FILE_NAMES: Final = ("rotation.json", "node.key", "node-keys.json")
 T = TypeVar("T")
 
 
@@ -35,10 +34,10 @@ class KnownMember(msgspec.Struct, frozen=True):
 
 
 class Pin(msgspec.Struct, frozen=True):
-    """The first node key that a member has published. A later one does not replace it."""
+    """The first node key that a member has published under a signing key."""
 
     key: bytes | None  # None if the member has none, or has published two different ones
-    cluster: str = ""  # fingerprint of the signing key with which the member has signed it
+    cluster: str = ""  # fingerprint of the signing key with which the member has signed it, if any
 
 
 class CleanupResult(msgspec.Struct, frozen=True):
@@ -56,7 +55,6 @@ class LastRotation(msgspec.Struct, frozen=True):
     cluster: str  # fingerprint of the new signing key
     cleanup: Cleanup
     result: CleanupResult
-    awaited: tuple[int, ...]  # the members that had yet to confirm the new key
 
 
 class KnownNodes(msgspec.Struct, frozen=True):
@@ -90,8 +88,9 @@ class KnownNodes(msgspec.Struct, frozen=True):
         rotation = self.last_rotation
         if rotation is None or rotation.cluster != cluster:
             return []
-        remaining = self.current_members().keys() & rotation.awaited
-        return sorted(node for node in remaining if not self.has_confirmed(node, cluster))
+        return sorted(
+            node for node in self.current_members() if not self.has_confirmed(node, cluster)
+        )
 
 
 class _StoredRotation(msgspec.Struct, frozen=True):
@@ -106,9 +105,9 @@ class RotationFiles:
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
-        self._node_key_path = folder / NODE_KEY_FILE
-        self._known_path = folder / KNOWN_NODES_FILE
-        self.pending_path = folder / "rotation.json"
+        self.pending_path, self._node_key_path, self._known_path = (
+            folder / name for name in FILE_NAMES
+        )
 
     def load_or_create_node_key(self) -> bytes:
         """Return the private node key. A missing or damaged one is replaced."""
@@ -153,8 +152,16 @@ class RotationFiles:
 
     def remove_pending(self) -> None:
         """Remove the pending rotation if there is one; durable on return."""
-        if self.pending_path.exists():
-            files.remove(self.pending_path)
+        self._remove(self.pending_path)
+
+    def remove_all(self) -> None:
+        """Remove all of these files; durable on return."""
+        for name in FILE_NAMES:
+            self._remove(self._folder / name)
+
+    def _remove(self, path: Path) -> None:
+        if path.exists():
+            files.remove(path)
             sync_folder(self._folder)
 
     def _write(self, path: Path, data: bytes) -> None:

@@ -163,6 +163,29 @@ def test_a_restored_node_gets_key_and_cleanup_by_hand(start, tmp_path):
     wait_until(lambda: unconfirmed(sender) == [])
 
 
+def test_getting_a_lost_signing_key_file_back_revokes_nothing(start, tmp_path):
+    (node,) = start("alone")
+    rotate(node)
+    later = aeorsync("keys", "create", "later", "--root", "--json", *node.client_flags)
+    aeorsync("key", "export", "-D", node.data, "-o", tmp_path / "key")
+    node.stop()
+    (node.data / "signing.key").unlink()
+    aeorsync("key", "import", tmp_path / "key", "-D", node.data, "--yes")
+    node.start()
+    assert status_of(node, json.loads(later.stdout)["key"]) == 200
+
+
+def test_a_copy_that_becomes_a_node_of_its_own_cannot_read_the_keys_of_its_original(
+    start, tmp_path
+):
+    (original,) = start("original")
+    original.stop()
+    copy = shutil.copytree(original.data, tmp_path / "copy")
+    aeorsync("leave", "-D", copy, "--yes")
+    with NodeProcess(copy):
+        assert (copy / "node.key").read_bytes() != (original.data / "node.key").read_bytes()
+
+
 def test_a_node_that_is_offered_two_keys_does_not_start(start):
     first, second, away = start("first", "second", "away")
     for node in (first, second, away):

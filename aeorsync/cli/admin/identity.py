@@ -85,7 +85,7 @@ def export_key(
     """Write the signing key to a new file that only you can read.
 
     The node may be running. Anyone who has the key can read and write everything in the cluster.
-    While a node has not confirmed a rotation, the file also says what that node must revoke.
+    After a rotation, the file also says what a node that imports it must revoke.
     """
     # Imported here: help and usage errors do not need it.
     from aeorsync.cli.admin.key_file import export_key_file  # noqa: PLC0415

@@ -1,7 +1,7 @@
 """The file that ``aeorsync key export`` writes and ``aeorsync key import`` reads.
 
-It is one line of base64. While a node has yet to confirm a rotation, it is JSON that also has the
-cleanup, so that the key cannot reach that node without it. Older versions reject that form.
+It is one line of base64. If the key comes from a rotation, it is JSON that also has the cleanup,
+so that the key cannot reach a node without it. Older versions reject that form.
 """
 
 import sys
@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
 from aeorsync.core.auth.rotation import Cleanup
@@ -43,12 +44,15 @@ class KeyFile(msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fi
 
 
 def export_key_file(folder: DataFolder) -> KeyFile:
-    """Return the signing key of a data folder, with the cleanup that some node may still need."""
+    """Return the signing key of a data folder, with the cleanup that came with it."""
     key, known = folder.read_signing_key(), RotationFiles(folder.path).read_known_nodes()
     rotation = known.last_rotation
-    if rotation is None or not known.unconfirmed_ids(key.fingerprint):
+    if rotation is None or rotation.cluster != key.fingerprint:
         return KeyFile(key.to_text())
-    return KeyFile(key.to_text(), rotation.cleanup)
+    if known.unconfirmed_ids(key.fingerprint):
+        return KeyFile(key.to_text(), rotation.cleanup)
+    # For a node that is restored much later. By then, that root key may have been revoked too.
+    return KeyFile(key.to_text(), replace(rotation.cleanup, root_key=None))
 
 
 def read_key_file(source: str) -> KeyFile:

@@ -25,6 +25,7 @@ from aeorsync.storage.rotation_files import CleanupResult, KnownMember
 
 _ALWAYS_TO_DO: Final = (
     "Log in again wherever a root key was used.",
+    "If a lost machine was signed in or synced folders, revoke it: aeorsync devices revoke NAME",
     "Have weak passwords and passphrases changed, because the lost data lets them be guessed.",
     "With --tls auto, remove the old certificate authority from browsers and phones.",
     (
@@ -83,7 +84,7 @@ def _ask_if_kept(node_id: int, member: KnownMember) -> bool:
 
 def print_what_ends(members: Mapping[int, KnownMember], lost: Sequence[int], where: str) -> None:
     """Print what a cleanup will end, and what it will keep."""
-    print_notice(f"This ends {where}:")
+    print_notice(f"{where}, this revokes:")
     print_notice("  - the signing key, and the certificate authority of --tls auto")
     print_notice("  - all root keys, public links and open invitations")
     for node_id in lost:

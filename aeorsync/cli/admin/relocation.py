@@ -22,6 +22,7 @@ from aeorsync.errors import CorruptError, StartupError
 from aeorsync.runtime import command_lines, log
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import make_folders, sync_folder, write_atomically
+from aeorsync.storage import rotation_files
 from aeorsync.storage.backup.activation import (
     SERVICE_URL,
     activate,
@@ -38,7 +39,6 @@ from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
-from aeorsync.storage.rotation_files import KNOWN_NODES_FILE, NODE_KEY_FILE
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.lock import FolderLock, LockedError
 
@@ -179,7 +179,7 @@ def _hand_over(old: Path, new: Path) -> None:
     with ExitStack() as locks:
         locks.callback(FolderLock(old).release)
         (old / "reserve").unlink(missing_ok=True)  # even reading the database needs free space
-        for name in (STATE_FILE, "root.key", NODE_KEY_FILE, KNOWN_NODES_FILE):
+        for name in (STATE_FILE, "root.key", *rotation_files.FILE_NAMES):
             with suppress(FileNotFoundError):
                 write_atomically(new / name, (old / name).read_bytes())
         if not _copy(old, new):

@@ -49,7 +49,7 @@ from aeorsync.storage.signing_key import (
 from aeorsync.storage.store.lock import FolderLock
 
 _UNREVOKED_WARNING: Final = (
-    "Root keys and public links still work. If a node or a backup was lost, run this command "
+    "All root keys and public links still work. If a node or a backup was lost, run this command "
     "again with --revoke before you start the node."
 )
 
@@ -97,9 +97,11 @@ def replace_key(settings: Settings, imported: KeyFile, options: ImportOptions) -
         if file is None:
             _save_key_in_folder(folder, repository, key)
         else:
-            # If the file has the key and the data has not, another node has just renewed the file.
-            is_exposed = plan is not None and (old != key or is_in_use)
-            root_key = _save_key_in_identity_file(file, repository, key, is_exposed=is_exposed)
+            # A node that shares the file may have given it the key, and a new root key, already.
+            needs_new_root_key = plan is not None and (old != key or is_in_use)
+            root_key = _save_key_in_identity_file(
+                file, repository, key, needs_new_root_key=needs_new_root_key
+            )
         if root_key is not None and ended is not None:
             lost_nodes.replace_root_key_file(folder, root_key)
             lost_nodes.renew_logins(ended, root_key)
@@ -118,7 +120,8 @@ def _plan_cleanup(
         return None
     own_id = repository.head.node
     members = list_other_members(repository, NodeMetadataStore(repository))
-    carried = imported.cleanup
+    # A node that only gets its lost signing.key back has done that cleanup long ago.
+    carried = None if is_last_key(repository, imported.key) else imported.cleanup
     if carried is not None and own_id in carried.lost:
         raise CommandError(
             "the cluster has removed this node as lost; nothing was changed. To bring its files "
@@ -126,17 +129,16 @@ def _plan_cleanup(
         )
     if options.must_revoke:
         choice = lost_nodes.choose_nodes(members, options.keep, options.lost)
-        root_key, record = None, None
-        if settings.identity_file is None:
-            root_key, record = new_root_key(repository.now_ms())
-        kept: dict[int, bytes | None] = dict.fromkeys((own_id, *choice.kept))
-        plan = _PlannedCleanup(Cleanup(kept, choice.lost, record), root_key)
+        cleanup = Cleanup(dict.fromkeys((own_id, *choice.kept)), choice.lost, None)
     elif carried is not None and carried.kept.keys() & {own_id, *members}:
-        plan = _PlannedCleanup(carried)
+        cleanup = carried
     else:
         return None  # nothing was lost, or this node was not in that cluster
-    lost_nodes.print_what_ends(members, plan.cleanup.lost, "on this node")
-    return plan
+    lost_nodes.print_what_ends(members, cleanup.lost, "On this node")
+    if cleanup.root_key is not None or settings.identity_file is not None:
+        return _PlannedCleanup(cleanup)
+    root_key, record = new_root_key(repository.now_ms())
+    return _PlannedCleanup(replace(cleanup, root_key=record), root_key)
 
 
 def _confirm_import(
@@ -223,7 +225,7 @@ def _save_key_in_folder(
 
 
 def _save_key_in_identity_file(
-    file: Path, repository: Repository | None, key: SigningKey, *, is_exposed: bool
+    file: Path, repository: Repository | None, key: SigningKey, *, needs_new_root_key: bool
 ) -> str | None:
     """Save a signing key in an identity file. Return its root key if that is new.
 
@@ -232,7 +234,7 @@ def _save_key_in_identity_file(
     if repository is not None:
         approve_key(repository, key)
     identity, root_key = read_identity(file), None
-    if identity is None or is_exposed:
+    if identity is None or needs_new_root_key:
         root_key, record = new_root_key(SystemClock().now_ms())
         replace_identity(file, Identity(key.to_text(), record))
     elif identity.signing_key != key.to_text():  # a file that has the key may be read-only

@@ -46,7 +46,7 @@ _THIS_NODE: Final = "this node"
 _NodeState = Literal["done", "waiting", "by hand"]
 _STATE_TEXTS: Final = {
     "done": "has the new key",
-    "waiting": "has NOT confirmed the new key. If it is off, it gets the key when it starts",
+    "waiting": "has NOT confirmed the new key. If it is off, start it",
     "by hand": (
         "STILL HAS THE OLD KEY, and cannot receive the new one. Run aeorsync key export here. "
         "Then stop that node, upgrade it, and run aeorsync key import there"
@@ -78,10 +78,12 @@ def rotate_key(data: Path, options: RotateOptions) -> None:
     old, new = folder.read_signing_key(), folder.generate_signing_key()
     root_key, root_record = new_root_key(SystemClock().now_ms())
     with _open_if_stopped(folder) as repository:
-        known = _read_members(folder, repository, old)
+        known = _refresh_known_nodes(folder, repository, old)
         choice = lost_nodes.choose_nodes(known.members, options.keep, options.lost)
-        lost_nodes.print_what_ends(known.members, choice.lost, "on all nodes")
+        lost_nodes.print_what_ends(known.members, choice.lost, "On all nodes")
         confirm("Replace the signing key?", assume_yes=options.is_agreed)
+        if folder.read_signing_key() != old:
+            raise CommandError("another rotation has just replaced the key; nothing was changed")
         try:
             rotation = _make_rotation(files, known, (old, new), choice, root_record)
             has_begun = files.begin(rotation)
@@ -95,7 +97,7 @@ def rotate_key(data: Path, options: RotateOptions) -> None:
         lost_nodes.replace_root_key_file(folder, root_key)
         if repository is not None:
             complete_rotation(folder, repository)
-            _read_members(folder, repository, new)
+            _refresh_known_nodes(folder, repository, new)
             print_notice("The node is not running. Other nodes get the key when you start it.")
     if repository is None:
         _wait_for_nodes(files, rotation, new, options.wait_s)
@@ -118,7 +120,7 @@ def _open_if_stopped(folder: DataFolder) -> Iterator[Repository | None]:
         yield repository
 
 
-def _read_members(
+def _refresh_known_nodes(
     folder: DataFolder, repository: Repository | None, key: SigningKey
 ) -> KnownNodes:
     """Return what a node knows of the others. For a stopped node, update that record first."""
@@ -156,6 +158,9 @@ def _make_rotation(
 ) -> Rotation:
     old, new = keys
     next_node_key, node_keys = randomness.token_bytes(NODE_KEY_SIZE), known.node_keys()
+    # A lost node whose folder began as a copy may have the node key of its original.
+    exposed_keys = {known.pins[node_id].key for node_id in choice.lost if node_id in known.pins}
+    node_keys = {node_id: key for node_id, key in node_keys.items() if key not in exposed_keys}
     kept = {node_id: node_keys.get(node_id) for node_id in choice.kept}
     kept[known.node_id] = public_node_key(next_node_key)
     cleanup = Cleanup(kept, choice.lost, root_key)
@@ -188,8 +193,9 @@ def _wait_for_nodes(
 def _node_states(known: KnownNodes, rotation: Rotation, cluster: str) -> dict[str, _NodeState]:
     """Return the state of each remaining member, also of one that appeared meanwhile."""
     names = {known.node_id: _THIS_NODE}
-    for node_id, member in known.current_members().items():
-        if node_id not in rotation.cleanup.lost:
+    for node_id, member in known.members.items():
+        is_remaining = not member.is_removed and node_id not in rotation.cleanup.lost
+        if is_remaining or node_id in rotation.cleanup.kept:
             names[node_id] = str(node_id) if member.name == _THIS_NODE else member.name
     states: dict[str, _NodeState] = {}
     for node_id, name in names.items():

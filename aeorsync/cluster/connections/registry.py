@@ -39,6 +39,7 @@ from aeorsync.cluster.connections.session import keep_connected
 from aeorsync.cluster.connections.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import (
+    LOST_ADDRESSES,
     RESTART_FIELDS,
     PeerConnectionRecord,
     PeerConnectionRemoval,
@@ -276,11 +277,8 @@ class PeerConnectionRegistry:
 
     async def _find_peer_address(self, record: PeerConnectionRecord) -> str | None:
         """Search for the address at which the node of a peer connection responds."""
-        # A paused connection may lead to a lost machine, which must get no token.
         others = [
-            connection
-            for connection in self.all.values()
-            if connection.record.id != record.id and connection.record.enabled
+            connection for connection in self.all.values() if connection.record.id != record.id
         ]
         vacant = [one for connection in others for one in connection.record.others[:1]]
         vacant += [connection.record.address for connection in others if not connection.is_active]
@@ -497,6 +495,11 @@ class PeerDiscovery:
             *await self._advertised_addresses(connection.node_id),
             *connection.others,
         ]
+        # Each probe carries a token. The node may once have had the address of a lost machine.
+        lost = await blocking.run(LOST_ADDRESSES.read, self._context.repository) or frozenset()
+        lost -= {connection.address, self._observed_addresses.get(connection.node_id)}
+        known = [address for address in known if address not in lost]
+        vacant = [address for address in vacant if address not in lost]
         return await self._search_for_address(connection.node_id, known, vacant)
 
     async def find_member_address(self, node_id: int) -> str | None:

@@ -24,6 +24,7 @@ from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.members import JOINING, REMOVED, Members
 from aeorsync.storage.records.placement import EVERYWHERE
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.rotation_files import RotationFiles
 from aeorsync.storage.signing_key import JOINED, replace_key_on_leave
 
 MAX_EXAMPLES: Final = 10
@@ -36,6 +37,7 @@ def make_standalone(folder: DataFolder, repository: Repository) -> SigningKey:
     connected again by the mesh. Calling this again completes it.
     """
     folder.remove_granted_join()
+    RotationFiles(folder.path).remove_all()  # a copied folder has the node key of its original
     key = replace_key_on_leave(folder, repository)
     store = PeerConnectionStore(repository)
     for connection in store.load_all():

@@ -24,7 +24,13 @@ from aeorsync.core.start_times import parse_start, to_glob
 from aeorsync.core.write_permissions import Filters
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.local_records import TEXT, LocalRecordMap, msgpack_encoding
+from aeorsync.storage.store.local_records import (
+    TEXT,
+    LocalRecord,
+    LocalRecordMap,
+    as_json,
+    msgpack_encoding,
+)
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.limits import MAX_BANDWIDTH, MAX_FILTERS
 from aeorsync.wire.peers import PeerSettings
@@ -43,6 +49,8 @@ RESTART_FIELDS: Final = frozenset({"address", "enabled"})
 """Fields whose change requires a restart of the peer connection."""
 
 _DISCONNECTED_NODES: Final = LocalRecordMap("parted", TEXT)
+LOST_ADDRESSES: Final = LocalRecord("signing key", "lost addresses", as_json(frozenset[str]))
+"""The addresses of the nodes that a rotation has cut off. Only a user may choose them again."""
 
 
 class Direction(Enum):

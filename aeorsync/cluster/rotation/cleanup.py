@@ -12,11 +12,10 @@ Each node does this itself, before it serves a request or calls a peer with the 
 for the revocations to replicate would leave it open meanwhile. Each step can be repeated.
 """
 
-from typing import Final
-
 from msgspec.structs import replace
 
 from aeorsync.cluster.peers.records import (
+    LOST_ADDRESSES,
     DisconnectedNodes,
     PeerConnectionRecord,
     PeerConnectionStore,
@@ -31,10 +30,6 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.rotation_files import CleanupResult
-from aeorsync.storage.store.local_records import LocalRecord, as_json
-
-LOST_ADDRESSES: Final = LocalRecord("signing key", "lost addresses", as_json(frozenset[str]))
-"""The addresses of nodes that were not kept. ``--peers`` and SRV records may still name them."""
 
 
 def preview_cleanup(repository: Repository, cleanup: Cleanup) -> CleanupResult:
@@ -104,6 +99,7 @@ def _cut_off_nodes(repository: Repository, cleanup: Cleanup) -> None:
         if node_id in cleanup.lost:
             members.remove(node_id)
         else:
+            # With this side, the mesh connects again once that node calls with the new key.
             DisconnectedNodes(repository).add(node_id, RemovalSide.THERE)
     for peer in _connections_not_kept(repository, cleanup):
         if peer.node_id in cleanup.lost:

@@ -57,27 +57,23 @@ def complete_rotation(folder: DataFolder, repository: Repository) -> None:
 def record_cleanup(
     files: RotationFiles, repository: Repository, new: SigningKey, cleanup: Cleanup
 ) -> None:
-    """Record what a cleanup is about to end, and adopt its node keys.
+    """Record what a cleanup is about to revoke, and replace the pins with its node keys.
 
-    They include the sender's next node key, and those of nodes that this node has never met.
+    The cleanup has the sender's next node key, and the keys of nodes that this one has never met.
     """
     known = files.read_known_nodes()
     if known.last_rotation is not None and known.last_rotation.cleanup == cleanup:
         return  # a repetition after a crash would find nothing left to end
     members = list_other_members(repository, NodeMetadataStore(repository))
-    known = replace(known, members=members)
-    remaining = {*known.current_members(), *cleanup.kept}
-    awaited = sorted(remaining - {*cleanup.lost, repository.head.node})
-    result = preview_cleanup(repository, cleanup)
-    rotation = LastRotation(new.fingerprint, cleanup, result, tuple(awaited))
-    pins = {node_id: Pin(cleanup.kept.get(node_id)) for node_id in awaited}
-    files.save_known_nodes(replace(known, pins=pins, last_rotation=rotation))
+    rotation = LastRotation(new.fingerprint, cleanup, preview_cleanup(repository, cleanup))
+    pins = {node: Pin(key) for node, key in cleanup.kept.items() if node != repository.head.node}
+    files.save_known_nodes(replace(known, members=members, pins=pins, last_rotation=rotation))
 
 
 def record_succession(repository: Repository, old: SigningKey, new: SigningKey) -> None:
     """Let the old certificate authority name the new one, so that devices can follow.
 
-    Each node signs this itself. A thief could sign anything that it accepted from outside.
+    No endorsement is ever taken from a peer, because the thief can make one too.
     """
     authority = get_cluster_ca(new).certificate
     successions = SUCCESSIONS.read(repository) or []

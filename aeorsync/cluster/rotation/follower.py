@@ -64,6 +64,7 @@ class RotationFollower:
         self._known = self._files.read_known_nodes()
         self._wakeup = asyncio.Event()
         self._have_members_changed = True
+        self._has_warned = False
 
     def unconfirmed_names(self) -> list[str]:
         """Return the members that may still have the key from before the last rotation."""
@@ -86,7 +87,7 @@ class RotationFollower:
             await wait_for_event(self._wakeup, POLL_S)
             self._wakeup.clear()
         restart()
-        await asyncio.Event().wait()
+        await asyncio.Event().wait()  # until the restart cancels this task
 
     def _update_pins(self, metadata: NodeMetadataStore) -> None:
         self._have_members_changed = False
@@ -118,7 +119,14 @@ class RotationFollower:
 
     def _open(self, notice: Notice) -> Rotation | None:
         node_id, node_key = self._repository.head.node, self._files.load_or_create_node_key()
-        return open_notice(notice, self._key, node_id, node_key, self._known.node_keys())
+        rotation = open_notice(notice, self._key, node_id, node_key, self._known.node_keys())
+        if rotation is None and notice.replaced == self._key.fingerprint and not self._has_warned:
+            self._has_warned = True
+            _log.warning(
+                "a new signing key was announced that this node cannot verify or receive. If you "
+                "have rotated the key, bring it here with aeorsync key export and key import"
+            )
+        return rotation
 
     async def exchange_notices(self, peer: PeerConnectionRecord) -> None:
         """Bring this node or a peer to the newer of their two signing keys, if a notice allows."""
@@ -131,7 +139,7 @@ class RotationFollower:
             await self._request(peer, notice)
 
     async def find_missed_rotation(self) -> Rotation | None:
-        """Ask all peers whether the signing key was replaced. Raises `StartupError` if twice."""
+        """Ask all peers for a new signing key. Raises `StartupError` if they offer two."""
         peers = await blocking.run(PeerConnectionStore(self._repository).load_all)
         replies = await asyncio.gather(*(self._request(peer) for peer in peers if peer.enabled))
         rotations = {}

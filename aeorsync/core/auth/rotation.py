@@ -4,8 +4,8 @@ Whoever has a lost data folder has the old signing key, so that key cannot prote
 Each node therefore has a *node key* (X25519), which is neither replicated nor backed up. A notice
 has one box for each node that is kept. Each layer of a box has one purpose:
 
-    signed with the old signing key   a node key that is lost later cannot replace the new key
-    `Box` from sender to receiver     a lost backup, which has no node key, cannot replace any key
+    `Aead` with the old signing key   a node key alone can neither read nor announce a new key
+    `Box` from sender to receiver     a backup has no node key, so it cannot pose as the sender
     `SealedBox` for the receiver      a lost copy of the sender's node key cannot open the `Box`
 
 A box contains the new signing key and a random secret. That secret decrypts the `Cleanup`, and
@@ -17,6 +17,7 @@ from typing import Final
 
 import msgspec
 import nacl.signing
+from blake3 import blake3
 from nacl.exceptions import CryptoError
 from nacl.public import Box, PrivateKey, PublicKey, SealedBox
 from nacl.secret import Aead
@@ -27,9 +28,8 @@ from aeorsync.errors import DECODE_ERRORS
 
 NODE_KEY_SIZE: Final = PrivateKey.SIZE
 SECRET_SIZE: Final = Aead.KEY_SIZE
-# The signing key also signs tokens, which never begin with these texts.
-_NEW_KEY_PREFIX: Final = b"aeorsync next signing key\0"
 _NODE_KEY_PREFIX: Final = b"aeorsync node key of %d\0"
+"""The signing key also signs tokens, which never begin with this text."""
 
 
 class Cleanup(msgspec.Struct, frozen=True):
@@ -38,7 +38,7 @@ class Cleanup(msgspec.Struct, frozen=True):
     # The public node key of each node that is kept, by node id; None if it is not known.
     kept: dict[int, bytes | None]
     lost: tuple[int, ...]  # ids of the members to remove
-    root_key: KeyRecord | None  # replaces all root keys; None if an identity file has the new one
+    root_key: KeyRecord | None  # replaces all root keys; None if the importing node makes its own
 
 
 class Notice(msgspec.Struct, frozen=True):
@@ -77,18 +77,26 @@ def sign_node_key(key: SigningKey, node_id: int, public_key: bytes) -> bytes:
 
     ``public_key`` is empty for a node that cannot receive a signing key.
     """
-    return _sign(key, _NODE_KEY_PREFIX % node_id, public_key)
+    message = _NODE_KEY_PREFIX % node_id + public_key
+    return bytes(nacl.signing.SigningKey(key.seed).sign(message))
 
 
 def verify_node_key(key: SigningKey, node_id: int, statement: bytes) -> bytes | None:
-    """Return the public key of `sign_node_key`, or None if ``key`` did not sign it."""
-    public_key = _verify(key, _NODE_KEY_PREFIX % node_id, statement)
-    if public_key is None or len(public_key) not in {0, PublicKey.SIZE}:
+    """Return the public key of `sign_node_key`; None if unusable, or not signed by ``key``."""
+    prefix = _NODE_KEY_PREFIX % node_id
+    try:
+        message = nacl.signing.SigningKey(key.seed).verify_key.verify(statement)
+        if not message.startswith(prefix):
+            return None
+        public_key = message.removeprefix(prefix)
+        if public_key:
+            SealedBox(PublicKey(public_key)).encrypt(b"")  # fails for a weak key
+    except CryptoError:
         return None
     return public_key
 
 
-def make_notice(  # noqa: PLR0913  # each is a part of the notice
+def make_notice(  # each is a part of the notice
     old: SigningKey,
     new: SigningKey,
     cleanup: Cleanup,
@@ -101,15 +109,15 @@ def make_notice(  # noqa: PLR0913  # each is a part of the notice
 
     ``node_key`` is the sender's, and ``secret`` has `SECRET_SIZE` random bytes.
     """
-    content = _sign(old, _NEW_KEY_PREFIX, new.seed + secret)
+    content = _cipher_of(old).encrypt(new.seed + secret)
     boxes = {}
     for node_id, public_key in cleanup.kept.items():
         if public_key is not None and node_id != sender:
             receiver = PublicKey(public_key)
             inner_box = Box(PrivateKey(node_key), receiver).encrypt(content)
             boxes[node_id] = bytes(SealedBox(receiver).encrypt(inner_box))
-    open_fields = _encode_open_fields(old.fingerprint, sender, boxes)
-    encrypted = Aead(secret).encrypt(msgspec.json.encode(cleanup), open_fields)
+    associated_data = _associated_data(old.fingerprint, sender, boxes)
+    encrypted = Aead(secret).encrypt(msgspec.json.encode(cleanup), associated_data)
     return Notice(old.fingerprint, sender, boxes, bytes(encrypted))
 
 
@@ -126,31 +134,20 @@ def open_notice(
     own_key = PrivateKey(node_key)
     try:
         inner_box = SealedBox(own_key).decrypt(box)
-        signed = Box(own_key, PublicKey(sender_key)).decrypt(inner_box)
-        content = _verify(key, _NEW_KEY_PREFIX, signed)
-        if content is None:
-            return None
+        encrypted = Box(own_key, PublicKey(sender_key)).decrypt(inner_box)
+        content = _cipher_of(key).decrypt(encrypted)
         seed, secret = content[:SEED_SIZE], content[SEED_SIZE:]
-        open_fields = _encode_open_fields(notice.replaced, notice.sender, notice.boxes)
-        plain = Aead(secret).decrypt(notice.cleanup, open_fields)
+        associated_data = _associated_data(notice.replaced, notice.sender, notice.boxes)
+        plain = Aead(secret).decrypt(notice.cleanup, associated_data)
         cleanup = msgspec.json.decode(plain, type=Cleanup)
     except (CryptoError, *DECODE_ERRORS):
         return None
     return Rotation(SigningKey(seed).to_text(), cleanup, notice)
 
 
-def _encode_open_fields(replaced: str, sender: int, boxes: Mapping[int, bytes]) -> bytes:
+def _associated_data(replaced: str, sender: int, boxes: Mapping[int, bytes]) -> bytes:
     return msgspec.json.encode((replaced, sender, sorted(boxes.items())))
 
 
-def _sign(key: SigningKey, prefix: bytes, content: bytes) -> bytes:
-    return bytes(nacl.signing.SigningKey(key.seed).sign(prefix + content))
-
-
-def _verify(key: SigningKey, prefix: bytes, signed: bytes) -> bytes | None:
-    """Return the content that `_sign` was given with this key and prefix, or None."""
-    try:
-        message = nacl.signing.SigningKey(key.seed).verify_key.verify(signed)
-    except CryptoError:
-        return None
-    return message.removeprefix(prefix) if message.startswith(prefix) else None
+def _cipher_of(key: SigningKey) -> Aead:
+    return Aead(blake3(key.seed, derive_key_context="aeorsync 2027 next signing key").digest())

@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 from nacl.exceptions import CryptoError
-from nacl.public import Box, PrivateKey, PublicKey
+from nacl.public import Box, PrivateKey, PublicKey, SealedBox
 
 from aeorsync.core.auth.rotation import (
     Cleanup,
@@ -58,6 +58,12 @@ def test_a_node_key_alone_cannot_replace_the_signing_key():
     assert opened_by(KEPT, forged) is None
 
 
+def test_a_node_key_alone_cannot_read_the_new_key():
+    notice, own_key = notice_from(), PrivateKey(NODE_KEYS[KEPT])
+    inner_box = SealedBox(own_key).decrypt(notice.boxes[KEPT])
+    assert NEW.seed not in Box(own_key, PublicKey(PINS[SENDER])).decrypt(inner_box)
+
+
 def test_a_notice_cannot_be_replayed_to_a_node_with_a_later_key():
     assert opened_by(KEPT, notice_from(), key=OTHER) is None
     assert opened_by(KEPT, replace(notice_from(), replaced=OTHER.fingerprint), key=OTHER) is None
@@ -88,3 +94,4 @@ def test_a_published_node_key_counts_only_for_its_node_and_signing_key():
     assert verify_node_key(OLD, KEPT, statement) is None
     assert verify_node_key(NEW, KEPT, b"") is None
     assert verify_node_key(NEW, KEPT, sign_node_key(NEW, KEPT, b"short")) is None
+    assert verify_node_key(NEW, KEPT, sign_node_key(NEW, KEPT, bytes(32))) is None
