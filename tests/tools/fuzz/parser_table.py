@@ -132,6 +132,7 @@ from aeorsync.wire import tree_nodes as wire_nodes
 from tests.search.samples import read_sample
 from tests.support.api.apps import SEARCH_OF_PHOTOS
 from tests.tools.fuzz.parsers import Parser
+from tests.tools.fuzz.rotation import ROTATION_PARSERS
 
 SECRET: Final = bytes(range(32))
 KEY: Final = tokens.SigningKey(SECRET)
@@ -1897,4 +1898,5 @@ PARSERS: Final[tuple[Parser, ...]] = (
         [PACK([(bytes(16), [(1, 2)])])],
         ("core.private.seals:decrypt_deletions",),
     ),
+    *ROTATION_PARSERS,
 )
