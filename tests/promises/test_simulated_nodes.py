@@ -7,7 +7,7 @@ import pytest
 from tests.tools.simulation.defects import broken
 from tests.tools.simulation.making_whole import make_whole
 from tests.tools.simulation.mechanisms import MECHANISMS
-from tests.tools.simulation.running import decode, encode, make, play
+from tests.tools.simulation.running import decode, encode, make, play, run_whole
 from tests.tools.simulation.small import Schedule, Step
 
 SEEDS = (0, 1, 2, 3)
@@ -24,6 +24,17 @@ def test_cluster_converges_without_loss_despite_network_faults(seed: int) -> Non
 def test_nodes_that_know_one_peer_form_a_full_mesh_once_faults_end() -> None:
     ended = play(make("mesh", 0))
     assert ended.failure is None, encode(ended.schedule) + ended.where
+
+
+@pytest.mark.parametrize("seed", [0, 3])
+def test_kept_nodes_get_each_new_key_and_lost_nodes_get_nothing(seed: int) -> None:
+    run = run_whole(make("rotation", seed))
+    assert run.lost, "the schedule no longer reaches a rotation"
+
+
+def test_simulation_detects_a_token_that_goes_to_a_lost_node() -> None:
+    with broken("still calls a lost node"):
+        assert "token of a new key" in str(play(make("rotation", 2)).failure)
 
 
 def test_generated_schedules_reach_every_mechanism() -> None:

@@ -31,7 +31,7 @@ from tests.tools.simulation.mechanisms import MECHANISMS
 from tests.tools.simulation.running import Ended, decode, encode, make, play
 from tests.tools.simulation.shrinking import shrink
 
-BATCH = {"small": 250, "whole": 10, "quorum": 10, "mesh": 10, "placed": 50}
+BATCH = {"small": 250, "whole": 10, "quorum": 10, "mesh": 10, "rotation": 10, "placed": 50}
 REPORT_S = 10.0
 
 Batch = tuple[str, int, int]

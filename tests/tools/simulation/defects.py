@@ -17,6 +17,7 @@ from aeorsync.cluster.members import tombstones
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import FileHandover
 from aeorsync.cluster.pull import cycle as cycles
+from aeorsync.cluster.rotation import cleanup
 from aeorsync.core import hlc, merge
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version, decode_entry
@@ -162,6 +163,7 @@ DEFECTS: dict[str, Defect] = {
     "leaves with what only it has": _patched(
         FileHandover, "wait_until_confirmed", _complete_at_once
     ),
+    "still calls a lost node": _patched(cleanup, "_cut_off_nodes", lambda *_: None),
     "shows only the winner": lambda: patch(
         "tests.tools.simulation.history.visible_versions",
         lambda entry: merge.VisibleVersions(merge.visible_versions(entry).winner),

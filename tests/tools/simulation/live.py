@@ -15,6 +15,7 @@ from aeorsync.api.web.startup_gate import StartupGate
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.peers.records import PeerConnectionDefaults
 from aeorsync.cluster.peers.sync_stats import SyncStats
+from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey
 from aeorsync.core.replication.failure_detector import DetectorSettings
@@ -58,6 +59,8 @@ class Live:
         place: Identifies the node and the instance.
         member: The cluster membership with its peer connections. None until the node has started.
         app: The application that handles requests. None while the node is not serving.
+        key: The signing key.
+        rotations: Follows new signing keys. None in runs without rotations.
     """
 
     def __init__(self, node: Node, network: Network, settings: NodeSettings) -> None:
@@ -66,6 +69,8 @@ class Live:
         self.place: Place = (node.id, node.life)
         self.member: Member | None = None
         self.app: App | None = None
+        self.key = KEY
+        self.rotations: RotationFollower | None = None
         self.tasks: list[asyncio.Task[Any]] = []
         self._network = network
         self._settings = settings
@@ -100,9 +105,10 @@ class Live:
             jitter=randomness.fraction,
             stats=tally,
             defaults=PeerConnectionDefaults(detector=DetectorSettings(self._settings.heartbeat_s)),
+            rotations=self.rotations,
         )
         accounts = Accounts(node.repository)
-        files = FileServices(node.repository, accounts, KEY, wall)
+        files = FileServices(node.repository, accounts, self.key, wall)
         files.paging_views = PinnedViews(wall.monotonic)
         answering = Answering(
             repository=node.repository,
@@ -110,14 +116,17 @@ class Live:
             member=member,
             accounts=accounts,
             files=files,
-            signing_key=KEY,
-            seal_secret=blake3(KEY.seed, derive_key_context="aeorsync 2026 etag seal").digest(),
+            signing_key=self.key,
+            seal_secret=blake3(
+                self.key.seed, derive_key_context="aeorsync 2026 etag seal"
+            ).digest(),
             bus=bus,
             wall=wall,
             is_auth_disabled=False,
             jwt_expiry=3600,
             started_ms=wall.now_ms(),
             sync_stats=tally,
+            rotations=self.rotations,
         )
         gate = StartupGate(wall)
         await member.start()
@@ -134,7 +143,7 @@ class Live:
     def _token(self) -> str:
         now = self.node.clock.now_ms() // 1000
         return tokens.mint(
-            KEY, subject=ROOT, issued=now, expires=now + TOKEN_S, scope=tokens.SYNC_SCOPE
+            self.key, subject=ROOT, issued=now, expires=now + TOKEN_S, scope=tokens.SYNC_SCOPE
         )
 
     def _dial(self, at: str, mint: TokenFactory | None) -> PeerClient:

@@ -22,6 +22,7 @@ from aeorsync.runtime import randomness
 from aeorsync.runtime.concurrency import threads
 from tests.support.crews import DelayedCrew
 from tests.support.virtual_loop import Loop
+from tests.tools.crashes.stories import scratch
 from tests.tools.simulation.confirming import make_confirming
 from tests.tools.simulation.making import make_small
 from tests.tools.simulation.making_placed import make_placed
@@ -29,6 +30,7 @@ from tests.tools.simulation.making_whole import make_meshed, make_whole
 from tests.tools.simulation.mechanisms import record_mechanisms
 from tests.tools.simulation.placed import Placed
 from tests.tools.simulation.rewrites import claim_rewrites
+from tests.tools.simulation.rotating import Rotating, make_rotating
 from tests.tools.simulation.small import Schedule, Small, inline_workers
 from tests.tools.simulation.steps import STEPS
 from tests.tools.simulation.thresholds import use_thresholds
@@ -70,6 +72,7 @@ _MAKERS: Final = {
     "whole": make_whole,
     "quorum": make_confirming,
     "mesh": make_meshed,
+    "rotation": make_rotating,
     "placed": make_placed,
 }
 
@@ -80,7 +83,7 @@ _DRIVEN: Final[dict[str, type[Small]]] = {"small": Small, "placed": Placed}
 def make(size: str, seed: int) -> Schedule:
     """The schedule of a seed."""
     schedule = _MAKERS[size](seed)
-    return schedule if size in _DRIVEN else vary(schedule)
+    return schedule if size in {*_DRIVEN, "rotation"} else vary(schedule)
 
 
 def play(schedule: Schedule) -> Ended:
@@ -132,6 +135,9 @@ def run_whole(schedule: Schedule) -> Whole:
         return run
 
     with _short_pages(), use_thresholds(schedule.thresholds):
+        if schedule.size == "rotation":
+            with scratch() as base:
+                return run_complete_nodes(schedule.seed, partial(Rotating, base, schedule), story)
         return run_complete_nodes(schedule.seed, partial(Whole, schedule), story)
 
 

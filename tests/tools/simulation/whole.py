@@ -77,7 +77,8 @@ class Whole(Small):
         self.loop = loop
         self.network = Network(loop, chance)
         self.network.watch = self._watch
-        topology = Topology.JOINING if schedule.size == "mesh" else None
+        self._is_mesh = schedule.size in {"mesh", "rotation"}
+        topology = Topology.JOINING if self._is_mesh else None
         self.settings = NodeSettings(schedule.retention_s, topology=topology)
         self.lives: dict[int, Live | None] = {}
         self._alive: set[Place] = set()
@@ -150,11 +151,15 @@ class Whole(Small):
         """The life of a node that is up."""
         return self.lives.get(node.id)
 
+    def make_live(self, node: Node) -> Live:
+        """Return the next running instance of a node."""
+        return Live(node, self.network, self.settings)
+
     async def begin(self, node: Node) -> None:
         """Start a node whose disk is as it should be."""
         node.is_tending = True
         node.disk.died = lambda: self.kill(node)
-        live = Live(node, self.network, self.settings)
+        live = self.make_live(node)
         self.lives[node.id] = live
         self._alive.add(live.place)
         work = self.as_node(live.place, live.start())
@@ -251,7 +256,7 @@ class Whole(Small):
         while self.loop.time() - quiet_since < QUIET_S or not self.is_settled():
             if self.loop.time() > deadline:
                 check(self)
-                is_apart = self.schedule.size == "mesh" and not self.is_linked()
+                is_apart = self._is_mesh and not self.is_linked()
                 raise BrokenError(
                     f"they never {'find each other' if is_apart else 'come to rest'}"
                 )
@@ -293,7 +298,7 @@ class Whole(Small):
         forgotten = self.history.forgotten
         has_all = all(one - other <= forgotten for one, other in permutations(held, 2))
         is_one = has_all and len({node.disk.head().root for node in nodes}) <= 1
-        return is_one and (self.schedule.size != "mesh" or self.is_linked())
+        return is_one and (not self._is_mesh or self.is_linked())
 
     def is_linked(self) -> bool:
         """Whether each node that stays has an active link to each other one."""
