@@ -18,7 +18,7 @@ from aeorsync.storage.rotation_files import CleanupResult, LastRotation, Rotatio
 from tests.support.api.nodes import client_of, running
 from tests.support.crews import InlineCrew
 from tests.support.repositories import memory_repository
-from tests.support.rotations import CLEANUP, NEW, NODE_KEYS, OLD, RECEIVER, SENDER, known_nodes
+from tests.support.rotations import CLEANUP, NEW, NODE_KEYS, OLD, RECEIVER, known_nodes
 from tests.tools.crashes.stories import scratch
 from tests.tools.fuzz.parsers import Parser
 
@@ -28,7 +28,7 @@ _NOTICE: Final = msgspec.convert(
     msgspec.json.decode(_PENDING_FILE)["rotation"]["notice"], Notice, str_keys=True
 )
 _RESULT: Final = CleanupResult((), (), ("/work",), ("http://paused",))
-_LAST_ROTATION: Final = LastRotation(OLD.fingerprint, CLEANUP, _RESULT, (SENDER,))
+_LAST_ROTATION: Final = LastRotation(OLD.fingerprint, CLEANUP, _RESULT)
 
 
 def _as_request_body(data: bytes) -> bytes:
