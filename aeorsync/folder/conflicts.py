@@ -61,7 +61,7 @@ from aeorsync.folder.upload.large_files import report_rejected, upload_missing_c
 from aeorsync.runtime import blocking
 from aeorsync.runtime.system import files
 from aeorsync.wire.blobs import CommitDelete, CommitFile, CommitLink, CommitRequest
-from aeorsync.wire.sync import ClientVersion
+from aeorsync.wire.sync import VOIDED_ETAG, ClientVersion
 
 _REJECTION_ERRORS: Final = (
     BadRequestError,
@@ -180,7 +180,7 @@ class _ConflictCopyUpdater:
             return False
         context, remote_path = self._context, self._context.scope.absolute(self._path)
         status = await context.server.version_status(
-            {remote_path: ClientVersion(copy.version, copy.etag)}
+            {remote_path: ClientVersion(copy.version, copy.etag or VOIDED_ETAG)}
         )
         if status.past or status.stands or status.hidden:
             return False

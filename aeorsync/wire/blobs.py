@@ -50,6 +50,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
         items: Whether a commit may have ``expects``, items can be located and moved by their
             identity, and rules can ``follow`` them.
         moved_bases: Whether the files of a commit may have ``edited_from``.
+        bare_versions: Whether `POST /sync/seen` reports on a version without its ETag.
     """
 
     hash_algorithm: str
@@ -66,6 +67,7 @@ class ConfigReply(msgspec.Struct, frozen=True):
     merges: bool = False
     items: bool = False
     moved_bases: bool = False
+    bare_versions: bool = False
 
 
 class CheckRequest(RequestBody):

@@ -10,7 +10,7 @@ Hashes and roots are hex in JSON and in maps, and raw bytes elsewhere. Times are
 the Unix epoch. Every field has the same name in Python and on the wire.
 """
 
-from typing import Annotated, TypeAlias
+from typing import Annotated, Final, TypeAlias
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -350,13 +350,17 @@ class ClientVersion(RequestBody, omit_defaults=True):
 
     Attributes:
         version: The version id.
-        etag: The quoted ETag of only that version.
+        etag: The quoted ETag of only that version, or `voided` after a new signing key.
         deleted: Whether the client knows that the version was deleted.
     """
 
     version: str
     etag: str
     deleted: bool = False
+
+
+VOIDED_ETAG: Final = "voided"
+"""Stands for the ETag of a `ClientVersion` that was issued under a former signing key."""
 
 
 @schema_name("SeenRequest")

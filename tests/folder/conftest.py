@@ -37,6 +37,7 @@ _RULE_MODULES = frozenset(
         "test_fresh_start",
         "test_git",
         "test_ignoring",
+        "test_key_rotation",
         "test_keys",
         "test_local_state",
         "test_merge_policy",

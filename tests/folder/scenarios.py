@@ -82,11 +82,12 @@ class Person(SyncedFolder):
     @asynccontextmanager
     async def opened(self, client: AsyncClient | None = None) -> AsyncIterator[FolderSync]:
         """Keep the folder open for several passes."""
-        async with (
-            client or self.client() as server,
-            FolderSync(self.path, server, self.remote, self.options, self.ledger) as folder,
-        ):
-            yield folder
+        async with client or self.client() as server:
+            private = self.private and self.private(server)
+            async with FolderSync(
+                self.path, server, self.remote, self.options, self.ledger, private=private
+            ) as folder:
+                yield folder
 
     async def sync_async(self) -> Outcome:
         """Run one sync pass from an async test."""

@@ -12,10 +12,12 @@ from pathlib import Path
 from typing import Self, cast
 
 import httpx
+from blake3 import blake3
 
 from aeorsync import AsyncClient
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
+from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock, WallClock
@@ -106,6 +108,18 @@ class Host:
         await self.stop()
         shutil.rmtree(self.folder)
         shutil.copytree(self._backup_path, self.folder)
+        await self.start()
+
+    async def replace_signing_key(self) -> None:
+        """Restart the node with a new signing key. API keys stay valid, but tokens do not."""
+        node = self.here.node
+        secret = blake3(node.seal_secret).digest()
+        await self.stop()
+        self.changes |= {
+            "signing_key": SigningKey(secret),
+            "seal_secret": secret,
+            "previous_fingerprints": (node.cluster, *node.previous_fingerprints),
+        }
         await self.start()
 
     @property

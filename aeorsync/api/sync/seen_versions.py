@@ -18,8 +18,10 @@ them as deleted. A node that was restored from an older backup, or that is laggi
 the newer files. Before this node reports that, it pulls from its own peers.
 
 The client proves with an ETag that it received a version, so it learns nothing about other
-versions. Paths that it may not read are in none of these lists. Paths on which it has no
-permission at all are reported as hidden, which means that they are invisible rather than deleted.
+versions. A new signing key voids that proof. A version with `VOIDED_ETAG` is therefore compared
+with the entry of its path alone. Paths that the client may not read are in none of these lists.
+Paths on which it has no permission at all are reported as hidden, which means that they are
+invisible rather than deleted.
 
 For the mass-deletion guard of synced folders, the node also reports which deletions were confirmed
 (`storage.commit.confirmations`) and when they were made, and accepts later confirmations.
@@ -70,6 +72,7 @@ from aeorsync.storage.snapshots.history import discarded_versions, earlier_versi
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.sync import (
+    VOIDED_ETAG,
     ClientVersion,
     DeletionsReply,
     DeletionsRequest,
@@ -276,6 +279,11 @@ def _version_statuses(
             if not (held.version or held.etag) and access.may_read(path):
                 found[text] = _folder_status(view.entry_at(path))
                 continue
+            dot = _parse_dot(held.version) if held.etag == VOIDED_ETAG else None
+            if dot is not None and access.may_read(path):
+                entry, policy = view.entry_at(path), node.repository.policies.at(path)
+                found[text] = version_status(entry, dot, (dot,), {}, policy)
+                continue
             verified = _verify_held_version(node, path, held) if access.may_read(path) else None
             if verified is not None:
                 entry, policy = view.entry_at(path), node.repository.policies.at(path)
@@ -322,11 +330,20 @@ def _verify_held_version(
 
     None if the ETag was not made for this path, or does not cover the version.
     """
-    incarnation, _, number = held.version.partition("-")
+    dot = _parse_dot(held.version)
+    try:
+        vector = base_vector(node, path, held.etag)
+    except BadRequestError:
+        return None
+    return (dot, vector) if dot is not None and dot in vector else None
+
+
+def _parse_dot(version: str) -> Dot | None:
+    """Return the dot of a version id; None unless the id is in its canonical form."""
+    incarnation, _, number = version.partition("-")
     try:
         dot = int(incarnation, 16), int(number, 16)
-        vector = base_vector(node, path, held.etag)
-    except (ValueError, BadRequestError):
+    except ValueError:
         return None
-    is_well_formed = held.version == f"{dot[0]:x}-{dot[1]:x}" and max(dot) < 1 << _DOT_FIELD_BITS
-    return (dot, vector) if is_well_formed and dot in vector else None
+    is_canonical = version == f"{dot[0]:x}-{dot[1]:x}"
+    return dot if is_canonical and min(dot) >= 0 and max(dot) < 1 << _DOT_FIELD_BITS else None

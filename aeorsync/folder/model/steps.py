@@ -89,7 +89,7 @@ class Upload(msgspec.Struct, frozen=True, gc=False):
             client that has not seen a version must not replace or hide it.
         has_new_mode: Whether the read permissions of a file were changed.
         permissions: The synced permissions after the upload. See `with_mode`.
-        edited_from: The content hash of the edited version, if a move has voided its ETag.
+        edited_from: The content hash of the edited version, if its ETag was voided.
     """
 
     path: str

@@ -56,6 +56,7 @@ from aeorsync.folder.observe import interrupted
 from aeorsync.folder.observe.former_etags import FormerETags
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import start_over_command
+from aeorsync.wire.blobs import ConfigReply
 from aeorsync.wire.sync import ClientVersion, DiffReply
 
 _SAMPLE_SIZE: Final = 200
@@ -129,7 +130,7 @@ class RemoteChangeReader:
         self._ledger = context.ledger
         self._journal = context.ledger.journal
         self._conflicted = conflicted
-        self._former_etags = FormerETags(context.root, context.ledger)
+        self._former_etags = FormerETags(context.ledger)
         self._has_lost_deletions = False
         self._cluster = ""
         self._is_known_cluster = False
@@ -239,10 +240,11 @@ class RemoteChangeReader:
         known = await blocking.run(self._known_cluster, cluster) if cluster else None
         is_renamed = known not in {None, cluster}
         if is_renamed:
-            if known not in (await self._context.server.blob_config()).formerly:
+            config = await self._context.server.blob_config()
+            if known not in config.formerly:
                 forget = start_over_command(self._context.root.path)
                 raise OtherClusterError(_OTHER_CLUSTER_MESSAGE.format(forget))
-            await blocking.run(self._store_renamed_cluster, cluster)
+            await blocking.run(self._store_renamed_cluster, cluster, config)
             self._report.has_new_etags = True
         self._cluster = cluster
         self._is_known_cluster = known is not None
@@ -260,11 +262,11 @@ class RemoteChangeReader:
             self._journal.cluster = name
         return known
 
-    def _store_renamed_cluster(self, name: str) -> None:
+    def _store_renamed_cluster(self, name: str, config: ConfigReply) -> None:
         """Store the new name; forget the ETags, which were signed with the old key."""
-        self._former_etags.load_before_clearing()
         with self._ledger.transaction():
-            self._ledger.clear_etags()
+            self._former_etags.void_all()
+            self._journal.checks_bare_versions = config.bare_versions
             self._journal.tombstones.clear()
             self._journal.request_listing()
             self._journal.cluster = name
@@ -290,6 +292,8 @@ class RemoteChangeReader:
             replaced = self._store_identities(page, is_new=is_new) if page.items else ()
             for path, state in states.items():
                 self._former_etags.record_new_etag(path, state)
+                if state is not None and path in self._conflicted:
+                    self._former_etags.record_copy_etags(path, state)
                 self._match_unconfirmed(path, state)
             synced_states = {} if is_new else self._ledger.synced_states(states)
             unchanged, new_paths, new_changes = self._classify_states(

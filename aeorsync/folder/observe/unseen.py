@@ -56,7 +56,7 @@ from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.observe.changes import RemoteReport
 from aeorsync.folder.scan.same_file import is_same_file
 from aeorsync.runtime import blocking
-from aeorsync.wire.sync import ClientVersion
+from aeorsync.wire.sync import VOIDED_ETAG, ClientVersion
 
 LAGGING_MESSAGE: Final = (
     "this server has not yet received the synced version from its cluster; both sides stay "
@@ -239,10 +239,12 @@ def _versions_at_risk(
             if gone is not None:
                 resurrected[path] = gone
                 versions[path] = ClientVersion(gone.version, gone.base, deleted=True)
-        elif path not in report.recreated and _needs_query(synced, row):
+        elif path not in report.recreated and _needs_query(context.ledger, synced, row):
             is_just_reported = trusts_etags and path in report.paths
             if not (is_just_reported and _descends_from(row, synced)):
-                versions[path] = ClientVersion(synced.version, synced.base)
+                is_voided = synced.version and not synced.base
+                etag = VOIDED_ETAG if is_voided else synced.base
+                versions[path] = ClientVersion(synced.version, etag)
     listed = {
         path
         for path, one in versions.items()
@@ -253,11 +255,13 @@ def _versions_at_risk(
     }, resurrected
 
 
-def _needs_query(synced: SyncedState, row: bytes) -> bool:
+def _needs_query(ledger: Ledger, synced: SyncedState, row: bytes) -> bool:
     """Whether to query a synced state. A directory is queried only if it was deleted."""
     if synced.is_folder:
         return not row
-    return bool(synced.version and synced.base)
+    if not synced.version:
+        return False
+    return bool(synced.base or ledger.journal.checks_bare_versions)
 
 
 def _descends_from(row: bytes, synced: SyncedState) -> bool:

@@ -204,7 +204,7 @@ class SaveBases:
         pending = self._ledger.pending_state(upload.path)
         if upload.path in self._ledger.journal.conflicts or (pending and pending.losers):
             return stale  # the open version is only a guess, and must not cost a side
-        if not record.base:  # a move has made its ETag invalid
+        if not record.base:  # a move or a new signing key has made its ETag invalid
             return replace(stale, edited_from=record.content)
         return replace(stale, base=record.base)
 

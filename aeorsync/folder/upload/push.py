@@ -393,6 +393,11 @@ class _Push:
                     batch, chunks = self._without_new_content(batch, error), []
                 elif isinstance(error, ItemMovedError):
                     batch = await self._without_moved_item(batch, error)
+                elif isinstance(error, BadRequestError) and await self._has_new_signing_key():
+                    # The next pass replaces the ETags (`observe.former_etags`).
+                    self._context.remaining.has_remote_changes = True
+                    stale = dict.fromkeys(paths, StaleError(error.message))
+                    batch = self._without_failed(batch, stale)
                 elif sent_ahead and isinstance(error, BadRequestError):
                     # The server may have lost them, or another node may have received them.
                     chunks, sent_ahead, self._may_send_ahead = chunks + sent_ahead, [], False
@@ -412,6 +417,11 @@ class _Push:
                 recording = self._record_and_report(batch, op, rows, reply, self._cursor)
                 self._recording = asyncio.create_task(recording)
                 return
+
+    async def _has_new_signing_key(self) -> bool:
+        """Whether the cluster has replaced its key since this folder last read its changes."""
+        known = await blocking.run(lambda: self._context.ledger.journal.cluster)
+        return known in (await self._context.server.blob_config()).formerly
 
     async def _without_moved_item(self, batch: CommitBatch, error: ItemMovedError) -> CommitBatch:
         """Leave the uploads to a moved item to the next pass, which locates it."""

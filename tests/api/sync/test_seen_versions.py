@@ -57,6 +57,17 @@ def test_forged_versions_are_unseen_and_hidden_paths_are_reported_as_hidden(
     assert told == {"stands": ["/a"], "past": [], "hidden": ["/b", "/none"]}
 
 
+def test_a_version_with_a_voided_etag_is_compared_with_its_own_readable_path_only(
+    call: NodeClient,
+) -> None:
+    a, b = ({**write(call, path, "1"), "etag": "voided"} for path in ("/a", "/b"))
+    call.json("DELETE", "/files/b")
+    assert query_seen(call, a=a, b=b, other=a) == {"stands": ["/a"], "past": ["/b"]}
+    assert query_seen(call, a=b) == {"stands": [], "past": []}
+    reply = query_seen(call, call.here.key(("/a", "-r--l---")), b=b)
+    assert reply == {"stands": [], "past": [], "hidden": ["/b"]}
+
+
 def test_version_status_distinguishes_pruned_deletions_from_unseen_versions() -> None:
     with closing(memory_repository()) as repository:
         first = put(repository, "/a", b"1")
