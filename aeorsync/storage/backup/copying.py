@@ -1,7 +1,8 @@
 """Brings a backup up to date. Restoring and moving a node use the same steps.
 
     1. take a snapshot of the source's database, and refuse a source that must not be copied
-    2. verify and append the missing chunks; start again if the node has removed one
+    2. verify and append the missing chunks; start again if the node has removed one, or has
+       replaced its signing key
     3. read the appended chunks back from the disk
     4. verify and add the missing tree nodes
     5. commit the snapshot, the keys and the `Origin` in one transaction
@@ -96,6 +97,7 @@ def _update(
         raise refusal(f"{destination} is the backup of another node", "Choose another folder")
     reader.rows("ATTACH ? AS backup", [sqlite_uri(destination / "meta.sqlite3", "ro")])
     for _ in range(_ATTEMPTS):
+        secrets = _read_secret_files(reader, target)
         snapshot, origin = _take_snapshot(reader)
         if previous and not force:
             command = command_line("backup", "run", destination, "-D", reader.folder, "--force")
@@ -106,7 +108,9 @@ def _update(
             limit = max(target.sizes().chunk_bytes / 2, _MIN_REFUSED_LOSS)
             if loss > limit and not origin.is_damaged:
                 raise refusal(f"this node lacks over half of the data in {destination}", advice)
-        if _copy_chunks(reader, target, origin, progress):
+        is_complete = _copy_chunks(reader, target, origin, progress)
+        # A new key must not be stored with the records from before its rotation.
+        if is_complete and secrets == _read_secret_files(reader, target):
             break
     else:
         raise BusyError("the node kept removing data that was being copied")
@@ -117,6 +121,8 @@ def _update(
         target.put_nodes(nodes)
     if previous and force:
         previous.spared.clear()
+    for name, content in secrets.items():
+        snapshot.notes[SECRET_FILES.space, name] = content
     _commit(reader, target, snapshot, origin, previous)
     return origin
 
@@ -139,8 +145,6 @@ def _commit(
     for names in reader.batches("id, NULL FROM old_chunks"):
         origin.spared |= lost.intersection(names)
     origin.checked = END.read(target) or (0, 0)
-    for name, content in _read_secret_files(DataFolder(reader.folder), reader, target).items():
-        notes[SECRET_FILES.space, name] = content
     notes[ORIGIN.key] = ORIGIN.encoding.encode(origin)
     notes[MOVED_TO.key] = BACKUP_GUARD.encode()
     target.replace_metadata(snapshot)
@@ -219,10 +223,9 @@ def _read_back(
         raise CorruptError("its disk did not return the data that was written")
 
 
-def _read_secret_files(
-    folder: DataFolder, reader: FolderReader, target: EmbeddedStore
-) -> dict[str, bytes]:
+def _read_secret_files(reader: FolderReader, target: EmbeddedStore) -> dict[str, bytes]:
     """Return the key files. A missing or damaged key never replaces the one in the backup."""
+    folder = DataFolder(reader.folder)
     secrets = SECRET_FILES.all(target) | SECRET_FILES.all(reader)
     if folder.has_key:
         secrets["signing.key"] = folder.read_signing_key().to_file().encode()

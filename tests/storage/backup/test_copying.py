@@ -10,12 +10,15 @@ from unittest.mock import patch
 
 import pytest
 
+from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StartupError
 from aeorsync.runtime.command_lines import command_line
+from aeorsync.storage.backup.activation import activate
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.data_folder import DataFolder
+from aeorsync.storage.signing_key import approve_key, load_or_create_key
 from tests.storage.stores import flip_bit, full_disk, pack_files
 from tests.support.backups import back_up, collect, opened, read_files, write_files
 from tests.support.repositories import put
@@ -79,6 +82,25 @@ def test_a_collection_after_the_snapshot_leaves_no_gap(data: Path, backup: Path)
         with patch.object(FolderReader, "compare", compare_and_collect):
             assert not copy_folder(data, backup).is_damaged
     assert read_files(backup) == OLD | {"/new": b"newer"}
+
+
+def test_a_key_that_is_replaced_after_the_snapshot_is_copied_with_its_own_records(
+    data: Path, backup: Path
+) -> None:
+    compare, key = FolderReader.compare, SigningKey(bytes(range(32)))
+    with opened(data) as node:
+
+        def compare_and_replace_key(reader: FolderReader) -> object:
+            snapshot = compare(reader)
+            approve_key(node, key)
+            DataFolder(data).save_signing_key(key)
+            return snapshot
+
+        with patch.object(FolderReader, "compare", compare_and_replace_key):
+            copy_folder(data, backup)
+    activate(backup, is_restored=False)
+    with opened(backup) as restored:
+        assert load_or_create_key(DataFolder(backup), restored) == key
 
 
 def test_another_node_and_a_newer_format_are_refused_despite_force(
