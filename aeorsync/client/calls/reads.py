@@ -28,6 +28,7 @@ from aeorsync.client.call import (
 )
 from aeorsync.client.model import DIRECTORY, FILE, SYMLINK, Entry
 from aeorsync.core import paths
+from aeorsync.core.etags import have_same_vector
 from aeorsync.core.hashing import hasher
 from aeorsync.core.paths import decode
 from aeorsync.core.times import NS_PER_MS
@@ -36,6 +37,7 @@ from aeorsync.errors import (
     CorruptError,
     DeniedError,
     NotFoundError,
+    PreconditionError,
     UnauthorizedError,
     UnavailableError,
     UnexpectedResponseError,
@@ -157,9 +159,7 @@ class Download:
         """Return the next piece, or empty bytes if a new request is needed."""
         try:
             if self._pieces is None:
-                response = await self._caller.open_with_retries(
-                    self._stack, self._build_request(self.entry.etag)
-                )
+                response = await self._reopen()
                 if response.status != HTTPStatus.PARTIAL_CONTENT:
                     raise BadRequestError(
                         f"{self._caller.address} does not support range requests"
@@ -179,6 +179,28 @@ class Download:
                 raise
             await self._handle_interruption(error, error)
         return b""
+
+    async def _reopen(self) -> Answer:
+        """Request the next bytes of the same version, whose ETag a new signing key changes."""
+        try:
+            request = self._build_request(self.entry.etag)
+            return await self._caller.open_with_retries(self._stack, request)
+        except PreconditionError:
+            if (etag := await self._new_etag_of_same_version()) is None:
+                raise
+        self.entry = replace(self.entry, etag=etag)
+        return await self._caller.open_with_retries(self._stack, self._build_request(etag))
+
+    async def _new_etag_of_same_version(self) -> str | None:
+        """Return the file's current ETag, unless the file has changed."""
+        request = Request("HEAD", self._url_path, b"", {"Accept": "*/*", **self._headers})
+        async with AsyncExitStack() as stack:
+            response = await self._caller.open_with_retries(stack, request)
+        current = entry_from_headers(self.entry.path, response.headers)
+        if current.content_hash != self.entry.content_hash:
+            return None
+        former, new = ((entry.etag or "").strip('"') for entry in (self.entry, current))
+        return current.etag if have_same_vector(former, new) else None
 
     async def _handle_interruption(self, error: UnavailableError, cause: Exception) -> None:
         self._interruptions += 1

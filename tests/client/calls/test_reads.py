@@ -2,12 +2,14 @@
 
 import asyncio
 import re
+from contextlib import nullcontext
 
 import httpx
 import pytest
 from blake3 import blake3
 
 from aeorsync.client import AsyncClient, Client
+from aeorsync.core.etags import make_etag
 from aeorsync.errors import (
     BadRequestError,
     CorruptError,
@@ -16,6 +18,7 @@ from aeorsync.errors import (
     UnavailableError,
 )
 from aeorsync.remote.connection import Connection
+from aeorsync.wire.headers import format_etag
 from tests.remote.servers import Server, listening
 from tests.support.library.clients import client_of
 from tests.support.loops import run
@@ -150,6 +153,24 @@ def test_resumed_download_fails_if_the_file_has_changed() -> None:
 
     with pytest.raises(PreconditionError):
         run(all_of(broken_client(Changing(b"x" * 5_000, after=1_000))))
+
+
+@pytest.mark.parametrize(("counter", "is_same_version"), [(1, True), (2, False)])
+def test_a_download_resumes_after_a_key_rotation_unless_the_file_has_changed(
+    counter: int, *, is_same_version: bool
+) -> None:
+    before = format_etag(make_etag(b"a" * 32, "/a", ((7, 1),)))
+    after = format_etag(make_etag(b"b" * 32, "/a", ((7, counter),)))
+
+    class Rotating(Breaking):
+        async def __call__(self, request: httpx.Request) -> httpx.Response:
+            if self.asked:
+                self.etag = after
+            return await super().__call__(request)
+
+    body = bytes(range(256)) * 10
+    with nullcontext() if is_same_version else pytest.raises(PreconditionError):
+        assert run(all_of(broken_client(Rotating(body, after=700, etag=before)))) == body
 
 
 def test_content_that_does_not_match_its_hash_is_an_error() -> None:
