@@ -24,7 +24,6 @@ from functools import partial
 from pathlib import Path
 
 import pyfastcdc  # noqa: F401  # a first write must not wait for it, nor for a free descriptor
-from blake3 import blake3
 from msgspec.structs import replace
 
 from aeorsync import __version__
@@ -89,7 +88,7 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.roles import RoleSettings
 from aeorsync.storage.records.sync_history import SyncHistory
 from aeorsync.storage.rotation_files import RotationFiles
-from aeorsync.storage.signing_key import former_cluster_names
+from aeorsync.storage.signing_key import former_app_secret, former_cluster_names, seal_secret
 
 log = get_logger(__name__)
 
@@ -211,6 +210,8 @@ async def _serve(
         log.info("ready", url=ready.url, data=str(ready.data), node=ready.node_id, pid=os.getpid())
         next_settings = await _wait_for_stop_or_restart(stop, reloader)
         log.info("stopping", data=str(ready.data))
+        # One slow transfer would keep all other clients waiting for longer than they retry.
+        web.is_stop_urgent = await blocking.run(RotationFiles(ready.data).pending_path.exists)
     log.info("stopped")
     if (
         next_settings is not None and reloader.reload_requested.is_set()
@@ -252,7 +253,7 @@ async def _start(  # each is a resource of the process
     await blocking.run(_record_service_url, settings, data, port)
     bus, counters = _register_commit_listeners(data)
     data.accounts.tombstone_retention_ms = int(1000 * settings.grave_retention)
-    seal_secret = blake3(data.key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
+    seal = seal_secret(data.key)
     aeordb_book = await blocking.run(_open_aeordb_peer_book, folder)
     stack.push_async_callback(blocking.run, aeordb_book.close)
     sync_stats = await _open_stats(folder, data, bus)
@@ -264,7 +265,7 @@ async def _start(  # each is a resource of the process
         mint=partial(peer_token, data.key, wall),
         wall=wall,
         sync_interval_s=settings.sync_interval,
-        versionless=AeordbPeers(data.repository, aeordb_book, seal_secret, wall),
+        versionless=AeordbPeers(data.repository, aeordb_book, seal, wall),
         own_url=own_url(settings, port),
         advertised_url=advertised_url(settings, port),
         facts=replace(own_metadata(settings, port), signed_node_key=signed_node_key),
@@ -295,7 +296,8 @@ async def _start(  # each is a resource of the process
         accounts=data.accounts,
         files=FileServices(data.repository, data.accounts, data.key, wall, settings.data),
         signing_key=data.key,
-        seal_secret=seal_secret,
+        seal_secret=seal,
+        former_app_secret=await blocking.run(former_app_secret, data.repository),
         bus=bus,
         wall=wall,
         is_auth_disabled=settings.auth == AuthMode.DISABLED,

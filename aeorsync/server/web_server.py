@@ -35,6 +35,7 @@ from aeorsync.server.http1 import IDLE_SECONDS, BoundedProtocol, max_connections
 from aeorsync.storage.data_folder import DataFolder
 
 DRAIN_SECONDS = 20
+URGENT_DRAIN_SECONDS = 2
 KEEP_ALIVE_SECONDS = 150
 """Longer than the idle timeout of proxies (Caddy: 120 s), so that the proxy closes first.
 Otherwise the node could close a connection just as the proxy sends a request, which the proxy
@@ -63,6 +64,7 @@ class WebServer:
         self.state = ServerState()
         self._protocol_factory = partial(NodeProtocol, config, self.state, {})
         self._closers: list[Callable[[], object]] = []
+        self.is_stop_urgent = False
         self._handshakes: dict[asyncio.Task[None], float] = {}  # start times, oldest first
 
     async def start(self, listeners: Iterable[socket.socket]) -> None:
@@ -131,7 +133,7 @@ class WebServer:
             for late in (await asyncio.wait(self._handshakes, timeout=IDLE_SECONDS))[1]:
                 late.cancel()
         connections, tasks = cast("set[BoundedProtocol]", self.state.connections), self.state.tasks
-        async with time_limit(DRAIN_SECONDS):
+        async with time_limit(URGENT_DRAIN_SECONDS if self.is_stop_urgent else DRAIN_SECONDS):
             await asyncio.sleep(_POLL_SECONDS)  # let newly accepted connections register
             while connections or tasks:
                 for connection in tuple(connections):

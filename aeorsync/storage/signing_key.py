@@ -14,6 +14,7 @@ import`` or by joining a cluster. It does not matter whether the key is in the d
 identity file.
 """
 
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -41,6 +42,8 @@ _CLUSTER_NAMES: Final = LocalRecord("signing key", "names", TEXT)
 """Local record of the cluster's present and former names."""
 _APPROVED_KEY: Final = LocalRecord("signing key", "chosen", TEXT)
 """Local record of a different key that the next start may use."""
+_APP_SECRET: Final = LocalRecord("signing key", "app secret", RAW)
+"""Local record of the `seal_secret` of the first key that was replaced."""
 _MAX_NAMES: Final = 8
 
 
@@ -106,6 +109,9 @@ def replace_folder_key(folder: DataFolder, repository: Repository, key: SigningK
 
     The data approves the key first, so the node can still start after a crash at any point.
     """
+    with suppress(StartupError):  # the old key is missing or damaged
+        if (replaced := folder.read_signing_key()) != key:
+            keep_app_secret(repository, replaced)
     approve_key(repository, key)
     # Otherwise an unfinished join would restore the key of that cluster at the next start.
     folder.remove_granted_join()
@@ -153,6 +159,25 @@ def replace_key_on_leave(folder: DataFolder, repository: Repository) -> SigningK
     _CLUSTER_NAMES.write(repository, key.fingerprint)
     _KEY_FINGERPRINT.write(repository, fingerprint(key))
     return key
+
+
+def seal_secret(key: SigningKey) -> bytes:
+    """Return the secret that authenticates ETags, among other things."""
+    return blake3(key.seed, derive_key_context="aeorsync 2026 etag seal").digest()
+
+
+def keep_app_secret(store: LocalRecordStore, replaced: SigningKey) -> None:
+    """Keep the ids that apps know, before a key is replaced. Durable on return.
+
+    With other ids, the Nextcloud desktop client would undo deletions and renames.
+    """
+    if is_last_key(store, replaced) and _APP_SECRET.read(store) is None:
+        _APP_SECRET.write(store, seal_secret(replaced))
+
+
+def former_app_secret(store: LocalRecordStore) -> bytes | None:
+    """Return the secret that `keep_app_secret` has stored. It must not authenticate anything."""
+    return _APP_SECRET.read(store)
 
 
 def fingerprint(key: SigningKey) -> bytes:

@@ -134,6 +134,12 @@ class NodeProcess:
         self.flags = flags or self.flags
         self.start()
 
+    def rotate_key(self, *flags: str) -> None:
+        """Replace the signing key of the running node, and continue with its new root key."""
+        command = [sys.executable, "-m", "aeorsync", "key", "rotate", "-D", str(self.data)]
+        output = subprocess.check_output([*command, "--yes", "--json", *flags], timeout=120)
+        self.key = json.loads(output)["root_key"]
+
     @property
     def join_flags(self) -> tuple[str, ...]:
         """The flags with which another node joins this node."""

@@ -53,7 +53,7 @@ class FileIds:
 
     def __init__(self, node: Node, view: View) -> None:
         self._store, self.view = node.repository, view
-        self._key = blake3(node.seal_secret, derive_key_context=_KEY_CONTEXT).digest()
+        self._key = blake3(node.app_secret, derive_key_context=_KEY_CONTEXT).digest()
         # The moves to each path that the ids so far have depended on.
         self.arrivals: dict[TreePath, tuple[_Arrival, ...]] = {}
 

@@ -119,7 +119,7 @@ def base_vector(node: Node, path: TreePath, text: str, name: str = "base") -> Ve
             return vector
     raise BadRequestError(
         f"{name} is not an ETag of {path}; send the ETag that this cluster returned for this "
-        "exact path"
+        "exact path. After its signing key was replaced, read the file again"
     )
 
 

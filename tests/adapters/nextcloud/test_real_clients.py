@@ -645,3 +645,42 @@ def test_rclone_uploads_in_parts_and_finds_no_difference(node, home_password, tm
         assert b"as a whole" in run(tmp_path, rclone, *command, *once, **variables).stderr
     listing = run(tmp_path, rclone, "lsf", "-R", "--files-only", share, **variables).stdout
     assert sorted(listing.split()) == [b"days/1.txt", b"own.txt", b"plan.txt"]
+
+
+def test_a_new_signing_key_changes_nothing_for_unsent_work_on_both_sides(node, home):
+    for side in ("here", "there"):
+        for name in ("edited", "deleted", "renamed", "folder/a", "folder/b", "kept"):
+            home.write(f"{side}/{name}", f"{side} {name}".encode())
+    assert home.sync() == 0
+    untouched = {"there/folder/a": "there/moved/a", "there/renamed": "there/new name"}
+    untouched |= {"there/kept": "there/kept"}
+    for number, path in enumerate(untouched):
+        os.link(home.folder / path, home.folder.with_name(f"same-inode-{number}"))
+    home.write("here/edited", b"my edit")
+    home.write("there/folder/b", b"my edit in a renamed folder")
+    (home.folder / "here/deleted").unlink()
+    (home.folder / "here/renamed").rename(home.folder / "here/new name")
+    (home.folder / "here/folder").rename(home.folder / "here/moved")
+    node.put("/ada/there/edited", b"their edit")
+    node.delete("/ada/there/deleted")
+    for old, new in (("renamed", "new name"), ("folder", "moved")):
+        node.request_json("PATCH", f"/files/ada/there/{old}", json={"to": f"/ada/there/{new}"})
+    node.rotate_key()
+    expected = {
+        "here/edited": b"my edit",
+        "here/new name": b"here renamed",
+        "here/moved/a": b"here folder/a",
+        "here/moved/b": b"here folder/b",
+        "here/kept": b"here kept",
+        "there/edited": b"their edit",
+        "there/new name": b"there renamed",
+        "there/moved/a": b"there folder/a",
+        "there/moved/b": b"my edit in a renamed folder",
+        "there/kept": b"there kept",
+    }
+    for _ in range(2):
+        assert home.sync() == 0
+    assert {path: data for path, data in home.files.items() if "here/" in path} == expected
+    stored = {path.removeprefix("/ada/") for path in node.paths() if "here/" in path}
+    assert {path: node.read(f"/ada/{path}") for path in stored} == expected
+    assert {(home.folder / path).stat().st_nlink for path in untouched.values()} == {2}
