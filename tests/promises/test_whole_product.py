@@ -20,6 +20,7 @@ from tests.tools.product.scripts import (
     FIRST_SYSTEMS_SEED,
     HOME_SEED_OFFSET,
     HOMES,
+    ROTATION_SEED_OFFSET,
     SYSTEMS,
     Script,
     shrink,
@@ -75,6 +76,14 @@ def test_backups_made_during_a_script_pass_verification(base: Path, runner: Comm
     result = run_seed(base / "run", seed, 20, features, runner=runner)
     require_invariants(result)
     assert any(step[0] == "back_up_node" for step in result.script.steps)
+
+
+def test_the_four_invariants_hold_through_key_rotations(base: Path, runner: CommandRunner) -> None:
+    features = frozenset({"rotation", "conflicts", "links", "renames"})
+    seed = FIRST_DESKTOP_SEED + ROTATION_SEED_OFFSET
+    result = run_seed(base / "run", seed, 20, features, runner=runner)
+    require_invariants(result)
+    assert ["rotate_key"] in result.script.steps
 
 
 def test_the_four_invariants_hold_with_a_mount(base: Path, runner: CommandRunner) -> None:

@@ -29,6 +29,7 @@ from tests.tools.product.scripts import (
     FIRST_MOUNT_SEED,
     HOME_SEED_OFFSET,
     RELAYS_SEED_OFFSET,
+    ROTATION_SEED_OFFSET,
     SETUP,
     Script,
     shrink,
@@ -93,7 +94,13 @@ def _options() -> argparse.Namespace:
 def _random_seed() -> int:
     """Return a seed that has the apps, perhaps homes, and a mount if this user can mount."""
     offset = random.choice(
-        (APPS_SEED_OFFSET, HOME_SEED_OFFSET, BACKUP_SEED_OFFSET, RELAYS_SEED_OFFSET)
+        (
+            APPS_SEED_OFFSET,
+            HOME_SEED_OFFSET,
+            BACKUP_SEED_OFFSET,
+            RELAYS_SEED_OFFSET,
+            ROTATION_SEED_OFFSET,
+        )
     )
     offset += random.randrange(10**6)
     try:

@@ -27,6 +27,7 @@ from tests.tools.product.scripts import (
     LINK_NAME,
     MOUNTED,
     RELAYS_SEED_OFFSET,
+    ROTATION_SEED_OFFSET,
     SECRET_NAME,
     SETUP,
     SYSTEMS,
@@ -53,7 +54,7 @@ _OTHER_OPTIONS: Final = (
 
 
 def draw_features(source: random.Random, seed: int) -> frozenset[str]:
-    omitted = ("mount", "apps", *HOMES, "backup", "relays")
+    omitted = ("mount", "apps", *HOMES, "backup", "relays", "rotation")
     omitted += LATER_FEATURES if seed < FIRST_FULL_SEED else ()
     omitted += SYSTEMS if seed < FIRST_SYSTEMS_SEED else ()
     omitted += DESKTOP_FEATURES if seed < FIRST_DESKTOP_SEED else ()
@@ -65,7 +66,9 @@ def draw_features(source: random.Random, seed: int) -> frozenset[str]:
             chosen = chosen - {*LATER_FEATURES} | {HOMES[seed % 2]}
         if seed % FIRST_DESKTOP_SEED >= BACKUP_SEED_OFFSET:
             chosen.add("backup")
-        if seed % FIRST_DESKTOP_SEED >= RELAYS_SEED_OFFSET:
+        if seed % FIRST_DESKTOP_SEED >= ROTATION_SEED_OFFSET:
+            chosen.add("rotation")
+        elif seed % FIRST_DESKTOP_SEED >= RELAYS_SEED_OFFSET:
             chosen |= {"peer", "relays"}
     return frozenset(chosen if "peer" in chosen else chosen - {"placement"})
 
@@ -123,6 +126,7 @@ class StepGenerator:
             *((self._use_a_home, feature, 8) for feature in HOMES),
             (self._back_up, "backup", 12),
             (self._save_a_huge_file, "relays", 10),
+            (self._rotate, "rotation", 8),
         ]
         self._weights = {
             activity: weight
@@ -259,6 +263,13 @@ class StepGenerator:
 
     def _restart(self) -> Iterator[Step]:
         yield ["restart", str(self._source.randrange(2))]
+
+    def _rotate(self) -> Iterator[Step]:
+        """Rotate the signing key while a laptop has an unsent edit."""
+        who = self._laptop()
+        yield self._save(who, self._existing(who, "file"))
+        yield ["rotate_key"]
+        yield from self._maybe_sync(who)
 
     def _save_a_huge_file(self) -> Iterator[Step]:
         who = self._actor("save")

@@ -27,7 +27,8 @@ class PrivateMount:
     def __init__(self, site: Deployment, model: Model) -> None:
         def account(name: str) -> Account:
             """It has no `CommandRunner`, because the mount derives the real keys."""
-            return Account(site.base / name, site.nodes[0], site.nodes[0].key, site.ca_file)
+            key = site.account(name, 0, is_limited=False).key
+            return Account(site.base / name, site.nodes[0], key, site.ca_file)
 
         self._model = model
         self.expected = Laptop("expected", account("expected"), False, _NO_LIMIT)  # noqa: FBT003

@@ -91,6 +91,8 @@ BACKUP_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 9 // 10
 """In the last tenth of these ranges, nodes are also backed up."""
 RELAYS_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 19 // 20
 """In the last twentieth, three nodes exchange files that are large enough to be relayed."""
+ROTATION_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 39 // 40
+"""In the last fortieth, the signing key is rotated instead."""
 HOMES: Final = ("own-home", "shared-home")
 """With the first, `TOP` is Ada's own folder and a share of the others. The second swaps that."""
 SHARED_TOP: Final = "Shared with me/docs"
@@ -105,6 +107,7 @@ SETUP: Final = (
     *HOMES,
     "backup",
     "relays",
+    "rotation",
 )
 """Parts of a run that are costly, and are therefore switched on and off like features."""
 

@@ -332,6 +332,18 @@ def restart(world: World, number: str) -> None:
     world.site.restart(world.site.nodes[int(number) % len(world.site.nodes)])
 
 
+def rotate_key(world: World) -> None:
+    """Rotate the signing key. That ends all links, and the ETags of the files that are open."""
+    if world.site.is_cut or world.site.ca_file:  # the checker's clients trust one authority only
+        return
+    world.site.rotate_key()
+    for link in world.model.links:
+        link.revoked()
+    for route in world.routes.values():
+        if not isinstance(route, WebDavRoute):
+            route.opened.clear()
+
+
 def back_up_node(world: World, number: str) -> None:
     """Create or update the backup of a running node, and verify it."""
     site = world.site
@@ -364,5 +376,5 @@ ROUTE_STEPS: Final = {"open": open_file} | {
 }
 SITE_STEPS: Final = {
     step.__name__: step
-    for step in (promote, upload, publish, revoke, restart, back_up_node, cut, heal)
+    for step in (promote, upload, publish, revoke, restart, rotate_key, back_up_node, cut, heal)
 }

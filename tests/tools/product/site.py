@@ -118,6 +118,7 @@ class Deployment:
             self.nodes.append(self._start_peer("node2"))
             await_idle(*self.nodes)
         self.is_cut = False
+        self._rotates = "rotation" in features
         self._roots: dict[NodeProcess, tuple[object, str]] = {}
         self._trees: dict[tuple[int, str], Seen] = {}
         self._observers = [self.http(node, first.key) for node in self.nodes]
@@ -162,7 +163,10 @@ class Deployment:
             denied = unicodedata.normalize("NFC", f"{TOP}/{DENIED}")
             made = self.root.json("keys", "create", name, "--write", TOP, "--deny", denied)
         else:
-            made = self.observer(self.nodes[0]).post("/auth/keys", json={"label": name}).json()
+            # A rotation revokes the keys that have no rules.
+            rules = {"rules": [{"**": "crudlify"}]} if self._rotates else {}
+            body = {"label": name, **rules}
+            made = self.observer(self.nodes[0]).post("/auth/keys", json=body).json()
         chosen = self._account_nodes[node % len(self._account_nodes)]
         return Account(self.base / name, chosen, made["key"], self.ca_file, self._runner)
 
@@ -269,6 +273,18 @@ class Deployment:
         node.flags = self._flags  # it has joined already
         node.restart()
         if len(self.nodes) > 1 and not self.is_cut:
+            nodes.await_peer_connections(*self.nodes)
+
+    def rotate_key(self) -> None:
+        """Rotate the signing key of all nodes, and give the checker the new root key."""
+        first, *others = self.nodes
+        first.rotate_key(*(f"--keep={node.node_id}" for node in others))
+        for node in others:
+            node.key = first.key
+        self._observers = [self.http(node, first.key) for node in self.nodes]
+        self._libraries = [*map(self._library, self.nodes)]
+        self.root = Account(self.root.home, first, first.key, self.ca_file, self._runner)
+        if others:
             nodes.await_peer_connections(*self.nodes)
 
     def stored_bytes(self) -> bytes:
