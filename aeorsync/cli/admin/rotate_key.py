@@ -4,7 +4,6 @@ The command stores a rotation in the data folder. A running node completes it an
 others. The command then reads from the same folder which nodes have confirmed the new key.
 """
 
-import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -32,7 +31,7 @@ from aeorsync.core.auth.rotation import (
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError
 from aeorsync.runtime import log, randomness
-from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.clock import SystemClock, sleep
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import new_root_key
@@ -181,13 +180,14 @@ def _wait_for_nodes(
     """Wait for this node and all that have a box. Ctrl-C only ends the wait."""
     print_notice(f"Waiting up to {wait_s:g} s for the nodes to confirm ...")
     awaited = [rotation.notice.sender, *rotation.notice.boxes]
-    deadline = time.monotonic() + wait_s
+    wall = SystemClock()
+    deadline = wall.monotonic() + wait_s
     with suppress(KeyboardInterrupt):
-        while time.monotonic() < deadline:
+        while wall.monotonic() < deadline:
             known = files.read_known_nodes()
             if all(known.has_confirmed(node_id, new.fingerprint) for node_id in awaited):
                 return
-            time.sleep(_POLL_S)
+            sleep(_POLL_S)
 
 
 def _node_states(known: KnownNodes, rotation: Rotation, cluster: str) -> dict[str, _NodeState]:
