@@ -13,6 +13,7 @@ replaces relays like any other slow source (`cluster.pull.sources`):
     with a filter or a bandwidth limit
     fails, or loses a claim for being too slow      the same, for the rest of the download
     was far slower than the peer a moment ago       the same
+    has a backlog of more than `MAX_BACKLOG_S`      the peer sends batches of it too
     lacks some chunks                               those come from the peer
 
 In the worst case the peer sends everything, as it would without relays.
@@ -47,6 +48,8 @@ CHUNKS_PER_QUERY: Final = 512
 """Number of chunks whose sources are requested at a time."""
 MAX_RELAY_REQUESTS: Final = 32
 """Number of relays that one download uses at a time, each with one request."""
+MAX_BACKLOG_S: Final = 1.5
+"""Time for which a relay may have work left while the peer is idle."""
 SLOW_RELAY_MEMORY_S: Final = 15.0
 """Time for which later downloads avoid a slow relay. It is short at first, because a healthy node
 can hesitate, and doubles each time that the relay is slow again."""
@@ -110,12 +113,31 @@ class RelayedTransfer(ChunkTransfer):
     async def find_more_work(self) -> Claim | None:
         """See `ChunkTransfer.find_more_work`."""
         if self._knows_all_sources:
-            return await super().find_more_work()
+            return self._claim_from_longest_backlog() or await super().find_more_work()
         if self._may_ask():
             await self._ask_for_sources()
         else:
             await self.download.downloads.wait_for_change()
         return None
+
+    def _claim_from_longest_backlog(self) -> Claim | None:
+        """Let the idle peer help the relay that is furthest behind.
+
+        This does not depend on the peer's speed, which was measured while its line was shared.
+        """
+        relay = max(self._relays.values(), key=self._backlog_s)
+        if self.source.open_claims or self._backlog_s(relay) <= MAX_BACKLOG_S:
+            return None
+        return self.download.claim_from(relay.backlog, self.source)
+
+    def _backlog_s(self, relay: _Relay) -> float:
+        """Return how long a relay will need for its backlog; 0 until its speed is known."""
+        if not relay.source.total_bytes:
+            return 0.0
+        return relay.source.seconds_for(self._backlog_bytes(relay))
+
+    def _backlog_bytes(self, relay: _Relay) -> int:
+        return ceil(len(relay.backlog) * self.download.chunk_bytes)
 
     def _may_ask(self) -> bool:
         """Return whether to ask the peer for another batch now."""
@@ -176,7 +198,7 @@ class RelayedTransfer(ChunkTransfer):
             return False
         if self._knows_all_sources:
             return True
-        backlog_bytes = ceil(len(relay.backlog) * self.download.chunk_bytes)
+        backlog_bytes = self._backlog_bytes(relay)
         is_peer_slow = self.source.seconds_for(backlog_bytes) > BATCH_TARGET_S
         return is_peer_slow or backlog_bytes >= BATCH_BYTES
 
@@ -188,6 +210,8 @@ class RelayedTransfer(ChunkTransfer):
         if self._was_recently_slow(relay):
             self._drop(relay, "it was slow in an earlier download")
             return
+        if not relay.source.total_bytes:
+            relay.source.batch_bytes = self.source.batch_bytes  # the best guess of a line's speed
         claim = self.download.claim_from(relay.backlog, relay.source)
         self.download.downloads.notify()  # the peer's idle requests have new claims to watch
         if claim is None:

@@ -73,6 +73,15 @@ async def test_bad_relay_makes_a_download_at_most_a_quarter_slower(receiver, tro
     assert requested_share(receiver.writer) == pytest.approx(2 / 3, abs=0.06)
 
 
+async def test_writer_whose_line_has_become_free_does_not_wait_for_slow_relays(receiver) -> None:
+    receiver.remotes[2].throttle.set_rate(FAST // 4)  # it shares its line with other receivers
+    for relay_id in (3, 4):
+        receiver.remotes[relay_id].throttle.set_rate(FAST // 10)
+    own_part_s, relayed_part_s = 4 * ALONE_S / 3, 10 * ALONE_S / 3
+    asyncio.get_running_loop().call_later(own_part_s, receiver.remotes[2].throttle.set_rate, FAST)
+    assert await receiver.pull() < 0.8 * relayed_part_s
+
+
 async def test_slow_relay_is_not_asked_in_the_next_download(receiver) -> None:
     receiver.remotes[3].throttle.set_rate(FAST // 8)
     await receiver.pull()

@@ -57,6 +57,7 @@ _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
     "MAX_RECENT_TREES": (1, 3),
     "MAX_TURNS": (1, 1, 2),
     "MAX_TURN_WAIT_S": (0.1, 20.0),
+    "MAX_BACKLOG_S": (0.0, 30.0),
 }
 _REPLACED_SHARE: Final = 0.6
 _ALWAYS_REPLACED: Final = "MIN_SHARED_BYTES"
