@@ -66,9 +66,9 @@ def unknown_ca_hint(node: TargetNode) -> str:
         elsewhere = f"On another network, this is a different machine. {_TRY_ADVICE}. "
     return (
         f"{node.url} does not prove that it belongs to the cluster that you logged in to, so "
-        f"nothing was sent. {elsewhere}If the node joined another cluster, or the signing key was "
-        f"replaced, log in again: {_login_command(node)}. Otherwise, someone may be impersonating "
-        "it"
+        f"nothing was sent. {elsewhere}If the node joined another cluster, or was given a key "
+        f"with aeorsync key import, log in again: {_login_command(node)}. Otherwise, someone may "
+        "be impersonating it"
     )
 
 

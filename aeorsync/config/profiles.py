@@ -153,12 +153,17 @@ class Profiles:
         copies = count(2)
         while _fingerprint_in(file) is not None:
             file = file.with_stem(f"{fingerprint}-{next(copies)}")
-        try:
-            for folder in (file.parent.parent, file.parent):
-                durable.make_folders(folder, mode=0o700)
-            durable.write_atomically(file, certificate.encode(), mode=0o600)
-        except OSError as error:
-            raise _write_error(file, error) from error
+        _write_ca_file(file, certificate)
+        return file
+
+    def replace_ca_certificate(self, file: Path, fingerprint: str, certificate: str) -> Path:
+        """Store the successor of the CA in a login's file, and return its path.
+
+        A file that the user supplied is not changed.
+        """
+        if file.parent != self._ca_directory:
+            return self.store_ca_certificate(fingerprint, certificate)
+        _write_ca_file(file, certificate)
         return file
 
     @property
@@ -223,6 +228,15 @@ def _fingerprint_in(ca_file: Path) -> str | None:
         return cluster_fingerprint(ca_file)
     except StartupError:  # a command that uses the file reports that it is unreadable
         return None
+
+
+def _write_ca_file(file: Path, certificate: str) -> None:
+    try:
+        for folder in (file.parent.parent, file.parent):
+            durable.make_folders(folder, mode=0o700)
+        durable.write_atomically(file, certificate.encode(), mode=0o600)
+    except OSError as error:
+        raise _write_error(file, error) from error
 
 
 def _write_error(file: Path, error: OSError) -> StartupError:

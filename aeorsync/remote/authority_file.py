@@ -16,7 +16,7 @@ from pathlib import Path
 
 from aeorsync.core.auth.fingerprints import STORED_AUTHORITIES, fingerprint
 from aeorsync.errors import StartupError
-from aeorsync.remote.trust import load_trust, pinned_authority
+from aeorsync.remote.trust import load_trust, pinned_authority, subject_of
 from aeorsync.runtime.system import files
 
 
@@ -42,10 +42,8 @@ class AuthorityFile:
     @property
     def cluster_name(self) -> str:
         """The name that the cluster has under the current CA."""
-        subject = dict(
-            part for parts in self.context.get_ca_certs()[0]["subject"] for part in parts
-        )
-        return str(subject.get("commonName")).removeprefix("cluster ")
+        subject = subject_of(self.context.get_ca_certs()[0])
+        return subject.get("commonName", "").removeprefix("cluster ")
 
     @property
     def is_stored(self) -> bool:

@@ -176,8 +176,12 @@ def _explain_handshake_error(error: ssl.SSLError) -> str:
 
 def _is_cluster_ca(authority: dict[str, Any]) -> bool:
     """Whether a CA belongs to a cluster and therefore signs only for its members."""
-    names = dict(part for parts in authority["subject"] for part in parts)
-    return names.get("organizationName") == ORGANIZATION
+    return subject_of(authority).get("organizationName") == ORGANIZATION
+
+
+def subject_of(certificate: dict[str, Any]) -> dict[str, str]:
+    """Return the subject's attributes of a certificate that `ssl` has decoded."""
+    return dict(part for parts in certificate["subject"] for part in parts)
 
 
 def _iter_causes(error: BaseException) -> Iterator[BaseException]:

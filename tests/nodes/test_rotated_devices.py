@@ -1,5 +1,6 @@
 """Devices keep working through ``aeorsync key rotate``, and then refuse the old signing key."""
 
+import shutil
 from contextlib import ExitStack
 
 import pytest
@@ -75,3 +76,15 @@ def test_devices_follow_two_nodes_that_rotate_after_a_third_is_lost(stack, tmp_p
         refused = device.aeorsync("ls", "/docs")
         assert refused.returncode == Exit.NODE_UNREACHABLE
         assert_mentions(refused.stderr, "nothing was sent")
+
+
+def test_renewed_login_never_gives_the_new_root_key_to_the_lost_node(stack, tmp_path):
+    lost = stack.enter_context(NodeProcess(tmp_path / "lost", *AUTO))
+    owner = logged_in(stack, tmp_path, "owner", lost, lost.key)
+    lost.kill()
+    shutil.copytree(tmp_path / "lost", tmp_path / "kept")
+    with NodeProcess(tmp_path / "kept", *AUTO):
+        rotated = succeed(owner, "key", "rotate", "-D", str(tmp_path / "kept"), "--yes")
+    assert_mentions(rotated.stderr, "now uses the new root key")
+    lost.start()
+    assert_mentions(owner.aeorsync("ls", "/").stderr, "nothing was sent")

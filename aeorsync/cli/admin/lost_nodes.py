@@ -15,6 +15,8 @@ from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_notice, print_warning
 from aeorsync.config.profiles import Profiles
 from aeorsync.core.auth.api_keys import PREFIX
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
+from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.times import utc_datetime
 from aeorsync.errors import AeorError
 from aeorsync.runtime.durable import write_atomically
@@ -129,14 +131,23 @@ def replace_root_key_file(folder: DataFolder, root_key: str) -> None:
         files.restore_ownership(folder.path, [folder.root_key_path])
 
 
-def renew_logins(result: CleanupResult, root_key: str) -> None:
-    """Give the new root key to this user's stored logins whose root key was revoked."""
+def renew_logins(result: CleanupResult, root_key: str, signing_key: SigningKey) -> None:
+    """Give the new root key to this user's stored logins whose root key was revoked.
+
+    They get the new certificate authority first, or a lost node could obtain that key.
+    """
     revoked = tuple(f"{PREFIX}{key_id.hex[:16]}_" for key_id in result.root_keys)
     profiles = Profiles.for_current_user()
     try:
         for profile in profiles.all():
             if profile.key is not None and profile.key.startswith(revoked):
-                profiles.save(replace(profile, key=root_key))
+                ca_file = profile.cluster_ca
+                if ca_file is not None and profile.pinned_cluster() is not None:
+                    authority = get_cluster_ca(signing_key)
+                    ca_file = profiles.replace_ca_certificate(
+                        ca_file, authority.fingerprint, authority.certificate
+                    )
+                profiles.save(replace(profile, key=root_key, cluster_ca=ca_file))
                 print_notice(f"Your login to {profile.url} now uses the new root key.")
     except AeorError as error:
         print_warning(f"Your stored logins were not updated: {error.message}")

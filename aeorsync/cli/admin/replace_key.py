@@ -105,7 +105,7 @@ def replace_key(settings: Settings, imported: KeyFile, options: ImportOptions) -
             )
         if root_key is not None and ended is not None:
             lost_nodes.replace_root_key_file(folder, root_key)
-            lost_nodes.renew_logins(ended, root_key)
+            lost_nodes.renew_logins(ended, root_key, key)
     _report(location, (old, key), root_key, ended, as_json=options.as_json)
     if old is not None and repository is not None and plan is None:
         print_warning(_UNREVOKED_WARNING)

@@ -209,10 +209,11 @@ def _node_states(known: KnownNodes, rotation: Rotation, cluster: str) -> dict[st
 
 
 def _report(known: KnownNodes, rotation: Rotation, root_key: str, *, as_json: bool) -> None:
-    cluster = SigningKey.from_text(rotation.signing_key).fingerprint
+    signing_key = SigningKey.from_text(rotation.signing_key)
+    cluster = signing_key.fingerprint
     states, tasks = _node_states(known, rotation, cluster), []
     if known.last_rotation is not None and known.last_rotation.cluster == cluster:
-        lost_nodes.renew_logins(known.last_rotation.result, root_key)
+        lost_nodes.renew_logins(known.last_rotation.result, root_key, signing_key)
         tasks = lost_nodes.list_remaining_tasks(known.last_rotation.result)
     lines = [
         Text(f"{name}: {_STATE_TEXTS[state]}", "green" if state == "done" else "red")

@@ -140,8 +140,8 @@ def _confirm_fingerprint(address: str, found: str, before: str | None) -> None:
     if before is not None:
         question = (
             f"The certificate authority of {address} has changed! When you logged in, it "
-            f"was\n  {before}\nIt changes when the node joins another cluster or its signing "
-            "key is replaced. If neither happened, someone may be impersonating the "
+            f"was\n  {before}\nIt changes when the node joins another cluster or is given a "
+            "key with aeorsync key import. If neither happened, someone may be impersonating the "
             f"node.\n{question}"
         )
     confirm(question, assume_yes=False)
