@@ -22,7 +22,8 @@ from tests.support.rotations import CLEANUP, NEW, NODE_KEYS, OLD, RECEIVER, know
 from tests.tools.crashes.stories import scratch
 from tests.tools.fuzz.parsers import Parser
 
-# The encryption of a notice is random, so only a stored one lets a seed repeat its inputs.
+# The encryption of a notice is random, so only a stored one lets a seed repeat its inputs. It is
+# what `make_notice` returns for the keys in `tests.support.rotations`.
 _PENDING_FILE: Final = Path(__file__).with_name("rotation.json").read_bytes()
 _NOTICE: Final = msgspec.convert(
     msgspec.json.decode(_PENDING_FILE)["rotation"]["notice"], Notice, str_keys=True
