@@ -21,16 +21,23 @@ import sys
 import time
 from collections.abc import Sequence
 
-from tests.tools.crashes import folder, start, store
+from tests.tools.crashes import folder, rotation, start, store
 from tests.tools.crashes.backup import BackupStory
 from tests.tools.crashes.folder import FolderStory
 from tests.tools.crashes.refusals import Refusal, of_folder, of_store
+from tests.tools.crashes.rotation import RotationStory, of_rotation
 from tests.tools.crashes.store import SMALL, StoreStory
 from tests.tools.crashes.stories import Story, Tally, cut_everywhere, record, scratch
 from tests.tools.disk.model import Way
 
-CUTS: Sequence[Story] = (*store.STORIES, *start.STORIES, *folder.STORIES, BackupStory())
-REFUSALS = (SMALL, *store.STORIES, *folder.STORIES)
+CUTS: Sequence[Story] = (
+    *store.STORIES,
+    *start.STORIES,
+    *folder.STORIES,
+    *rotation.STORIES,
+    BackupStory(),
+)
+REFUSALS = (SMALL, *store.STORIES, *folder.STORIES, *rotation.STORIES)
 SHOWN = 5
 
 
@@ -47,7 +54,7 @@ def cut(story: Story, seed: int, rounds: int) -> Tally:
         )
 
 
-def refuse(story: StoreStory | FolderStory, how: Refusal) -> Tally:
+def refuse(story: StoreStory | FolderStory | RotationStory, how: Refusal) -> Tally:
     tally = Tally()
 
     def every(at: int) -> bool:
@@ -57,6 +64,8 @@ def refuse(story: StoreStory | FolderStory, how: Refusal) -> Tally:
     with scratch() as folder:
         if isinstance(story, StoreStory):
             tally.wrong = of_store(story, folder, how, every)
+        elif isinstance(story, RotationStory):
+            tally.wrong = of_rotation(story, folder, how, every)
         else:
             tally.wrong = of_folder(story, folder, how, every)
     return tally

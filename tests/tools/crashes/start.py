@@ -25,8 +25,9 @@ from aeorsync.remote.connection import Connection, TokenFactory
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.server import open_data as opening
-from aeorsync.server.open_data import OpenedData, fingerprint
+from aeorsync.server.open_data import OpenedData
 from aeorsync.storage.data_folder import DataFolder
+from aeorsync.storage.signing_key import fingerprint
 from aeorsync.wire.peers import JoinReply
 from tests.support.loops import run
 from tests.support.peer import make_response
@@ -34,7 +35,7 @@ from tests.tools.crashes.stories import Moment
 from tests.tools.disk.disk import RecordedDisk
 
 _CLUSTER = SigningKey(bytes(range(32)))
-_MEMBER = "http://member:6830"
+MEMBER = "http://member:6830"
 
 
 @dataclass(frozen=True)
@@ -59,6 +60,28 @@ class Admitted:
     """The ID under which the cluster has admitted the node."""
 
     node: int
+
+
+def make_settings(base: Path, *, has_file: bool = False, joins: bool = False) -> Settings:
+    """Return the settings of a node whose files are below ``base``."""
+    return Settings(
+        data=base / "data",
+        auth=AuthMode.FILE if has_file else AuthMode.SELF,
+        identity_file=base / "identity.json" if has_file else None,
+        host="127.0.0.1",
+        port=1,
+        advertise_url=None,
+        peers=(),
+        join=MEMBER if joins else None,
+        join_token="e.y.J" if joins else None,
+        tls_cert=None,
+        tls_key=None,
+        cluster_ca=None,
+        jwt_expiry=3600,
+        log_format="json",
+        sync_interval=30,
+        grave_retention=3600,
+    )
 
 
 def _dial(
@@ -130,24 +153,7 @@ class StartStory:
             assert record.is_usable(SystemClock().now_ms())
 
     def _open(self, base: Path, record_admission: Callable[[Admitted], object]) -> OpenedData:
-        settings = Settings(
-            data=base / "data",
-            auth=AuthMode.FILE if self.has_file else AuthMode.SELF,
-            identity_file=base / "identity.json" if self.has_file else None,
-            host="127.0.0.1",
-            port=1,
-            advertise_url=None,
-            peers=(),
-            join=_MEMBER if self.joins else None,
-            join_token="e.y.J" if self.joins else None,
-            tls_cert=None,
-            tls_key=None,
-            cluster_ca=None,
-            jwt_expiry=3600,
-            log_format="json",
-            sync_interval=30,
-            grave_retention=3600,
-        )
+        settings = make_settings(base, has_file=self.has_file, joins=self.joins)
         folder = DataFolder(settings.data)
         folder.check_usable()
         with patch.object(opening, "dial", partial(_dial, record_admission)):
@@ -163,7 +169,7 @@ class StartStory:
         folder.remove_unshown_key()
 
     def _told(self, data: OpenedData, root: str | None, base: Path) -> Told:
-        is_joined = data.repository.get_record("joined", _MEMBER) == fingerprint(data.key)
+        is_joined = data.repository.get_record("joined", MEMBER) == fingerprint(data.key)
         is_done = DataFolder(base / "data").read_granted_join() is None
         return Told(data.repository.head.node, data.key.to_text(), root, is_joined and is_done)
 

@@ -1,0 +1,25 @@
+"""A power cut or an I/O error while a node changes to a new signing key."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.tools.crashes.refusals import Refusal
+from tests.tools.crashes.rotation import STORIES, RotationStory, of_rotation
+from tests.tools.crashes.stories import cut_here_and_there
+
+
+@pytest.mark.parametrize("story", STORIES[:2], ids=lambda story: story.name)
+def test_after_a_power_cut_the_new_key_never_comes_without_its_cleanup(
+    story: RotationStory,
+) -> None:
+    tally = cut_here_and_there(story, 0.1)
+    assert tally.wrong == []
+    assert tally.operations > 40
+
+
+@pytest.mark.parametrize("story", STORIES[1:], ids=lambda story: story.name)
+def test_after_a_disk_error_the_new_key_never_comes_without_its_cleanup(
+    base: Path, story: RotationStory
+) -> None:
+    assert of_rotation(story, base, Refusal.FAILS, lambda at: at % 30 == 15) == []
