@@ -106,7 +106,10 @@ def test_the_lost_folder_opens_no_running_or_returning_node_and_its_address_gets
 def test_a_node_follows_several_rotations_that_it_has_missed(start):
     first, second, away = start("first", "second", "away")
     away.stop()
-    rotate(first, "--keep", "second", "--keep", "away", "--wait", "0", code=Exit.PROBLEMS)
+    hurried = rotate(
+        first, "--keep", "second", "--keep", "away", "--wait", "0", code=Exit.PROBLEMS
+    )
+    assert any("Log in again" in task for task in hurried["tasks"])
     await_key(second, first.key)
     wait_until(lambda: unconfirmed(second) == ["away"])
     rotate(second, "--keep", "first", "--keep", "away", "--wait", "0", code=Exit.PROBLEMS)

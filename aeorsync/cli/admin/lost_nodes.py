@@ -103,8 +103,10 @@ def render_root_key(root_key: str) -> list[Text]:
     ]
 
 
-def list_remaining_tasks(result: CleanupResult) -> list[str]:
-    """Return what only the owner can do after a cleanup."""
+def list_remaining_tasks(result: CleanupResult | None) -> list[str]:
+    """Return what only the owner can do after a cleanup, whose result may not be known yet."""
+    if result is None:
+        return ["Make and send your public links again.", *_ALWAYS_TO_DO]
     return [
         *(f"Make and send the link to {path} again." for path in result.link_paths),
         *(
@@ -118,8 +120,7 @@ def list_remaining_tasks(result: CleanupResult) -> list[str]:
 
 def render_tasks(tasks: Sequence[str]) -> Iterator[Text]:
     """Render the result of `list_remaining_tasks`."""
-    if tasks:
-        yield Text("\nWhat only you can do:", "bold")
+    yield Text("\nWhat only you can do:", "bold")
     for task in tasks:
         yield Text(f"  - {escape_unprintable(task)}")
 

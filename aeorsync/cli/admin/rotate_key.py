@@ -51,6 +51,9 @@ _STATE_TEXTS: Final = {
         "Then stop that node, upgrade it, and run aeorsync key import there"
     ),
 }
+_OWN_WAITING_TEXT: Final = (
+    "has not finished yet. It does so by itself, at the latest when it starts"
+)
 _KEY_ELSEWHERE_MESSAGE: Final = (
     "the signing key of this node is not in {data}; nothing was changed. With an identity file "
     "or a shared store, stop the node and use aeorsync key import --revoke"
@@ -208,17 +211,20 @@ def _node_states(known: KnownNodes, rotation: Rotation, cluster: str) -> dict[st
     return states
 
 
+def _render_state(name: str, state: _NodeState) -> Text:
+    text = _OWN_WAITING_TEXT if (name, state) == (_THIS_NODE, "waiting") else _STATE_TEXTS[state]
+    return Text(f"{name}: {text}", "green" if state == "done" else "red")
+
+
 def _report(known: KnownNodes, rotation: Rotation, root_key: str, *, as_json: bool) -> None:
     signing_key = SigningKey.from_text(rotation.signing_key)
     cluster = signing_key.fingerprint
-    states, tasks = _node_states(known, rotation, cluster), []
+    states, ended = _node_states(known, rotation, cluster), None
     if known.last_rotation is not None and known.last_rotation.cluster == cluster:
         lost_nodes.renew_logins(known.last_rotation.result, root_key, signing_key)
-        tasks = lost_nodes.list_remaining_tasks(known.last_rotation.result)
-    lines = [
-        Text(f"{name}: {_STATE_TEXTS[state]}", "green" if state == "done" else "red")
-        for name, state in states.items()
-    ]
+        ended = known.last_rotation.result
+    tasks = lost_nodes.list_remaining_tasks(ended)
+    lines = [_render_state(name, state) for name, state in states.items()]
     lines += lost_nodes.render_tasks(tasks)
     result = {"fingerprint": cluster, "root_key": root_key, "nodes": states, "tasks": tasks}
     print_response(result, lambda _: lines, as_json=as_json)
