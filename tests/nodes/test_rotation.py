@@ -8,6 +8,7 @@ from contextlib import ExitStack
 import httpx
 import pytest
 
+from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import aeorsync, peer_token, refused_start
 from tests.support.idle import await_idle
@@ -164,6 +165,14 @@ def test_a_restored_node_gets_key_and_cleanup_by_hand(start, tmp_path):
     assert [peer["node_id"] for peer in restored.peers()] == [sender.node_id]
     sender.start()
     wait_until(lambda: unconfirmed(sender) == [])
+
+
+def test_a_login_that_may_lead_to_a_lost_machine_does_not_get_the_new_root_key(start):
+    (node,) = start("alone")
+    profiles, old_root = Profiles.for_current_user(), node.key
+    profiles.save(Profile("other", "http://lost.invalid:6830", old_root))
+    rotate(node)
+    assert profiles.get("other").key == old_root
 
 
 def test_getting_a_lost_signing_key_file_back_revokes_nothing(start, tmp_path):

@@ -13,7 +13,8 @@ from rich.text import Text
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_notice, print_warning
-from aeorsync.config.profiles import Profiles
+from aeorsync.config.profiles import Profile, Profiles
+from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth.api_keys import PREFIX
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.tokens import SigningKey
@@ -133,22 +134,27 @@ def replace_root_key_file(folder: DataFolder, root_key: str) -> None:
 
 
 def renew_logins(result: CleanupResult, root_key: str, signing_key: SigningKey) -> None:
-    """Give the new root key to this user's stored logins whose root key was revoked.
-
-    They get the new certificate authority first, or a lost node could obtain that key.
-    """
+    """Give the new root key to this user's stored logins whose root key was revoked."""
     revoked = tuple(f"{PREFIX}{key_id.hex[:16]}_" for key_id in result.root_keys)
     profiles = Profiles.for_current_user()
     try:
         for profile in profiles.all():
             if profile.key is not None and profile.key.startswith(revoked):
-                ca_file = profile.cluster_ca
-                if ca_file is not None and profile.pinned_cluster() is not None:
-                    authority = get_cluster_ca(signing_key)
-                    ca_file = profiles.replace_ca_certificate(
-                        ca_file, authority.fingerprint, authority.certificate
-                    )
-                profiles.save(replace(profile, key=root_key, cluster_ca=ca_file))
-                print_notice(f"Your login to {profile.url} now uses the new root key.")
+                _renew_login(profiles, replace(profile, key=root_key), signing_key)
     except AeorError as error:
         print_warning(f"Your stored logins were not updated: {error.message}")
+
+
+def _renew_login(profiles: Profiles, renewed: Profile, signing_key: SigningKey) -> None:
+    """Store a login with its new key, unless it could send that key to a lost node."""
+    if renewed.cluster_ca is not None and renewed.pinned_cluster() is not None:
+        authority = get_cluster_ca(signing_key)
+        ca_file = profiles.replace_ca_certificate(
+            renewed.cluster_ca, authority.fingerprint, authority.certificate
+        )
+        renewed = replace(renewed, cluster_ca=ca_file)
+    elif not is_loopback_url(renewed.url):
+        print_notice(f"Your login to {renewed.url} has ended. Log in again, at a remaining node.")
+        return
+    profiles.save(renewed)
+    print_notice(f"Your login to {renewed.url} now uses the new root key.")
