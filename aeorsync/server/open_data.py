@@ -67,8 +67,8 @@ from aeorsync.storage.signing_key import (
     JOINED,
     approve_key,
     bind_key,
-    fingerprint,
     former_cluster_names,
+    has_joined_at,
     has_run,
     load_or_create_key,
 )
@@ -318,7 +318,7 @@ def _has_joined(folder: DataFolder, repository: Repository, address: str) -> boo
         return address in {granted.address, granted.settled}
     if not folder.has_key:
         return False
-    return JOINED.at(address).read(repository) == fingerprint(folder.read_signing_key())
+    return has_joined_at(repository, address, folder.read_signing_key())
 
 
 def _current_signing_key(folder: DataFolder, identity: Identity | None) -> SigningKey | None:

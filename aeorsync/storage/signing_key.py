@@ -132,6 +132,15 @@ def prevent_rejoin(repository: Repository, key: SigningKey) -> None:
             JOINED.at(address).write(repository, fingerprint(key))
 
 
+def has_joined_at(store: LocalRecordStore, address: str, key: SigningKey) -> bool:
+    """Whether a node with this key belongs to the cluster that it joined at an address."""
+    joined = JOINED.at(address).read(store)
+    if _APPROVED_KEY.read(store) not in {None, key.fingerprint}:
+        # A crash in `replace_folder_key` may have left the record ahead of the key.
+        return joined is not None
+    return joined == fingerprint(key)
+
+
 def is_accepted_key(store: LocalRecordStore, key: SigningKey) -> bool:
     """Whether the data may be used with this key, wherever the key is stored."""
     names = _cluster_names(store)

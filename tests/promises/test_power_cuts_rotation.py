@@ -8,8 +8,10 @@ from tests.tools.crashes.refusals import Refusal
 from tests.tools.crashes.rotation import STORIES, RotationStory, of_rotation
 from tests.tools.crashes.stories import cut_here_and_there
 
+EACH_STORY = pytest.mark.parametrize("story", STORIES, ids=lambda story: story.name)
 
-@pytest.mark.parametrize("story", STORIES[:2], ids=lambda story: story.name)
+
+@EACH_STORY
 def test_after_a_power_cut_the_new_key_never_comes_without_its_cleanup(
     story: RotationStory,
 ) -> None:
@@ -18,8 +20,8 @@ def test_after_a_power_cut_the_new_key_never_comes_without_its_cleanup(
     assert tally.operations > 40
 
 
-@pytest.mark.parametrize("story", STORIES[1:], ids=lambda story: story.name)
+@EACH_STORY
 def test_after_a_disk_error_the_new_key_never_comes_without_its_cleanup(
     base: Path, story: RotationStory
 ) -> None:
-    assert of_rotation(story, base, Refusal.FAILS, lambda at: at % 30 == 15) == []
+    assert of_rotation(story, base, Refusal.FAILS, lambda at: at % 30 == 11) == []

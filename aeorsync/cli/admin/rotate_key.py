@@ -29,7 +29,7 @@ from aeorsync.core.auth.rotation import (
     public_node_key,
 )
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.errors import StartupError
+from aeorsync.errors import StartupError, UnavailableError
 from aeorsync.runtime import log, randomness
 from aeorsync.runtime.clock import SystemClock, sleep
 from aeorsync.storage.data_folder import DataFolder, open_repository
@@ -57,6 +57,10 @@ _OWN_WAITING_TEXT: Final = (
 _KEY_ELSEWHERE_MESSAGE: Final = (
     "the signing key of this node is not in {data}; nothing was changed. With an identity file "
     "or a shared store, stop the node and use aeorsync key import --revoke"
+)
+_INTERRUPTED_MESSAGE: Final = (
+    "{data} cannot be written to, but the rotation has begun, so keep the new root key. Once the "
+    "disk works, start the node, which completes the rotation"
 )
 
 
@@ -88,7 +92,7 @@ def rotate_key(data: Path, options: RotateOptions) -> None:
             raise CommandError("another rotation has just replaced the key; nothing was changed")
         try:
             rotation = _make_rotation(files, known, (old, new), choice, root_record)
-            has_begun = files.begin(rotation)
+            has_begun = _begin(files, rotation)
         except OSError as error:
             text = f"{data} cannot be written to: {error.strerror}; nothing was changed"
             raise StartupError(text, Exit.DATA_UNUSABLE) from error
@@ -96,14 +100,32 @@ def rotate_key(data: Path, options: RotateOptions) -> None:
             raise _unfinished_rotation_error()
         if not options.as_json:  # now, so that an interruption cannot lose it
             print_lines(*lost_nodes.render_root_key(root_key))
-        lost_nodes.replace_root_key_file(folder, root_key)
+        try:
+            lost_nodes.replace_root_key_file(folder, root_key)
+            if repository is not None:
+                complete_rotation(folder, repository)
+                _refresh_known_nodes(folder, repository, new)
+        except (OSError, UnavailableError) as error:
+            if options.as_json:
+                print_notice(f"New root key: {root_key}")
+            raise StartupError(
+                _INTERRUPTED_MESSAGE.format(data=data), Exit.DATA_UNUSABLE
+            ) from error
         if repository is not None:
-            complete_rotation(folder, repository)
-            _refresh_known_nodes(folder, repository, new)
             print_notice("The node is not running. Other nodes get the key when you start it.")
     if repository is None:
         _wait_for_nodes(files, rotation, new, options.wait_s)
     _report(files.read_known_nodes(), rotation, root_key, as_json=options.as_json)
+
+
+def _begin(files: RotationFiles, rotation: Rotation) -> bool:
+    """Store a rotation. Raises `OSError` only if the node will not find it."""
+    try:
+        return files.begin(rotation)
+    except OSError:
+        if files.read_pending() != rotation:
+            raise
+        return True
 
 
 @contextmanager
