@@ -4,6 +4,7 @@ The command stores a rotation in the data folder. A running node completes it an
 others. The command then reads from the same folder which nodes have confirmed the new key.
 """
 
+import logging
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -76,7 +77,7 @@ class RotateOptions(NamedTuple):
 
 def rotate_key(data: Path, options: RotateOptions) -> None:
     """Begin a rotation in a data folder, and report which nodes have confirmed it."""
-    log.set_up("pretty")  # else warnings of the stores would go to standard output
+    log.set_up("pretty", level=logging.WARNING)  # else it would go to standard output
     folder, files = DataFolder(data), RotationFiles(data)
     if not folder.has_key and (data / "ledger.sqlite3").exists():
         raise StartupError(_KEY_ELSEWHERE_MESSAGE.format(data=data), Exit.DATA_UNUSABLE)
