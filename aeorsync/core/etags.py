@@ -22,11 +22,12 @@ from blake3 import blake3
 
 from aeorsync.core.encoders import from_base64url, to_base64url
 from aeorsync.core.regexes import lazy_regex
-from aeorsync.core.versions import Vector, covers
+from aeorsync.core.versions import Dot, Vector, covers
 from aeorsync.errors import DECODE_ERRORS
 
 MAX_ETAG_LENGTH = 8192  # characters
 TAG_SIZE = 8  # bytes
+_DOT_FIELD_BITS = 64
 
 _ETAG_PATTERN = lazy_regex(r"[A-Za-z0-9_-]+\Z")
 _Incarnation = Annotated[int, msgspec.Meta(ge=0)]
@@ -71,13 +72,31 @@ def is_successor(new: str, old: str) -> bool:
 
     The tags are not verified, so the caller must know that both ETags belong to the same path.
     """
-    later, earlier = (
-        _decode_vector(from_base64url(text)[:-TAG_SIZE]) if _is_well_formed(text) else None
-        for text in (new, old)
-    )
+    later, earlier = _unverified_vector(new), _unverified_vector(old)
     if not later or not earlier or later == earlier:
         return False
     return all(covers(later, dot) for dot in earlier)
+
+
+def covers_version(etag: str, version: str) -> bool:
+    """Whether an ETag covers the version with this id. Its tag is not verified."""
+    vector, dot = _unverified_vector(etag), parse_version_id(version)
+    return vector is not None and dot is not None and covers(vector, dot)
+
+
+def parse_version_id(version: str) -> Dot | None:
+    """Return the dot of a version id; None unless the id is in its canonical form."""
+    incarnation, _, number = version.partition("-")
+    try:
+        dot = int(incarnation, 16), int(number, 16)
+    except ValueError:
+        return None
+    is_canonical = version == f"{dot[0]:x}-{dot[1]:x}"
+    return dot if is_canonical and min(dot) >= 0 and max(dot) < 1 << _DOT_FIELD_BITS else None
+
+
+def _unverified_vector(etag: str) -> Vector | None:
+    return _decode_vector(from_base64url(etag)[:-TAG_SIZE]) if _is_well_formed(etag) else None
 
 
 def _is_well_formed(text: str) -> bool:

@@ -269,3 +269,27 @@ def test_work_that_a_restored_server_lacks_is_kept_although_the_key_is_new(
     loop.run(host.restore_backup())
     rotate()
     assert converge(a, b) == expected
+
+
+def test_an_edit_that_a_restored_server_lacks_survives_another_edit_before_its_upload(
+    a, b, host, loop, rotate
+):
+    create_and_sync(a, b, "x")
+    loop.run(host.back_up())
+    a.write("x", "by a")
+    a.sync()
+    loop.run(host.restore_backup())
+    rotate()
+
+    def kill_before_upload(path, _):
+        if path.startswith("/blobs/commit"):
+            raise KilledError
+
+    a.hook = kill_before_upload
+    with pytest.raises(KilledError):
+        a.sync()
+    a.hook = None
+    b.sync()
+    b.write("x", "by b")
+    b.sync()
+    assert sorted(converge(a, b).values()) == ["by a", "by b"]

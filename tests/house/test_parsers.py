@@ -46,7 +46,7 @@ OWN = {
     "service.mount_point:parse_real_path": "a command-line argument",
     "config.folders:parse_limit": "a command-line argument or a setting of this user",
     "remote.proxies:_parse": "an environment variable",
-    "api.sync.seen_versions:_parse_dot": "two numbers, which must print as the same text",
+    "core.etags:parse_version_id": "two numbers, which must print as the same text",
     "api.sync.diff:_parse_position": "checked by `_check_hex` first; calls fuzzed parsers",
     "config.settings_file:_edit_text": "a file that was just loaded, and what we made of it",
     "config.settings:_parse_shared_location": "a startup setting",

@@ -19,7 +19,7 @@ the newer files. Before this node reports that, it pulls from its own peers.
 
 The client proves with an ETag that it received a version, so it learns nothing about other
 versions. A new signing key voids that proof. A version with `VOIDED_ETAG` is therefore compared
-with the entry of its path alone. Paths that the client may not read are in none of these lists.
+only with its path's entry. Paths that the client may not read are in none of these lists.
 Paths on which it has no permission at all are reported as hidden, which means that they are
 invisible rather than deleted.
 
@@ -50,6 +50,7 @@ from aeorsync.cluster.peers.lag import pending_paths
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
+from aeorsync.core.etags import parse_version_id
 from aeorsync.core.globs import Filter
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import to_key
@@ -80,7 +81,6 @@ from aeorsync.wire.sync import (
     VersionStatusRequest,
 )
 
-_DOT_FIELD_BITS = 64
 _PULL_TIMEOUT_S = 3.0
 """Longest time, in seconds, that a client waits while this node pulls from its peers."""
 
@@ -279,7 +279,7 @@ def _version_statuses(
             if not (held.version or held.etag) and access.may_read(path):
                 found[text] = _folder_status(view.entry_at(path))
                 continue
-            dot = _parse_dot(held.version) if held.etag == VOIDED_ETAG else None
+            dot = parse_version_id(held.version) if held.etag == VOIDED_ETAG else None
             if dot is not None and access.may_read(path):
                 entry, policy = view.entry_at(path), node.repository.policies.at(path)
                 found[text] = version_status(entry, dot, (dot,), {}, policy)
@@ -330,20 +330,9 @@ def _verify_held_version(
 
     None if the ETag was not made for this path, or does not cover the version.
     """
-    dot = _parse_dot(held.version)
+    dot = parse_version_id(held.version)
     try:
         vector = base_vector(node, path, held.etag)
     except BadRequestError:
         return None
     return (dot, vector) if dot is not None and dot in vector else None
-
-
-def _parse_dot(version: str) -> Dot | None:
-    """Return the dot of a version id; None unless the id is in its canonical form."""
-    incarnation, _, number = version.partition("-")
-    try:
-        dot = int(incarnation, 16), int(number, 16)
-    except ValueError:
-        return None
-    is_canonical = version == f"{dot[0]:x}-{dot[1]:x}"
-    return dot if is_canonical and min(dot) >= 0 and max(dot) < 1 << _DOT_FIELD_BITS else None

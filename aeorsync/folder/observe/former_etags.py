@@ -11,8 +11,8 @@ which the user never saw.
     any other version                  no ETag
 
 Without an ETag, an edit replaces only the content that it was made from. A deletion deletes
-nothing, and the file is downloaded again (`folder.plan`). That is also the result if the client is
-killed in between. A conflict copy gets the new ETag of its version.
+nothing, and the file is downloaded again (`folder.plan`). The former ETags are only in memory, so
+files get none if the client is killed first. A conflict copy gets the new ETag of its version.
 """
 
 from msgspec.structs import replace
@@ -33,6 +33,7 @@ class FormerETags:
         """Void the ledger's ETags, and remember those of its files. Call it in a transaction."""
         ledger, journal = self._ledger, self._ledger.journal
         self._etags = {path: synced.base for path, synced in ledger.synced_below() if synced.base}
+        # `clear_etags` drops the open versions, but later saves need their content hashes.
         open_versions = journal.open_versions.all()
         ledger.clear_etags()
         journal.open_versions.update(
@@ -51,9 +52,9 @@ class FormerETags:
             return
         synced = self._ledger.synced_state(path)
         former_text, new_text = unquote(former), unquote(state.base)
-        is_covered = have_same_vector(former_text, new_text) or is_successor(former_text, new_text)
-        if synced is not None and is_covered:
-            # In a private folder, the mark after the ETag has the history of the synced version.
+        is_server_behind = is_successor(former_text, new_text)
+        if synced is not None and (is_server_behind or have_same_vector(former_text, new_text)):
+            # Replace only the quoted part: a private folder appends a mark that must be kept.
             base = former.replace(former_text, new_text)
             self._ledger.record_synced([(path, replace(synced, base=base))])
 

@@ -42,7 +42,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.dicts import group_pairs, without_keys
-from aeorsync.core.etags import is_successor
+from aeorsync.core.etags import covers_version, is_successor
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import file_content
@@ -241,10 +241,10 @@ def _versions_at_risk(
                 versions[path] = ClientVersion(gone.version, gone.base, deleted=True)
         elif path not in report.recreated and _needs_query(context.ledger, synced, row):
             is_just_reported = trusts_etags and path in report.paths
-            if not (is_just_reported and _descends_from(row, synced)):
-                is_voided = synced.version and not synced.base
-                etag = VOIDED_ETAG if is_voided else synced.base
-                versions[path] = ClientVersion(synced.version, etag)
+            if _has_voided_etag(context.ledger, synced):
+                versions[path] = ClientVersion(synced.version, VOIDED_ETAG)
+            elif not (is_just_reported and _descends_from(row, synced)):
+                versions[path] = ClientVersion(synced.version, synced.base)
     listed = {
         path
         for path, one in versions.items()
@@ -262,6 +262,16 @@ def _needs_query(ledger: Ledger, synced: SyncedState, row: bytes) -> bool:
     if not synced.version:
         return False
     return bool(synced.base or ledger.journal.checks_bare_versions)
+
+
+def _has_voided_etag(ledger: Ledger, synced: SyncedState) -> bool:
+    """Whether a new signing key has left a synced version without an ETag that covers it.
+
+    It may have the ETag of an older version instead (`folder.observe.former_etags`).
+    """
+    if not (synced.version and ledger.journal.checks_bare_versions):
+        return False
+    return not covers_version(unquote(synced.base), synced.version)
 
 
 def _descends_from(row: bytes, synced: SyncedState) -> bool:

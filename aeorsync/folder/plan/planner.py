@@ -375,7 +375,7 @@ class _PathStates(msgspec.Struct, frozen=True):
         visible_version = reported if both and was is None and is_older else None
         # A move or a new signing key has voided the ETag of the edited version.
         is_voided = was is not None and not (was.version and was.base)
-        names_content = was is not None and was.kind is Kind.FILE and is_voided and not base
+        needs_content_base = was is not None and was.kind is Kind.FILE and is_voided and not base
         return Upload(
             path,
             self.required_fingerprint,
@@ -387,7 +387,7 @@ class _PathStates(msgspec.Struct, frozen=True):
             unread,
             visible_version=visible_version,
             has_new_mode=change is not None and change.has_new_mode,
-            edited_from=was.content if was and names_content else b"",
+            edited_from=was.content if was and needs_content_base else b"",
         )
 
     def remote_delete_step(self, path: str, decision: Decision) -> DeleteRemote:
