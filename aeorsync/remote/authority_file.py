@@ -77,7 +77,7 @@ def load_client_trust(path: Path) -> ssl.SSLContext | AuthorityFile:
 
 
 def _file_version(path: Path) -> tuple[int, int, int] | None:
-    """Return a value that changes with a file, or None if the file cannot be read again."""
+    """Return a value that changes with a file, or None if it is missing or not a regular file."""
     try:
         status = files.stat(path, follow_symlinks=True)
     except OSError:

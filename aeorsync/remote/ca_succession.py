@@ -55,7 +55,7 @@ OpenUnverified = Callable[[], Awaitable[Http1Connection]]
 
 
 async def follow_rotation(authority: AuthorityFile, connect: OpenUnverified) -> None:
-    """Ask a server that ``authority`` does not verify for a successor, and trust only that.
+    """Ask an unverified server whether the CA was replaced. If so, trust only the new CA.
 
     Raises OSError in the cases that the table above lists as errors.
     """
@@ -139,7 +139,7 @@ async def _request_rotations(line: Http1Connection) -> tuple[int, bytes]:
 
 
 def _update_stored_file(path: Path, successions: Sequence[Succession]) -> None:
-    """Follow from the CA that is in the file now, so that no process undoes another's change."""
+    """Store the newest CA. Start from the file's CA, which another process may have replaced."""
     lock = locks.open_lock_file(path.with_name(_LOCK_NAME))
     try:
         locks.lock(lock)

@@ -231,7 +231,7 @@ async def _wait_for_stop_or_restart(stop: asyncio.Event, reloader: Reloader) -> 
     return None if stopped.done() else change.result()
 
 
-async def _start(  # each is a resource of the process
+async def _start(
     stack: contextlib.AsyncExitStack,
     settings: Settings,
     gate: StartupGate,

@@ -14,7 +14,6 @@ import`` or by joining a cluster. It does not matter whether the key is in the d
 identity file.
 """
 
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -109,9 +108,6 @@ def replace_folder_key(folder: DataFolder, repository: Repository, key: SigningK
 
     The data approves the key first, so the node can still start after a crash at any point.
     """
-    with suppress(StartupError):  # the old key is missing or damaged
-        if (replaced := folder.read_signing_key()) != key:
-            keep_app_secret(repository, replaced)
     approve_key(repository, key)
     # Otherwise an unfinished join would restore the key of that cluster at the next start.
     folder.remove_granted_join()
@@ -164,6 +160,7 @@ def replace_key_on_leave(folder: DataFolder, repository: Repository) -> SigningK
     key = folder.generate_signing_key()
     # The next start records a key if none is recorded, so a crash at any point here is safe.
     _CLUSTER_NAMES.remove(repository)
+    _APP_SECRET.remove(repository)
     folder.save_signing_key(key)
     _CLUSTER_NAMES.write(repository, key.fingerprint)
     _KEY_FINGERPRINT.write(repository, fingerprint(key))
@@ -176,7 +173,7 @@ def seal_secret(key: SigningKey) -> bytes:
 
 
 def keep_app_secret(store: LocalRecordStore, replaced: SigningKey) -> None:
-    """Keep the ids that apps know, before a key is replaced. Durable on return.
+    """Store the old key's secret, so that the file ids of apps survive. Durable on return.
 
     With other ids, the Nextcloud desktop client would undo deletions and renames.
     """

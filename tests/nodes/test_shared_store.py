@@ -1,5 +1,6 @@
 """Processes that share PostgreSQL and a bucket lose no file when either one fails."""
 
+import json
 import os
 import shutil
 import ssl
@@ -124,6 +125,23 @@ def test_second_machine_needs_the_identity_file_and_key_import_needs_a_stopped_n
     assert "invalidates the logins and peers" in refused()
     first.start()
     assert first.paths() == set()
+
+
+def test_an_import_with_revoke_ends_the_root_keys_of_a_shared_store(
+    site: Site, tmp_path: Path
+) -> None:
+    node = site.node("a")
+    spare = aeorsync("keys", "create", "spare", "--root", "--json", *node.client_flags)
+    old_keys = [node.key, json.loads(spare.stdout)["key"]]
+    refused = aeorsync("key", "rotate", "-D", node.data, "--yes", code=Exit.DATA_UNUSABLE)
+    assert "key import --revoke" in refused.stderr
+    node.stop()
+    (tmp_path / "new.key").write_text("A" * 42 + "8=\n")
+    words = ("key", "import", tmp_path / "new.key", "-D", node.data, "--yes", *site.flags())
+    new_key = json.loads(aeorsync(*words, "--revoke", "--json", **KEYS).stdout)["root_key"]
+    node.start()
+    statuses = [node.request("GET", "/files/", key).status_code for key in (*old_keys, new_key)]
+    assert statuses == [401, 401, 200]
 
 
 def test_database_and_bucket_use_tls_with_certificate_verification(

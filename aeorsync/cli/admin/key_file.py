@@ -51,7 +51,7 @@ def export_key_file(folder: DataFolder) -> KeyFile:
         return KeyFile(key.to_text())
     if known.unconfirmed_ids(key.fingerprint):
         return KeyFile(key.to_text(), rotation.cleanup)
-    # For a node that is restored much later. By then, that root key may have been revoked too.
+    # Omit the root key: it may be revoked by the time a restored node imports this file.
     return KeyFile(key.to_text(), replace(rotation.cleanup, root_key=None))
 
 

@@ -43,7 +43,6 @@ from aeorsync.storage.signing_key import (
     bind_key,
     is_accepted_key,
     is_last_key,
-    keep_app_secret,
     prevent_rejoin,
     replace_folder_key,
 )
@@ -235,8 +234,6 @@ def _save_key_in_identity_file(
     if repository is not None:
         approve_key(repository, key)
     identity, root_key = read_identity(file), None
-    if repository is not None and identity is not None and identity.signing_key != key.to_text():
-        keep_app_secret(repository, SigningKey.from_text(identity.signing_key))
     if identity is None or needs_new_root_key:
         root_key, record = new_root_key(SystemClock().now_ms())
         replace_identity(file, Identity(key.to_text(), record))

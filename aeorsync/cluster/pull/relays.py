@@ -1,8 +1,8 @@
 """Fetches the parts of a large download that other peers have received from the same writer.
 
 Before it requests chunks from its peer, a download asks which of them another node is already
-receiving (`cluster.pull.referrals`). That node is their *relay*. It holds the request for them
-until some have reached it. Meanwhile the download continues with chunks that only its peer has.
+receiving (`cluster.pull.referrals`). That node is their *relay*. It delays its response until it
+has received some of them. Meanwhile the download continues with chunks that only its peer has.
 
 Relays must not make a download much slower. When the peer has nothing of its own left to send, it
 replaces relays like any other slow source (`cluster.pull.sources`):
@@ -49,7 +49,7 @@ CHUNKS_PER_QUERY: Final = 512
 MAX_RELAY_REQUESTS: Final = 32
 """Number of relays that one download uses at a time, each with one request."""
 MAX_BACKLOG_S: Final = 1.5
-"""Time for which a relay may have work left while the peer is idle."""
+"""If a relay needs longer than this for its backlog, the idle peer sends a part of it."""
 SLOW_RELAY_MEMORY_S: Final = 15.0
 """Time for which later downloads avoid a slow relay. It is short at first, because a healthy node
 can hesitate, and doubles each time that the relay is slow again."""
@@ -86,7 +86,7 @@ class RelayedTransfer(ChunkTransfer):
             node_id: _Relay(node_id, relay, new_source(relay, BATCH_BYTES, BATCH_BYTES))
             for node_id, relay in relays.items()
         }
-        # No query is assigned more than an equal part, so that each receiver has one to pass on.
+        # Take at most an equal share per query from the peer, so that every node can relay some.
         part_bytes = max(SMALL_BATCH_BYTES, download.missing_bytes // (len(relays) + 1))
         self._part_chunks = ceil(part_bytes / download.chunk_bytes)
         # The download's own queue receives only the chunks that are to come from the peer.
@@ -123,7 +123,7 @@ class RelayedTransfer(ChunkTransfer):
     def _claim_from_longest_backlog(self) -> Claim | None:
         """Let the idle peer help the relay that is furthest behind.
 
-        This does not depend on the peer's speed, which was measured while its line was shared.
+        The peer's measured speed is ignored. It is too low, since other receivers shared its line.
         """
         relay = max(self._relays.values(), key=self._backlog_s)
         if self.source.open_claims or self._backlog_s(relay) <= MAX_BACKLOG_S:

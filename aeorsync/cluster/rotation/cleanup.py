@@ -99,7 +99,7 @@ def _cut_off_nodes(repository: Repository, cleanup: Cleanup) -> None:
         if node_id in cleanup.lost:
             members.remove(node_id)
         else:
-            # With this side, the mesh connects again once that node calls with the new key.
+            # `THERE` lets the mesh reconnect once that node calls with the new key.
             DisconnectedNodes(repository).add(node_id, RemovalSide.THERE)
     for peer in _connections_not_kept(repository, cleanup):
         if peer.node_id in cleanup.lost:

@@ -18,7 +18,7 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.rotation_files import LastRotation, Pin, RotationFiles
-from aeorsync.storage.signing_key import replace_folder_key
+from aeorsync.storage.signing_key import keep_app_secret, replace_folder_key
 from aeorsync.storage.store.local_records import LocalRecord, as_json
 from aeorsync.wire.rotation import MAX_ROTATIONS, Succession
 
@@ -71,7 +71,7 @@ def record_cleanup(
 
 
 def record_succession(repository: Repository, old: SigningKey, new: SigningKey) -> None:
-    """Let the old certificate authority name the new one, so that devices can follow.
+    """Prepare for devices to follow: keep their file ids, and endorse the new authority.
 
     No endorsement is ever taken from a peer, because the thief can make one too.
     """
@@ -79,5 +79,6 @@ def record_succession(repository: Repository, old: SigningKey, new: SigningKey) 
     successions = SUCCESSIONS.read(repository) or []
     if old == new or (successions and successions[-1].authority == authority):
         return
+    keep_app_secret(repository, old)
     succession = Succession(authority, get_cluster_ca(old).endorse(authority))
     SUCCESSIONS.write(repository, [*successions, succession][-MAX_ROTATIONS:])

@@ -96,7 +96,7 @@ def verify_node_key(key: SigningKey, node_id: int, statement: bytes) -> bytes | 
     return public_key
 
 
-def make_notice(  # each is a part of the notice
+def make_notice(
     old: SigningKey,
     new: SigningKey,
     cleanup: Cleanup,
