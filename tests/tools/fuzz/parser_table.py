@@ -1019,7 +1019,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
             to_base64url(data + bytes(seals.TAG_SIZE)), seals.make_etag(SECRET, "/a", VECTOR)
         ),
         [PACK(VECTOR)],
-        ("core.etags:is_successor", "core.etags:_decode_vector"),
+        ("core.etags:is_successor", "core.etags:_unverified_vector", "core.etags:_decode_vector"),
     ),
     Parser(
         "sealed place",
