@@ -23,7 +23,9 @@ class Succession(msgspec.Struct, frozen=True):
     endorsement: bytes
 
 
-class RotationsRequest(msgspec.Struct, frozen=True, omit_defaults=True):
+class RotationsRequest(
+    msgspec.Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True
+):
     """A question about replaced signing keys. A device sends neither field.
 
     Attributes:
