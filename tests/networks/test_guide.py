@@ -668,7 +668,8 @@ def test_nodes_start_join_leave_and_are_removed(
     assert "can be shut down" in page.run("cluster leave")
     spare.power_off()
     desktop.power_off()
-    page.run("cluster remove")
+    page.replies |= {"stolen? [Y/n]": "y"}
+    assert "aeorsync key rotate" in " ".join(page.run("cluster remove").split())
     assert download(nas, "/from-desktop.txt") == "desktop"
 
 
