@@ -253,8 +253,8 @@ def _report(known: KnownNodes, rotation: Rotation, root_key: str, *, as_json: bo
     print_response(result, lambda _: lines, as_json=as_json)
     if unconfirmed := [name for name, state in states.items() if state != "done"]:
         raise CommandError(
-            f"the old key may still open {', '.join(unconfirmed)}. aeorsync status names each "
-            "node until it has confirmed the new key",
+            f"the old key may still open {', '.join(unconfirmed)}. To see which nodes have "
+            "yet to confirm the new key: aeorsync status",
             Exit.PROBLEMS,
             is_reported=as_json,
         )
