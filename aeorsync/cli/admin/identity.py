@@ -52,7 +52,7 @@ def key() -> None:
 
 
 @key.command("rotate")
-def rotate(  # one parameter per option
+def rotate(
     *,
     data: DataFolderOption,
     keep: _KeepOption = None,
@@ -236,8 +236,8 @@ def emergency_reset(
     there.
     """
     # Imported here: help and usage errors do not need it.
+    from aeorsync.cli.admin.lost_nodes import replace_root_key_file  # noqa: PLC0415
     from aeorsync.runtime.clock import SystemClock  # noqa: PLC0415
-    from aeorsync.runtime.durable import write_atomically  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder, open_repository  # noqa: PLC0415
     from aeorsync.storage.random_ids import new_node_id  # noqa: PLC0415
     from aeorsync.storage.records.accounts import Accounts  # noqa: PLC0415
@@ -258,5 +258,4 @@ def emergency_reset(
         Text("Start the node. The other nodes receive the change when they connect."),
     )
     print_response({"root_key": text, "revoked": revoked}, lambda _: lines, as_json=as_json)
-    if folder.root_key_path.exists():
-        write_atomically(folder.root_key_path, f"{text}\n".encode())
+    replace_root_key_file(folder, text)

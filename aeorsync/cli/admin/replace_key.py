@@ -15,8 +15,8 @@ from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.printing import print_warning
 from aeorsync.cluster.members.join import count_cluster_contents
-from aeorsync.cluster.rotation.cleanup import apply_cleanup, preview_cleanup
-from aeorsync.cluster.rotation.completion import record_cleanup, record_succession
+from aeorsync.cluster.rotation.cleanup import apply_cleanup
+from aeorsync.cluster.rotation.completion import prepare_for_devices, record_cleanup
 from aeorsync.cluster.rotation.pins import list_other_members
 from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import CommandError
@@ -93,7 +93,7 @@ def replace_key(settings: Settings, imported: KeyFile, options: ImportOptions) -
         if repository is not None and plan is not None:
             root_key, ended = plan.root_key, _clean_up(settings, repository, key, plan.cleanup)
             if old is not None:
-                record_succession(repository, old, key)
+                prepare_for_devices(repository, old, key)
         if file is None:
             _save_key_in_folder(folder, repository, key)
         else:
@@ -167,11 +167,9 @@ def _confirm_import(
 def _clean_up(
     settings: Settings, repository: Repository, key: SigningKey, cleanup: Cleanup
 ) -> CleanupResult:
-    result = preview_cleanup(repository, cleanup)
     if settings.identity_file is None:
         record_cleanup(RotationFiles(settings.data), repository, key, cleanup)
-    apply_cleanup(repository, cleanup)
-    return result
+    return apply_cleanup(repository, cleanup)
 
 
 def _report(

@@ -52,11 +52,13 @@ def preview_cleanup(repository: Repository, cleanup: Cleanup) -> CleanupResult:
     )
 
 
-def apply_cleanup(repository: Repository, cleanup: Cleanup) -> None:
+def apply_cleanup(repository: Repository, cleanup: Cleanup) -> CleanupResult:
     """Revoke the keys and links, and cut off the nodes that were not kept; durable on return."""
-    _revoke_keys(repository, cleanup)
+    exposed = preview_cleanup(repository, cleanup)
+    _revoke_keys(repository, exposed, cleanup.root_key)
     _record_lost_addresses(repository, cleanup)
     _cut_off_nodes(repository, cleanup)
+    return exposed
 
 
 def _is_root_key(accounts: Accounts, key: KeyRecord) -> bool:
@@ -66,13 +68,15 @@ def _is_root_key(accounts: Accounts, key: KeyRecord) -> bool:
     return access is not None and access.is_unrestricted
 
 
-def _revoke_keys(repository: Repository, cleanup: Cleanup) -> None:
-    accounts, exposed = Accounts(repository), preview_cleanup(repository, cleanup)
+def _revoke_keys(
+    repository: Repository, exposed: CleanupResult, new_root_key: KeyRecord | None
+) -> None:
+    accounts = Accounts(repository)
 
     def operation(keys: RecordEditor[KeyRecord]) -> None:
         accounts.revoke_in(keys, [*exposed.root_keys, *exposed.links])
-        if cleanup.root_key is not None and keys.get(cleanup.root_key.key_id) is None:
-            keys.put(cleanup.root_key.key_id, cleanup.root_key)
+        if new_root_key is not None and keys.get(new_root_key.key_id) is None:
+            keys.put(new_root_key.key_id, new_root_key)
 
     accounts.keys.commit(operation).result()
 

@@ -43,7 +43,7 @@ def complete_rotation(folder: DataFolder, repository: Repository) -> None:
         return
     record_cleanup(files, repository, new, rotation.cleanup)
     apply_cleanup(repository, rotation.cleanup)
-    record_succession(repository, old, new)
+    prepare_for_devices(repository, old, new)
     notices = NOTICES.read(repository) or []
     if rotation.notice not in notices:
         NOTICES.write(repository, [*notices, rotation.notice][-MAX_ROTATIONS:])
@@ -70,8 +70,8 @@ def record_cleanup(
     files.save_known_nodes(replace(known, members=members, pins=pins, last_rotation=rotation))
 
 
-def record_succession(repository: Repository, old: SigningKey, new: SigningKey) -> None:
-    """Prepare for devices to follow: keep their file ids, and endorse the new authority.
+def prepare_for_devices(repository: Repository, old: SigningKey, new: SigningKey) -> None:
+    """Keep the secret behind the apps' file ids, and endorse the new certificate authority.
 
     No endorsement is ever taken from a peer, because the thief can make one too.
     """

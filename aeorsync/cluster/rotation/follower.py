@@ -141,7 +141,11 @@ class RotationFollower:
     async def find_missed_rotation(self) -> Rotation | None:
         """Ask all peers for a new signing key. Raises `StartupError` if they offer two."""
         peers = await blocking.run(PeerConnectionStore(self._repository).load_all)
-        replies = await asyncio.gather(*(self._request(peer) for peer in peers if peer.enabled))
+        node_keys = self._known.node_keys()
+        peers = [peer for peer in peers if peer.enabled and peer.node_id in node_keys]
+        replies = await asyncio.gather(*map(self._request, peers))
+        if peers and not any(replies):
+            _log.info("no peer answered, so this node starts with the signing key that it has")
         rotations = {}
         for reply in filter(None, replies):
             if reply.notice and (rotation := await blocking.run(self._open, reply.notice)):
@@ -163,13 +167,15 @@ class RotationFollower:
         if peer.node_id not in self._known.node_keys():
             return None
         body = msgspec.json.encode(RotationsRequest(self._key.fingerprint, notice))
-        with suppress(AeorError, *DECODE_ERRORS):
+        try:
             async with self._dial(peer.address, None) as remote:
                 response = await remote.connection.call(
                     "POST", ROTATIONS_PATH, body, deadline_s=REQUEST_TIMEOUT_S
                 )
             return msgspec.json.decode(response, type=RotationsReply)
-        return None
+        except (AeorError, *DECODE_ERRORS) as error:
+            _log.debug("a peer gave no news of the signing key", url=peer.address, why=str(error))
+            return None
 
 
 async def follow_missed_rotations(
