@@ -115,6 +115,10 @@ class RotationFiles:
             node_key = self._node_key_path.read_bytes()
             if len(node_key) == NODE_KEY_SIZE:
                 return node_key
+        return self.replace_node_key()
+
+    def replace_node_key(self) -> bytes:
+        """Store a new private node key durably, and return it."""
         node_key = randomness.token_bytes(NODE_KEY_SIZE)
         self.save_node_key(node_key)
         return node_key

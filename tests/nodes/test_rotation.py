@@ -167,6 +167,15 @@ def test_a_restored_node_gets_key_and_cleanup_by_hand(start, tmp_path):
     wait_until(lambda: unconfirmed(sender) == [])
 
 
+def test_a_key_that_is_replaced_by_hand_also_replaces_the_node_key(start, tmp_path):
+    (node,) = start("alone")
+    node.stop()
+    lost_node_key = (node.data / "node.key").read_bytes()
+    (tmp_path / "new.key").write_text("A" * 42 + "8=\n")
+    aeorsync("key", "import", tmp_path / "new.key", "-D", node.data, "--revoke", "--yes")
+    assert (node.data / "node.key").read_bytes() != lost_node_key
+
+
 def test_a_login_that_may_lead_to_a_lost_machine_does_not_get_the_new_root_key(start):
     (node,) = start("alone")
     profiles, old_root = Profiles.for_current_user(), node.key

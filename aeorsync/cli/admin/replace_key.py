@@ -95,6 +95,8 @@ def replace_key(settings: Settings, imported: KeyFile, options: ImportOptions) -
             if old is not None:
                 prepare_for_devices(repository, old, key)
         if file is None:
+            if old is not None and old != key:
+                RotationFiles(folder.path).replace_node_key()  # a lost copy may have it
             _save_key_in_folder(folder, repository, key)
         else:
             # A node that shares the file may have given it the key, and a new root key, already.

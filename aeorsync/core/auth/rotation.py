@@ -9,7 +9,7 @@ has one box for each node that is kept. Each layer of a box has one purpose:
     `SealedBox` for the receiver      a lost copy of the sender's node key cannot open the `Box`
 
 A box contains the new signing key and a random secret. That secret decrypts the `Cleanup`, and
-authenticates the rest of the notice, so that nobody can alter a notice on its way.
+authenticates the rest of the notice, so that only a receiver could alter a notice on its way.
 """
 
 from collections.abc import Mapping
