@@ -107,6 +107,30 @@ def test_peer_connection_is_paused_and_resumed(
     assert terms(client, second)["enabled"]
 
 
+def test_resuming_a_peer_that_a_rotation_did_not_keep_needs_a_confirmation(page: Page) -> None:
+    paused = {"enabled": False, "may_be_lost": True}
+    open_with_modified_status(page, lambda body: body["peers"][0].update(paused))
+    methods = []
+    page.on("request", lambda request: methods.append(request.method))
+    press(page, "Resume Workshop")
+    dialog = page.get_by_role("dialog", name="Is Workshop still yours?")
+    expect(dialog).to_contain_text("gets access to the cluster")
+    check_dialog(page, "Is Workshop still yours?")
+    press(dialog, "Cancel")
+    expect(dialog).to_be_hidden()
+    assert "PATCH" not in methods
+
+
+def test_a_peer_that_has_not_confirmed_a_rotation_is_named_on_the_overview(page: Page) -> None:
+    open_with_modified_status(page, lambda body: body["peers"][0].update(may_have_old_key=True))
+    expect_text(page, containing("The replaced key may still open this node."))
+    navigate(page, "")
+    expect(page.get_by_role("heading", level=1)).to_have_text(
+        "Workshop may still have the old signing key."
+    )
+    check_layout(page, "overview-old-key")
+
+
 def test_sync_filters_are_described_and_validated_before_saving(
     cluster: Page, second: NodeProcess, client: httpx.Client
 ) -> None:

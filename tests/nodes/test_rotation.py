@@ -83,6 +83,7 @@ def test_the_lost_folder_opens_no_running_or_returning_node_and_its_address_gets
     await_key(running, sender.key)
     wait_until(lambda: unconfirmed(sender) == ["away"])
     assert "may still open away" in aeorsync("status", *sender.client_flags).stdout
+    assert [peer["name"] for peer in sender.peers() if peer["may_have_old_key"]] == ["away"]
 
     with socket.create_server(("127.0.0.1", lost.port)) as thief:
         away.flags = (*away.flags, "--peers", lost.url)

@@ -81,13 +81,22 @@ async def list_peers(call: Call) -> Json[PeersReply]:
 
 async def peer_states(node: Node) -> list[PeerState]:
     """Return the peer connections of a node, oldest first, as all consoles show them."""
-    return await with_peer_names(node, node.member.peers())
+    return await describe_peers(node, node.member.peers())
 
 
-async def with_peer_names(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
-    """Add the peers' names to the states of peer connections."""
+async def describe_peers(node: Node, peers: Iterable[PeerState]) -> list[PeerState]:
+    """Add the peers' names, and the effects of a key rotation, to the states of connections."""
     names = await blocking.run(node.member.node_names)
-    return [replace(peer, name=names.get(peer.node_id)) for peer in peers]
+    unconfirmed_ids = node.rotations.unconfirmed_ids() if node.rotations else []
+    return [
+        replace(
+            peer,
+            name=names.get(peer.node_id),
+            may_have_old_key=peer.node_id in unconfirmed_ids,
+            may_be_lost=not peer.enabled and await node.member.is_lost_address(peer.address),
+        )
+        for peer in peers
+    ]
 
 
 @routes.add(
@@ -107,7 +116,7 @@ async def add_peer(call: Call) -> Json[PeerState]:
         raise BadRequestError("a peer needs an address")
     request = await blocking.run(with_stored_paths, call.node.repository, request)
     peer = await call.node.member.add_peer(request.address, request, request.node_id)
-    return json_response((await with_peer_names(call.node, [peer]))[0], 201)
+    return json_response((await describe_peers(call.node, [peer]))[0], 201)
 
 
 @routes.add(
@@ -125,7 +134,7 @@ async def update_peer(call: Call) -> Json[PeerState]:
         settings = await _limit_to_administrator(call, node_id, settings)
     settings = await blocking.run(with_stored_paths, call.node.repository, settings)
     peer = await call.node.member.change_peer(node_id, settings)
-    return json_response((await with_peer_names(call.node, [peer]))[0])
+    return json_response((await describe_peers(call.node, [peer]))[0])
 
 
 async def _limit_to_administrator(call: Call, node_id: int, settings: PeerPatch) -> PeerPatch:

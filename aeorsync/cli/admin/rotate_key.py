@@ -46,7 +46,7 @@ _THIS_NODE: Final = "this node"
 _NodeState = Literal["done", "waiting", "by hand"]
 _STATE_TEXTS: Final = {
     "done": "has the new key",
-    "waiting": "has NOT confirmed the new key. If it is off, start it",
+    "waiting": "has NOT confirmed the new key. If it is off or paused, start it",
     "by hand": (
         "STILL HAS THE OLD KEY, and cannot receive the new one. Run aeorsync key export here. "
         "Then stop that node, upgrade it, and run aeorsync key import there"

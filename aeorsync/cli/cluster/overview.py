@@ -377,8 +377,8 @@ def describe_unconfirmed_nodes(names: list[str]) -> str | None:
         return None
     return (
         f"the old signing key may still open {join_printable(names)}. A node that is off gets the "
-        "new key when it starts. To one that is running, carry it by hand: aeorsync key export "
-        "here, and aeorsync key import there"
+        "new key when it starts, and a paused one when you resume it. For any other, run aeorsync "
+        "key export here. Then upgrade that node, and run aeorsync key import there"
     )
 
 

@@ -378,6 +378,9 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
             again; None to sync all files.
         meshed: Whether this node created the connection automatically, because both nodes are in
             one mesh.
+        may_have_old_key: Whether the peer has yet to confirm the last new signing key.
+        may_be_lost: Whether a key rotation paused the connection, because the owner did not keep
+            the node at its address.
     """
 
     node_id: int
@@ -418,6 +421,8 @@ class PeerState(msgspec.Struct, frozen=True, kw_only=True):
     heard_at: int | None = None
     start_time: int | None = None
     meshed: bool = False
+    may_have_old_key: bool = False
+    may_be_lost: bool = False
 
     @property
     def display_name(self) -> str:

@@ -66,10 +66,13 @@ class RotationFollower:
         self._have_members_changed = True
         self._has_warned = False
 
-    def unconfirmed_names(self) -> list[str]:
+    def unconfirmed_ids(self) -> list[int]:
         """Return the members that may still have the key from before the last rotation."""
-        node_ids = self._known.unconfirmed_ids(self._key.fingerprint)
-        return [self._known.members[node_id].name for node_id in node_ids]
+        return self._known.unconfirmed_ids(self._key.fingerprint)
+
+    def unconfirmed_names(self) -> list[str]:
+        """Return the names of the `unconfirmed_ids`."""
+        return [self._known.members[node_id].name for node_id in self.unconfirmed_ids()]
 
     async def run(self, metadata: NodeMetadataStore, restart: Callable[[], None]) -> None:
         """Keep the pins up to date, and call ``restart`` once a rotation is pending."""
