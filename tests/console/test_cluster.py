@@ -123,7 +123,7 @@ def test_resuming_a_peer_that_a_rotation_did_not_keep_needs_a_confirmation(page:
 
 def test_a_peer_that_has_not_confirmed_a_rotation_is_named_on_the_overview(page: Page) -> None:
     open_with_modified_status(page, lambda body: body["peers"][0].update(may_have_old_key=True))
-    expect_text(page, containing("The replaced key may still open this node."))
+    expect_text(page, containing("The replaced key may still open that node."))
     navigate(page, "")
     expect(page.get_by_role("heading", level=1)).to_have_text(
         "Workshop may still have the old signing key."
