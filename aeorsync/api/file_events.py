@@ -282,9 +282,10 @@ def read_past_events(
     """Yield the client's events up to a feed row, newest first. Blocking.
 
     Each path produces one event, with the time of its last change. ``filter_event`` returns an
-    event as the client receives it, or None.
+    event as the client receives it, or None. Only the event of the latest change has a root hash.
     """
     seen: set[bytes] = set()
+    latest_seq = _latest_file_row(repository, view.head.seq)
     for stop in range(last, max(0, last - MAX_PAST_ROWS), -PAGE_ROWS):
         after = max(0, stop - PAGE_ROWS)
         for row in reversed(repository.changes(after, stop - after)):
@@ -295,8 +296,17 @@ def read_past_events(
             if entry is not None:
                 at_ms = visible_versions(entry).winner.updated
                 items = _row_items(view, repository, row)
-                events = _group_into_events(items, row.seq - 1, at_ms, repository.epoch)
-                yield from filter(None, map(filter_event, reversed(list(events))))
+                events = list(_group_into_events(items, row.seq - 1, at_ms, repository.epoch))
+                if events and row.seq == latest_seq:
+                    events[-1] = replace(events[-1], head=view.head)
+                yield from filter(None, map(filter_event, reversed(events)))
+
+
+def _latest_file_row(repository: Repository, head_seq: int) -> int | None:
+    """Return the last row outside the system namespace, if the last page of the feed has one."""
+    after = max(0, head_seq - PAGE_ROWS)
+    rows = repository.changes(after, head_seq - after)
+    return max((row.seq for row in rows if not is_system_key(row.key)), default=None)
 
 
 @dataclass(frozen=True, slots=True)

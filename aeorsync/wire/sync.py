@@ -65,7 +65,7 @@ class DiffRequest(RequestBody, kw_only=True, omit_defaults=True):
             only).
         knowledge: Whether to include the node's knowledge vector in the END frame of the last
             page.
-        excludes: Globs of the paths to exclude (frames only); None for no exclusions.
+        excludes: Globs of the paths to exclude; None for no exclusions.
         include_system: Whether to include the system namespace (root only). Peers always receive
             it.
         current_root_hash: The hex root of the caller's live tree.

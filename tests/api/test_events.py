@@ -123,6 +123,18 @@ async def test_event_root_hash_matches_the_root_hash_of_a_diff(there: ServedNode
                 assert event.data["payload"]["root_hash"] == answer.json()["root_hash"]
 
 
+async def test_only_the_past_event_of_the_latest_change_has_a_root_hash(there: ServedNode) -> None:
+    tokens = (there.here.token, key_of_a_user(there, "**"))
+    write(there, "/a")
+    write(there, "/b")
+    for token in tokens:
+        async with there.listen(f"{EVENTS}?last=2", token) as stream:
+            events = [await stream.next_of_kind(CREATED) for _ in range(2)]
+        answer = await there.call("POST", "/sync/diff", token, json={})
+        roots = [event.data["payload"].get("root_hash") for event in events]
+        assert roots == [None, answer.json()["root_hash"]]
+
+
 async def test_snapshots_and_forks_emit_events_but_writes_inside_a_fork_do_not(
     there: ServedNode,
 ) -> None:

@@ -172,7 +172,7 @@ async def _prepare_operation(
         deleting = await changes.prepare_delete(
             call, path, recursive=change.recursive, is_folder=is_folder
         )
-        return lambda draft: deleting(draft)[1]
+        return lambda draft: deleting(draft).kept or []
     operation = await (
         changes.prepare_move(call, path, paths.parse(change.to), is_folder=is_folder)
         if change.op == "move"

@@ -8,9 +8,10 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Final, Literal
+from typing import Final
 
 from msgspec import UNSET
+from msgspec.structs import replace
 
 from aeorsync.api.files import json_patch
 from aeorsync.api.files.change_groups import (
@@ -19,6 +20,7 @@ from aeorsync.api.files.change_groups import (
     prepare_if_large,
     result_or_error,
 )
+from aeorsync.api.files.outcomes import KIND_NAMES, deletion_reply, has_conflict
 from aeorsync.api.files.uploads import MODE_HEADER, MTIME_HEADER, WRITE_CONDITIONS
 from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
@@ -70,14 +72,7 @@ from aeorsync.storage.commit.path_state import is_file_or_symlink
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
 from aeorsync.wire import limits
-from aeorsync.wire.conflicts import RetainedVersion
 from aeorsync.wire.headers import CONFIRMED
-
-_KIND_NAMES: dict[Kind, Literal["file", "symlink", "directory"]] = {
-    Kind.FILE: "file",
-    Kind.SYMLINK: "symlink",
-    Kind.DIRECTORY: "directory",
-}
 
 CONFIRMED_HEADER: Final = Parameter(
     CONFIRMED, {"type": "boolean"}, "A person has confirmed the deletion.", "header"
@@ -108,16 +103,7 @@ async def delete(call: Call) -> Json[DeletedReply]:
     recursive = call.query.flag("recursive")
     conditions = etag_headers.write_conditions(call.node, path, call.headers())
     ready = await prepare_delete(call, path, conditions, recursive=recursive, is_folder=is_folder)
-
-    def make_reply(done: tuple[Kind, list[RetainedVersion]]) -> Json[DeletedReply]:
-        kind, kept = done
-        word = _KIND_NAMES[kind]
-        shown = path.removeprefix("/")
-        entry_type = UNSET if word == "file" else word
-        reply = DeletedReply(deleted=True, path=shown, entry_type=entry_type, kept=kept or UNSET)
-        return json_response(reply)
-
-    return await call.commit_to_tree(ready, make_reply)
+    return await call.commit_to_tree(ready, json_response)
 
 
 async def prepare_delete(
@@ -127,8 +113,8 @@ async def prepare_delete(
     *,
     recursive: bool,
     is_folder: bool = False,
-) -> Callable[[Draft], tuple[Kind, list[RetainedVersion]]]:
-    """Return an operation that deletes a path and returns its kind and discarded versions."""
+) -> Callable[[Draft], DeletedReply]:
+    """Return an operation that deletes a path and describes the result."""
     permissions.require(call, path, Op.DELETE)
     is_confirmed = call.request.headers.get(CONFIRMED) == "true"
 
@@ -141,11 +127,12 @@ async def prepare_delete(
             confirmations.confirm_deletions(draft)
         return kind
 
+    def delete_and_describe(draft: Draft) -> DeletedReply:
+        kind, kept = with_discarded_versions(draft, path, operation, call.caller.access)
+        return deletion_reply(call.node, path, kind, draft.entry_at(path), kept)
+
     await snapshot_before_delete(call, path)
-    whole = partial(
-        with_discarded_versions, path=path, operation=operation, access=call.caller.access
-    )
-    return await prepare_if_large(call, path, whole)
+    return await prepare_if_large(call, path, delete_and_describe)
 
 
 @routes.add(
@@ -182,12 +169,7 @@ async def move_or_patch(call: Call) -> Json[RenamedReply] | Json[FileReply]:
     ready = await prepare_move(
         call, path, to, conditions, replaces=request.replace, is_folder=is_folder
     )
-
-    def make_reply(done: tuple[Kind, int]) -> Json[RenamedReply]:
-        kind, links = done
-        return json_response(RenamedReply(path, to, _KIND_NAMES[kind], links or UNSET))
-
-    return await call.commit_to_tree(ready, make_reply)
+    return await call.commit_to_tree(ready, json_response)
 
 
 async def prepare_move(
@@ -198,8 +180,8 @@ async def prepare_move(
     *,
     replaces: bool = False,
     is_folder: bool = False,
-) -> Callable[[Draft], tuple[Kind, int]]:
-    """Return an operation that moves a path and returns its kind and public link count."""
+) -> Callable[[Draft], RenamedReply]:
+    """Return an operation that moves a path and describes the result."""
     permissions.require(call, path, Op.UPDATE)
     permissions.require(call, to, Op.CREATE)
 
@@ -211,10 +193,23 @@ async def prepare_move(
         move = partial(moves.move, policies=policies) if is_current else operations.rename
         return move(draft, path, to, conditions, access=call.caller.access, replaces=replaces)
 
+    def move_and_describe(draft: Draft) -> RenamedReply:
+        kind, kept = with_discarded_versions(draft, to, operation, call.caller.access)
+        conflict = has_conflict(call.node, to, draft.entry_at(to))
+        return RenamedReply(
+            path, to, KIND_NAMES[kind], conflict=conflict or UNSET, kept=kept or UNSET
+        )
+
     if replaces:
         await snapshot_before_delete(call, to)
-    ready, bindings = await prepare_if_large(call, path, operation), call.node.accounts.bindings
-    return lambda draft: (ready(draft), bindings.store_moves(draft) if is_current else 0)
+    ready = await prepare_if_large(call, path, move_and_describe)
+
+    def move_with_bindings(draft: Draft) -> RenamedReply:
+        reply = ready(draft)
+        links = call.node.accounts.bindings.store_moves(draft) if is_current else 0
+        return replace(reply, public_links=links or UNSET)
+
+    return move_with_bindings
 
 
 @routes.add(
@@ -299,10 +294,14 @@ async def _copy_to_exact_path(call: Call, request: CopyRequest) -> Json[CopiedRe
         inside = filter(partial(access.may, op=Op.READ), map(from_key, draft.keys_inside(path)))
         return [to, *(to + one[len(path) :] for one in inside)]
 
+    def copy_and_describe(draft: Draft) -> CopiedReply:
+        copied, kept = with_discarded_versions(draft, to, operation, access)
+        return CopiedReply(copied, [], kept or UNSET)
+
     if request.replace:
         await snapshot_before_delete(call, to)
-    ready = await prepare_if_large(call, path, operation)
-    return await call.commit_to_tree(ready, lambda copied: json_response(CopiedReply(copied, [])))
+    ready = await prepare_if_large(call, path, copy_and_describe)
+    return await call.commit_to_tree(ready, json_response)
 
 
 async def _submit_copy(

@@ -6,8 +6,13 @@ rejected, because that namespace exists only for peers.
 
 import re
 
+from msgspec import UNSET
+from msgspec.structs import replace
+
 from aeorsync.api.files.downloads import symlink_reply
+from aeorsync.api.files.outcomes import deletion_reply, has_conflict
 from aeorsync.api.files.uploads import WRITE_CONDITIONS
+from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers, permissions
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
@@ -27,7 +32,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath
-from aeorsync.core.versions import MAX_TARGET, Content, Entry, Version, symlink_content
+from aeorsync.core.versions import MAX_TARGET, Content, Entry, Kind, Version, symlink_content
 from aeorsync.errors import (
     BadRequestError,
     ConflictError,
@@ -68,9 +73,15 @@ async def put(call: Call) -> Json[LinkReply]:
         version = operations.put_symlink(draft, path, link, conditions)
         return version, draft.entry_at(path) or Entry((version,))
 
-    return await call.commit_to_tree(
-        operation, lambda done: _symlink_response(call.node, path, *done, 201)
-    )
+    def make_reply(written: tuple[Version, Entry]) -> Json[LinkReply]:
+        version, entry = written
+        # As for a file, the ETag must not cover versions that the client has not seen.
+        seen = entry if conditions.base is None else Entry((version,))
+        tag = etag_headers.etag(call.node, path, seen)
+        reply = _describe_symlink(call.node, path, version, entry, tag)
+        return json_response(reply, 201, {"ETag": tag})
+
+    return await call.commit_to_tree(operation, make_reply)
 
 
 @routes.add(
@@ -89,7 +100,9 @@ async def get(call: Call) -> Json[LinkReply]:
     version = None if entry is None else visible_versions(entry).winner
     if entry is None or version is None or not version.is_symlink:
         raise _no_symlink_error(path)
-    return _symlink_response(call.node, path, version, entry, 200)
+    tag = etag_headers.etag(call.node, path, entry)
+    reply = _describe_symlink(call.node, path, version, entry, tag)
+    return json_response(reply, 200, {"ETag": tag})
 
 
 @routes.add(
@@ -106,14 +119,17 @@ async def delete(call: Call) -> Json[DeletedReply]:
     permissions.require(call, path, Op.DELETE, _no_symlink_error(path).message)
     conditions = etag_headers.write_conditions(call.node, path, call.headers())
 
-    def operation(draft: Draft) -> None:
+    def operation(draft: Draft) -> Kind:
         visible = draft.live(path)
         if visible is None or not visible.winner.is_symlink:
             raise _no_symlink_error(path)
-        operations.delete(draft, path, conditions=conditions)
+        return operations.delete(draft, path, conditions=conditions)
 
-    reply = DeletedReply(deleted=True, path=path.removeprefix("/"), entry_type="symlink")
-    return await call.commit_to_tree(operation, lambda _: json_response(reply))
+    def delete_and_describe(draft: Draft) -> DeletedReply:
+        kind, kept = with_discarded_versions(draft, path, operation, call.caller.access)
+        return deletion_reply(call.node, path, kind, draft.entry_at(path), kept)
+
+    return await call.commit_to_tree(delete_and_describe, json_response)
 
 
 def check_target(path: TreePath, target: str) -> Content:
@@ -153,8 +169,8 @@ def _read_live_entry(node: Node, path: TreePath) -> Entry | None:
         return view.live_entry(path)
 
 
-def _symlink_response(
-    node: Node, path: TreePath, version: Version, entry: Entry, status: int
-) -> Json[LinkReply]:
-    tag = etag_headers.etag(node, path, entry)
-    return json_response(symlink_reply(path, version, tag), status, {"ETag": tag})
+def _describe_symlink(
+    node: Node, path: TreePath, version: Version, entry: Entry, tag: str
+) -> LinkReply:
+    conflict = has_conflict(node, path, entry)
+    return replace(symlink_reply(path, version, tag), conflict=conflict or UNSET)

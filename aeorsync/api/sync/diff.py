@@ -200,8 +200,7 @@ def require_full_tree_access(caller: Caller) -> None:
 
 
 def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
-    in_frames = wants_frames(call.request)
-    excludes = request.excludes if in_frames else None
+    excludes = request.excludes
     if max(len(request.paths or ()), len(excludes or ())) > limits.MAX_FILTERS:
         raise BadRequestError(f"there are more than {limits.MAX_FILTERS} paths")
     is_peer = call.caller.is_peer
@@ -216,7 +215,7 @@ def _reader_filter(call: Call, request: DiffRequest) -> ReaderFilter:
         wanted=wanted,
         shows_system=is_peer or (request.include_system and call.caller.is_root),
         reader_id=_requesting_node(call, request) if is_peer else 0,
-        includes_tombstones=in_frames,
+        includes_tombstones=wants_frames(call.request),
         access=call.caller.access,
         peer_scope=scope_of_caller(call),
     )

@@ -177,6 +177,7 @@ class LinkReply(msgspec.Struct, frozen=True):
 
     Attributes:
         hash: Identity hash of the path, type and target.
+        conflict: True if the path has an unresolved conflict. Otherwise absent.
     """
 
     path: str
@@ -186,6 +187,7 @@ class LinkReply(msgspec.Struct, frozen=True):
     updated_at: int
     hash: str
     etag: str
+    conflict: bool | UnsetType = UNSET
 
 
 class Item(msgspec.Struct, frozen=True):
@@ -256,12 +258,17 @@ class DeletedReply(msgspec.Struct, frozen=True):
         path: The deleted path, without the leading slash.
         entry_type: Absent for a file.
         kept: Conflicting versions of the file that are retained. Absent if there are none.
+        conflict: True if the path has a conflict after the deletion. Otherwise absent.
+        remains: True if a file or symlink is still at the path, such as a version that the base
+            did not cover. Otherwise absent.
     """
 
     deleted: bool
     path: str
     entry_type: Literal["symlink", "directory"] | UnsetType = UNSET
     kept: list[RetainedVersion] | UnsetType = UNSET
+    conflict: bool | UnsetType = UNSET
+    remains: bool | UnsetType = UNSET
 
 
 class RenamedReply(msgspec.Struct, frozen=True):
@@ -270,12 +277,17 @@ class RenamedReply(msgspec.Struct, frozen=True):
     Attributes:
         public_links: Number of public links that expose the entry at its new path. Absent if there
             are none.
+        conflict: True if the new path itself has an unresolved conflict. Otherwise absent.
+        kept: Conflicting versions at the new path that the move replaced, and how to restore each.
+            Absent if there are none.
     """
 
     source: str = msgspec.field(name="from")
     to: str
     entry_type: Literal["file", "symlink", "directory"]
     public_links: int | UnsetType = UNSET
+    conflict: bool | UnsetType = UNSET
+    kept: list[RetainedVersion] | UnsetType = UNSET
 
 
 class MadeReply(msgspec.Struct, frozen=True):
@@ -297,7 +309,11 @@ class CopiedReply(CopyResult, frozen=True, omit_defaults=True):
     Attributes:
         copied: Paths that were created.
         errors: One message for each source that was not copied. Absent if all were copied.
+        kept: With ``exact``, conflicting versions at the destination that the copy replaced, and
+            how to restore each. Absent if there are none.
     """
+
+    kept: list[RetainedVersion] | UnsetType = UNSET
 
 
 class DeletedItem(TrashEntry, frozen=True):

@@ -188,3 +188,52 @@ def test_a_key_that_may_replace_nothing_causes_no_snapshot(call: NodeClient) -> 
     wish = {"paths": ["/mine/a"], "destination": "/secret", "exact": True, "replace": True}
     with assert_no_commits(call):
         assert call.status("POST", "/files/copy", json=wish, token=key) == 404
+
+
+# Replies that report a conflict
+def write_twice(call: NodeClient, path: str) -> dict[str, str]:
+    """Write a file twice, and return the header that names the first version as the base."""
+    outdated = put(call, path, b"first").headers["etag"]
+    put(call, path, b"second")
+    return {"X-AeorSync-Base": outdated}
+
+
+def test_deletion_with_an_outdated_base_reports_the_conflict(call: NodeClient) -> None:
+    reply = call("DELETE", "/files/a", headers=write_twice(call, "/a"))
+    assert reply.json() == {"deleted": True, "path": "a", "conflict": True, "remains": True}
+    assert call.read("/a") == b"second"
+
+
+def test_deletion_with_the_current_base_reports_no_conflict(call: NodeClient) -> None:
+    base = {"X-AeorSync-Base": put(call, "/a").headers["etag"]}
+    assert call("DELETE", "/files/a", headers=base).json() == {"deleted": True, "path": "a"}
+
+
+def test_deletion_of_one_side_of_a_conflict_reports_that_the_file_remains(
+    call: NodeClient,
+) -> None:
+    own = call("PUT", "/files/a", content=b"third", headers=write_twice(call, "/a"))
+    reply = call("DELETE", "/files/a", headers={"X-AeorSync-Base": own.headers["etag"]}).json()
+    assert call.read("/a") == b"second"
+    has_conflict = "x-aeorsync-conflict" in call("GET", "/files/a").headers
+    assert (reply["remains"], reply.get("conflict", False)) == (True, has_conflict)
+
+
+def test_move_reports_the_conflict_that_it_takes_along(call: NodeClient) -> None:
+    call("PUT", "/files/a", content=b"third", headers=write_twice(call, "/a"))
+    assert call.json("PATCH", "/files/a", json={"to": "/b"})["conflict"] is True
+
+
+def test_move_onto_a_conflict_lists_the_versions_that_it_discards(call: NodeClient) -> None:
+    call("PUT", "/files/a", content=b"third", headers=write_twice(call, "/a"))
+    put(call, "/new")
+    reply = call.json("PATCH", "/files/new", json={"to": "/a", "replace": True})
+    assert len(b"second") in [version["size"] for version in reply["kept"]]
+
+
+def test_copy_onto_a_conflict_lists_the_versions_that_it_discards(call: NodeClient) -> None:
+    call("PUT", "/files/a", content=b"third", headers=write_twice(call, "/a"))
+    put(call, "/new")
+    request = {"paths": ["/new"], "destination": "/a", "exact": True, "replace": True}
+    reply = call.json("POST", "/files/copy", json=request)
+    assert len(b"second") in [version["size"] for version in reply["kept"]]

@@ -1,5 +1,7 @@
 """PUT, GET and DELETE /links."""
 
+from typing import Any
+
 import pytest
 
 from aeorsync.core.hashing import symlink_identity
@@ -60,3 +62,33 @@ def test_symlink_needs_a_text_target_and_cannot_replace_a_folder(still: NodeClie
 @pytest.mark.parametrize("path", ["/links/d", "/links/a", "/links/no", "/links/"])
 def test_only_symlinks_are_shown_and_deleted(still: NodeClient, path: str) -> None:
     assert still.status("GET", path) == still.status("DELETE", path) == 404
+
+
+def retarget(call: NodeClient, target: str, base: str | None = None) -> dict[str, Any]:
+    headers = {} if base is None else {"X-AeorSync-Base": base}
+    reply: dict[str, Any] = call(
+        "PUT", "/links/l", json={"target": target}, headers=headers
+    ).json()
+    return reply
+
+
+def test_symlink_written_from_an_outdated_base_reports_the_conflict(call: NodeClient) -> None:
+    first = retarget(call, "first")
+    assert "conflict" not in retarget(call, "second")
+    assert retarget(call, "third", first["etag"])["conflict"] is True
+    assert call.json("GET", "/links/l")["conflict"] is True
+
+
+def test_etag_of_a_written_symlink_does_not_cover_an_unseen_version(call: NodeClient) -> None:
+    first = retarget(call, "first")
+    retarget(call, "second")
+    third = retarget(call, "third", first["etag"])
+    retarget(call, "fourth", third["etag"])
+    assert call("GET", "/files/?depth=1").json()["items"][0]["conflict"] is True
+
+
+def test_symlink_deleted_from_an_outdated_base_reports_the_conflict(call: NodeClient) -> None:
+    first = retarget(call, "first")
+    retarget(call, "second")
+    reply = call("DELETE", "/links/l", headers={"X-AeorSync-Base": first["etag"]}).json()
+    assert (reply["conflict"], reply["remains"]) == (True, True)

@@ -362,6 +362,16 @@ def test_exact_paths_are_listed_without_scanning_other_entries(call: NodeClient)
     assert [one["path"] for one in page["changes"]["files_added"]] == sorted(wanted)
 
 
+def test_json_diff_leaves_out_the_excluded_paths(call: NodeClient) -> None:
+    put_many(call.repository, {"/d/a.txt": b"a", "/d/b.tmp": b"b", "/e.txt": b"e"})
+    filters = {"paths": ["/d/**"], "excludes": ["**/*.tmp"]}
+    page = diff(call, **filters)
+    assert [file["path"] for file in page["changes"]["files_added"]] == ["/d/a.txt"]
+    call("DELETE", "/files/d?recursive=true")
+    page = diff(call, since_root_hash=page["root_hash"], **filters)
+    assert [file["path"] for file in page["changes"]["files_deleted"]] == ["/d/a.txt"]
+
+
 def test_exact_path_globs_of_any_paths_are_accepted(call: NodeClient) -> None:
     names = ["a,b", "{c}", "*", "[é]-!", "/".join(["é*" * 60] * 6)]
     wanted = [f"/{'x' * 200}/{number}/{name}" for number in range(25) for name in names]
