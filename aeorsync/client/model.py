@@ -124,6 +124,17 @@ class WriteResult(msgspec.Struct, frozen=True, kw_only=True):
     conflict: bool = False
 
 
+class DeleteResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of a deletion.
+
+    Attributes:
+        conflict: Whether a version that the caller had not seen remains at the path, in conflict.
+            Older servers do not report this.
+    """
+
+    conflict: bool = False
+
+
 class Conflict(msgspec.Struct, frozen=True, kw_only=True):
     """An unresolved conflict at a path.
 

@@ -19,11 +19,13 @@ from weakref import WeakValueDictionary
 from aeorsync.api.bodies.streaming import with_recovery
 from aeorsync.api.files import uploads
 from aeorsync.api.files.uploads import UploadRequest
+from aeorsync.api.past_versions import with_discarded_versions
 from aeorsync.api.request import etag_headers
 from aeorsync.api.state.caller_limits import MemoryReservation
 from aeorsync.api.web.endpoint import Call, Json, integer_parameter, text_header
 from aeorsync.api.web.problems import MediaTypeError
 from aeorsync.api.web.replies import FileReply
+from aeorsync.core import modes
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.json_documents import ALL_LEVELS, check_json, merge_patch
 from aeorsync.core.merge import visible_versions
@@ -98,9 +100,12 @@ async def _try_merge(
         content = await _store_merged_document(call, upload, old, memory, patch, depth)
     operation = _write_operation(upload, old, content, call.caller.access)
     status = 200 if old.entry is not None and visible_versions(old.entry).is_live else 201
-    return await call.commit_to_tree(
-        operation, lambda done: uploads.upload_response(call, upload, *done, status=status)
-    )
+
+    def write_and_describe(draft: Draft) -> Json[FileReply]:
+        written, kept = with_discarded_versions(draft, upload.path, operation, call.caller.access)
+        return uploads.upload_response(call, upload, *written, status=status, kept=kept)
+
+    return await call.commit_to_tree(write_and_describe, lambda response: response)
 
 
 async def _store_merged_document(
@@ -202,7 +207,8 @@ def _write_operation(
         require_put(draft, upload.path, access)
         if draft.entry_at(upload.path) != old.entry:
             raise StaleError(f"{upload.path} was modified by another request")
-        file = FileState(content, kind or _JSON, upload.executable, upload.mtime)
+        media_type = modes.restrict_read_bits(kind or _JSON, upload.restricted_mode_bits)
+        file = FileState(content, media_type, upload.executable, upload.mtime)
         version = put_file(draft, upload.path, file, upload.conditions)
         return version, draft.entry_at(upload.path) or Entry((version,))
 

@@ -19,7 +19,15 @@ from aeorsync.client.call import (
     Query,
     url_path,
 )
-from aeorsync.client.model import CopyResult, Entry, Page, TrashEntry, UndeleteResult, WriteResult
+from aeorsync.client.model import (
+    CopyResult,
+    DeleteResult,
+    Entry,
+    Page,
+    TrashEntry,
+    UndeleteResult,
+    WriteResult,
+)
 from aeorsync.core.dicts import without_none
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.moved import add_released_names
@@ -268,7 +276,7 @@ class TreeCalls(BaseCalls):
         fork: str | None = None,
         consistency: Consistency | None = None,
         confirmed: bool = False,
-    ) -> None:
+    ) -> DeleteResult:
         """Delete a file, a folder or a symbolic link (not its target).
 
         Args:
@@ -301,7 +309,7 @@ class TreeCalls(BaseCalls):
             # `NotFoundError`.
             may_repeat=False,
         )
-        await self._request_bytes(call, consistency)
+        return await self._request_json(call, DeleteResult, consistency)
 
     async def move(  # move options
         self,

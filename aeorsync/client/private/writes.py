@@ -13,7 +13,7 @@ from aeorsync.client.call import Consistency
 from aeorsync.client.calls.sources import LocalFile
 from aeorsync.client.calls.uploads import ChunkBatcher, ChunkUploader
 from aeorsync.client.calls.writes import OnConflict, Progress, WriteOptions
-from aeorsync.client.model import CopyResult, Entry, WriteResult
+from aeorsync.client.model import CopyResult, DeleteResult, Entry, WriteResult
 from aeorsync.client.private.entries import ListedEntry
 from aeorsync.client.private.reads import PrivateReadCalls, require_etag_match
 from aeorsync.client.private.rewrites import rewrite_change, winning_version
@@ -219,7 +219,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         fork: str | None = None,
         consistency: Consistency | None = None,
         confirmed: bool = False,
-    ) -> None:
+    ) -> DeleteResult:
         """Delete a file, link or folder, and write the record that authenticates the deletion."""
         full_path = self._require_writable(path, fork)
         entry = (await self.store.look_up(full_path)).entry
@@ -236,7 +236,11 @@ class PrivateWriteCalls(PrivateReadCalls):
         else:
             seen = entry.etag if base is None else await self._base_etag(full_path, base)
             deletes = [CommitDelete(path=full_path, base=seen, confirmed=confirmed)]
-        await self.apply(([one] for one in deletes), "refuse" if if_match else "keep", consistency)
+        steps = ([one] for one in deletes)
+        replies = await self.apply(steps, "refuse" if if_match else "keep", consistency)
+        return DeleteResult(
+            conflict=any(done.conflict for reply in replies for done in reply.deletes)
+        )
 
     async def move(
         self,

@@ -145,3 +145,18 @@ def test_patches_work_in_a_fork(call: NodeClient) -> None:
     store(call, '{"a":2}')
     assert patch(call, '{"b":2}', URL + "?fork=try").status_code == 200
     assert call.json("GET", URL + "?fork=try") == {"a": 1, "b": 2}
+
+
+def test_patch_applies_the_read_restrictions_of_its_mode(call: NodeClient) -> None:
+    store(call, "{}")
+    patch(call, '{"password": "x"}', **{"X-AeorSync-Mode": "600"})
+    assert call("HEAD", URL).headers["x-aeorsync-mode"] == "600"
+
+
+def test_patch_that_resolves_a_conflict_lists_the_discarded_versions(call: NodeClient) -> None:
+    outdated = store(call, "{}").headers["etag"]
+    store(call, '{"a":1}')
+    call("PUT", URL, content='{"b":22}', headers={"X-AeorSync-Base": outdated})
+    reply = patch(call, '{"c":3}').json()
+    assert not reply["conflict"]
+    assert sorted(version["size"] for version in reply["kept"]) == [7, 8]

@@ -150,7 +150,7 @@ def test_deletion_based_on_an_old_version_is_refused_or_becomes_a_conflict(
     client.put(path, b"new")
     with pytest.raises(Exception, match="If-Match"):
         client.delete(path, if_match=old)
-    client.delete(path, base=old)
+    assert client.delete(path, base=old).conflict
     assert client.read(path) == b"new"
     assert client.conflict(path).conflict_type == "ModifyDelete"
     client.resolve(path, "winner")

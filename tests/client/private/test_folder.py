@@ -377,7 +377,7 @@ def test_a_file_in_conflict_with_its_deletion_is_not_forged(client, diary, folde
     ids = [one.hex() for one in chunks_of(client, diary, path)]
     client.commit(CommitRequest(files=[CommitFile(path=hidden(diary, path), chunks=ids[:1])]))
     plant(client, diary, path, list(map(bytes.fromhex, ids)))
-    diary.delete(path, base=seen)
+    assert diary.delete(path, base=seen).conflict
     assert any(one.deleted for one in diary.conflict(path).versions)
     assert client.private(folder, passphrase="sesame").read(path) == b"a"
 
