@@ -40,6 +40,10 @@ def texts_that_tests_follow() -> dict[Path, set[str]]:
     # tests/nodes/test_readme_examples.py
     lines = "".join(f"$ {command}\n" for command, _ in examples(README.read_text()))
     texts[README].add(f"```\n{lines}```")
+    # tests/nodes/test_protocol_examples.py
+    tutorial = GUIDE / "write-a-client.md"
+    lines = "".join(f"$ {command}\n" for command, _ in examples(tutorial.read_text()))
+    texts[tutorial].add(f"```\n{lines}```")
     return texts
 
 

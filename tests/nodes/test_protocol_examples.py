@@ -1,10 +1,12 @@
-"""Each example in ``docs/reference/protocol/`` prints what its page shows.
+"""Each example of the protocol pages and of the client tutorial prints what its page shows.
 
 The examples of a page run in order, on nodes started for that page. In the output on a page, ``…``
 matches any text. An id, hash or time on the page matches the actual value from this run, and later
 commands use the actual value.
 """
 
+import os
+import sys
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -13,7 +15,8 @@ import pytest
 from tests.support.commands.protocol_examples import Shell, examples
 from tests.support.nodes import NodeProcess, pair
 
-PAGES = sorted((Path(__file__).parents[2] / "docs/reference/protocol").glob("*.md"))
+DOCS = Path(__file__).parents[2] / "docs"
+PAGES = [*sorted(DOCS.glob("reference/protocol/*.md")), DOCS / "guide/write-a-client.md"]
 
 
 def test_empty_output_does_not_match_an_example_that_shows_some(tmp_path: Path) -> None:
@@ -33,6 +36,7 @@ def test_examples_do_what_the_page_shows(page: Path, tmp_path: Path) -> None:
             a = b = running.enter_context(NodeProcess(tmp_path / "a"))
         key = a.key or ""
         here = {"A": a.url, "B": b.url, "KEY": key, "H": f"Authorization: Bearer {key}"}
+        here["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"  # for blake3
         (tmp_path / "here").mkdir()
         shell = Shell(tmp_path / "here", here)
         for command, shown in examples(text):
