@@ -188,6 +188,15 @@ def test_records_are_files_and_come_back_as_they_were_sent(tmp_path: Path) -> No
         assert int(str(pull(port)["seq"])) > int(str(first["seq"]))
 
 
+def test_request_to_become_an_admin_node_is_refused_and_changes_nothing(node: NodeProcess) -> None:
+    client = let_in(port_of(node))
+    refused = client.ask(admin(cluster_admin=True, cluster_auth_token=SECOND))
+    assert refused["type"] == "admin_config_fail"
+    assert "cluster_admin" in str(refused["message"])
+    let_in(port_of(node))
+    assert client.ask(admin(cluster_admin=False)) == {"type": "admin_config_ok"}
+
+
 def test_admin_settings_apply_immediately_and_survive_a_restart(tmp_path: Path) -> None:
     with start(tmp_path / "a") as node:
         port = port_of(node)

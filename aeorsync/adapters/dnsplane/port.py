@@ -293,6 +293,10 @@ def _role_changes(change: AdminChange) -> dict[str, bool | None]:
 
 def _validate_change(change: AdminChange) -> tuple[dict[str, object], list[str]]:
     """Validate a change. Return the new values by `Settings` field, and the peer URLs."""
+    if change.cluster_admin:
+        raise BadRequestError(
+            "cluster_admin must be false, because an aeorsync node never sends admin messages"
+        )
     values: dict[str, object] = {}
     token, interval_s = change.cluster_auth_token, change.cluster_sync_interval_seconds
     if token:

@@ -262,7 +262,11 @@ class SnapshotTracker:
                     f"the maximum of {MAX_SENDERS} nodes that may send records has been reached"
                 )
             return True
-        return max(snapshot.seq, 1) > last[0] or (snapshot.timestamp_unix or 0) > last[1]
+        last_seq, last_time_s = last
+        seq = max(snapshot.seq, 1)
+        if seq < last_seq:
+            return (snapshot.timestamp_unix or 0) > last_time_s
+        return seq > last_seq
 
     def record_import(self, snapshot: Snapshot) -> None:
         """Record that a snapshot was imported. Durable on return."""

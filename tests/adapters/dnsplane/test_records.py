@@ -104,6 +104,12 @@ def test_node_that_lost_its_sequence_number_is_accepted_again(repository: Reposi
     assert not senders.is_newer(Snapshot("", 1, 1001))
 
 
+def test_repeated_sequence_number_is_skipped_whatever_its_time(repository: Repository) -> None:
+    senders = SnapshotTracker(RecordFiles(repository))
+    senders.record_import(Snapshot("x", 9, 1000))
+    assert not senders.is_newer(Snapshot("x", 9, 1001))
+
+
 def test_response_timestamp_is_the_time_of_the_last_change() -> None:
     clock = FakeClock()
     repository = memory_repository(wall=clock)
