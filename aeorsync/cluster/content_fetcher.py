@@ -86,7 +86,7 @@ class ContentFetcher:
         self._repository = repository
         self._in_flight: _PendingChunks = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._last_sender: PeerClient | None = None
+        self._first_source: PeerClient | None = None
 
     async def run(self) -> None:
         """Periodically fetch damaged or lost chunks again; runs until cancelled."""
@@ -176,6 +176,10 @@ class ContentFetcher:
 
     # Chunks that a reader is waiting for
 
+    def prefer(self, remote: PeerClient) -> None:
+        """Send the next request for chunks to this peer first."""
+        self._first_source = remote
+
     async def fetch_chunks(self, names: Collection[bytes], ahead: Sequence[bytes] = ()) -> bool:
         """Fetch chunks that are missing locally; return whether all of them are now readable.
 
@@ -263,7 +267,7 @@ class ContentFetcher:
                 self._finish_pending_chunks(
                     await blocking.run(store.retry_quarantined, kept), waiting
                 )
-            remotes = iter(sorted(self.peers(), key=lambda one: one is not self._last_sender))
+            remotes = iter(sorted(self.peers(), key=lambda one: one is not self._first_source))
             progress_at = loop_time()
             while waiting:
                 remote = next(remotes, None)
@@ -301,7 +305,7 @@ class ContentFetcher:
                     self._verify_and_store_chunks, [one for one in whole if one.id in kept]
                 )
             if came:
-                self._last_sender = remote
+                self._first_source = remote
             self._finish_pending_chunks(came, waiting)
 
         # The peer must verify chunks that will be stored here, or that arrived damaged before.

@@ -59,7 +59,11 @@ ACK_TIMEOUT = "X-Ack-Timeout"
 ACKNOWLEDGED_BY = "X-Acknowledged-By"
 """Ids of the nodes that have a change, in the response to a request with a consistency level."""
 READ_CONSISTENCY_HEADER = "X-Read"
-"""``local``, or ``quorum`` to pull from a majority of the nodes before reading."""
+"""``local``, ``quorum`` to pull from a majority of the nodes first, or a read preference."""
+READ_PREFERENCES = ("primary", "replica", "any")
+READ_LEVELS = ("local", "quorum", *READ_PREFERENCES)
+READ_FROM = "X-Read-From"
+"""Id of the node that a read preference selected."""
 HEARTBEAT_HEADER = "X-AeorSync-Pulse"
 """The heartbeat interval of an event stream in seconds, after which it sends at least an empty
 comment. A client requests it by sending this header; see `read_heartbeat_interval`."""

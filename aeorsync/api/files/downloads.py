@@ -21,12 +21,12 @@ from aeorsync.api.bodies.streaming import (
     ResumableReader,
     with_async_recovery,
 )
-from aeorsync.api.files import resolve
+from aeorsync.api.files import read_preference, resolve
 from aeorsync.api.files.listing import LISTING_PARAMETERS, ListingOptions, list_folder
 from aeorsync.api.files.resolve import ResolvedEntry
 from aeorsync.api.files.thumbnails import THUMBNAIL, requested_side, thumbnail_response
 from aeorsync.api.past_versions import missing_chunks
-from aeorsync.api.request import etag_headers
+from aeorsync.api.request import consistency, etag_headers
 from aeorsync.api.request.etag_headers import (
     RANGE_HEADERS,
     READ_CONDITIONS,
@@ -67,6 +67,8 @@ from aeorsync.storage.snapshots.snapshots import find_version
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.headers import (
+    READ_FROM,
+    READ_PREFERENCES,
     RawHeaders,
     format_content_range,
     format_etag,
@@ -115,6 +117,7 @@ FILE_HEADERS = (
     text_header("X-AeorSync-Content-Hash", "BLAKE3 of the whole file."),
     text_header("X-AeorSync-Mtime", "Modification time, decimal ms."),
     text_header("X-AeorSync-Mode", "Permission bits, octal."),
+    text_header(READ_FROM, "Id of the node that `X-Read: primary`, `replica` or `any` selected."),
     text_header("Accept-Ranges", "`bytes`."),
     text_header("Content-Range", "The byte range in the response."),
 )
@@ -218,6 +221,36 @@ async def list_root(call: Call) -> Response:
 async def get(call: Call) -> Response:
     """Download a file. A folder is listed, as if its path had a trailing slash."""
     request = ReadRequest.read(call, call.raw_path)
+    if not consistency.is_level_requested(call):
+        return await _read_file_or_thumbnail(call, request)
+    preference = consistency.requested_read_level(call)
+    if preference not in READ_PREFERENCES:
+        return await _read_file_or_thumbnail(call, request)
+    path = await blocking.run(_path_for_placement, call.node, request)
+    node_id = await read_preference.select_node(call, preference, path)
+    response = await _read_file_or_thumbnail(call, request)
+    response.headers[READ_FROM] = str(node_id)
+    return response
+
+
+def _path_for_placement(node: Node, request: ReadRequest) -> TreePath | None:
+    """Return the path of the file that a read is about, after following symlinks. Blocking.
+
+    Returns None for a folder, and for a path that the caller may not read.
+    """
+    if request.is_folder or not request.access.may_read(request.path):
+        return None
+    if request.version is not None:
+        return request.path
+    try:
+        with node.tree.view() as view:
+            resolved = _find_entry(view, request)
+    except (NotFoundError, BadRequestError):
+        return request.path  # another node may have the file
+    return None if resolved.kind == Kind.DIRECTORY else resolved.path
+
+
+async def _read_file_or_thumbnail(call: Call, request: ReadRequest) -> Response:
     if side := requested_side(call):
         return await thumbnail_response(call, side, partial(_find_version, call.node, request))
     return await _read_with_recovery(call.node, request)

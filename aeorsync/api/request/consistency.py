@@ -3,7 +3,8 @@
     X-Consistency    how many nodes must store a change before the response is sent. The query
                      parameter `consistency` is equivalent. The default is the node's setting.
     X-Ack-Timeout    maximum wait in seconds
-    X-Read           `quorum`: catch up with a majority of the nodes before reading
+    X-Read           `quorum`: catch up with a majority of the nodes before reading. For the other
+                     values, see `api.files.read_preference`.
 
 If too few nodes are reachable, a write is rejected before its body is read. A retry receives the
 original response, after waiting again for the nodes that had not acknowledged it.
@@ -26,6 +27,7 @@ from aeorsync.wire.headers import (
     ACKNOWLEDGED_BY,
     CONSISTENCY_HEADER,
     READ_CONSISTENCY_HEADER,
+    READ_LEVELS,
 )
 from aeorsync.wire.limits import MAX_ACK_TIMEOUT_S
 
@@ -83,7 +85,7 @@ async def begin_write(
     guarantees = call.node.member.guarantees
     if endpoint.is_local or (guarantees.is_eventual_everywhere and not _has_wait_options(call)):
         return WriteAcknowledgment(call)
-    level, timeout_s = _requested_level(call), _ack_timeout(call, guarantees)
+    level, timeout_s = _requested_level(call), ack_timeout(call, guarantees)
     path = None
     if endpoint.path.endswith("{path:path}"):
         with suppress(AeorError):  # the handler rejects an invalid path with a specific error
@@ -100,6 +102,17 @@ def is_level_requested(call: Call) -> bool:
     return _READ_HEADER in call.headers()
 
 
+def requested_read_level(call: Call) -> str:
+    """Return the value of `X-Read` in lower case, which is one of `READ_LEVELS`."""
+    read_level = call.request.headers.get(READ_CONSISTENCY_HEADER, "local").strip().lower()
+    if read_level not in READ_LEVELS:
+        raise BadRequestError(
+            f"{READ_CONSISTENCY_HEADER} must be one of {', '.join(READ_LEVELS)}, "
+            f"not {read_level[:40]!r}"
+        )
+    return read_level
+
+
 @asynccontextmanager
 async def read_consistency(call: Call) -> AsyncIterator[None]:
     """Make the enclosed code a quorum read, if the client requested one.
@@ -108,19 +121,14 @@ async def read_consistency(call: Call) -> AsyncIterator[None]:
     data. That step must come last, because the read may have seen recent local writes that other
     nodes do not have yet.
     """
-    read_level = call.request.headers.get(READ_CONSISTENCY_HEADER, "local").strip().lower()
-    if read_level == "local":
+    if requested_read_level(call) != "quorum":
         yield
         return
-    if read_level != "quorum":
-        raise BadRequestError(
-            f"{READ_CONSISTENCY_HEADER} must be local or quorum, not {read_level[:40]!r}"
-        )
     guarantees = call.node.member.guarantees
     path = None
     with suppress(AeorError):
         path = call.path if call.request.scope["path_prefix"] == b"/files/" else None
-    timeout_s = _ack_timeout(call, guarantees)
+    timeout_s = ack_timeout(call, guarantees)
     await guarantees.pull_from_majority(path, timeout_s)
     read_error: AeorError | None = None
     try:
@@ -144,7 +152,8 @@ def _requested_level(call: Call) -> Level | None:
     return None if text is None else parse_level(text)
 
 
-def _ack_timeout(call: Call, guarantees: ConsistencyGuarantees) -> float:
+def ack_timeout(call: Call, guarantees: ConsistencyGuarantees) -> float:
+    """Return the seconds that a request may wait for other nodes."""
     text = call.request.headers.get(ACK_TIMEOUT)
     if text is None:
         return guarantees.settings.timeout_s

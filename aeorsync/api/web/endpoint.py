@@ -50,6 +50,7 @@ from aeorsync.wire.headers import (
     CONSISTENCY_HEADER,
     FROM_HEADER,
     READ_CONSISTENCY_HEADER,
+    READ_LEVELS,
     REQUEST_ID_HEADER,
     RUN_HEADER,
 )
@@ -456,8 +457,9 @@ WRITE_CONSISTENCY_PARAMETERS: Final = (
 READ_CONSISTENCY_PARAMETERS: Final = (
     Parameter(
         READ_CONSISTENCY_HEADER,
-        {"type": "string", "enum": ["local", "quorum"]},
-        "With `quorum`, the node catches up with a majority of the nodes before it reads.",
+        {"type": "string", "enum": [*READ_LEVELS]},
+        "With `quorum`, the node catches up with a majority of the nodes before it reads. "
+        "`primary`, `replica` and `any` select a node for a file with limited copies.",
         "header",
     ),
     _ACK_TIMEOUT_PARAMETER,

@@ -233,7 +233,7 @@ class ConsistencyGuarantees:
             if connection.is_active and connection.record.pulls
         ]
         pulls = {
-            asyncio.create_task(_pull_all_from_peer(connection))
+            asyncio.create_task(pull_all_from_peer(connection))
             for connection in asked
             if connection.versionless is None
         }
@@ -294,7 +294,7 @@ class ConsistencyGuarantees:
         return PeerLag(len(lacking), lag, len(waiting))
 
 
-async def _pull_all_from_peer(connection: PeerConnection) -> int | None:
+async def pull_all_from_peer(connection: PeerConnection) -> int | None:
     """Pull everything from a peer; return its node id, or None if that failed."""
     with suppress(AeorError):
         report = await connection.wait_for_pull()
