@@ -368,6 +368,7 @@ class Client:
     search = _wrap_generator(AsyncClient.search)
     query = _wrap_generator(AsyncClient.query)
     watch = _wrap_generator(AsyncClient.watch)
+    watch_search = _wrap_generator(AsyncClient.watch_search)
     search_texts = _wrap_coroutine(AsyncClient.search_texts)
     mkdir = _wrap_coroutine(AsyncClient.mkdir)
     link = _wrap_coroutine(AsyncClient.link)

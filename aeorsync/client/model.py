@@ -200,11 +200,13 @@ class Change(msgspec.Struct, frozen=True):
             again.
         entry: The current state of the entry. For ``leave``, only its path and kind are set. None
             for ``ready`` and ``reset``.
+        match: The score and snippet, for ``enter`` and ``update`` of a watched search.
     """
 
     id: str
     kind: Literal["enter", "update", "leave", "ready", "reset"]
     entry: Entry | None = None
+    match: "Match | None" = None
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True):

@@ -30,7 +30,7 @@ from aeorsync.core import paths
 from aeorsync.core.auth.access import Access, Op, Rules
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import ROOT, TreePath, parent_key, to_key
-from aeorsync.search.database import full_text
+from aeorsync.search.database import DUE_SLOW_RETRY, ExtractionState, full_text
 from aeorsync.search.ranking import (
     Snippet,
     has_all_words,
@@ -70,6 +70,9 @@ WHERE words MATCH :words AND entries.id < :before ORDER BY entries.id DESC
 _TEXTS_HINTED: Final = _TEXTS.replace(
     "ORDER", "AND +entries.id IN (SELECT rowid FROM names WHERE names MATCH :hints) ORDER"
 )
+_TEXT_OF_KEY: Final = """
+SELECT text, hash, state, due FROM entries LEFT JOIN texts ON texts.id = text WHERE key = ?
+"""
 _MAX_MISSES: Final = 2000
 """The number of non-matching files allowed before the next query strategy is tried."""
 _READ_COST: Final = 100
@@ -136,6 +139,41 @@ class Finder:
                 return found, SearchCursor(cursor.names, cursor.texts, cursor.seen + len(part))
             cursor = SearchCursor(after_names, after_texts)
         return found, cursor if cursor.names or cursor.texts else None
+
+    def match_key(self, key: bytes) -> SearchMatch | None:
+        """Return the match that `find_page` would return for one path, if any."""
+        query = self._query
+        if query.folder and not key.startswith(query.folder + b"\0"):
+            return None
+        row = self._index.execute(_TEXT_OF_KEY, (key,)).fetchone()
+        if row is None:
+            return None
+        score = None if query.looks == "content" else self._name_score(key)
+        if score is not None:
+            return SearchMatch(key, score) if query.allows(key, "name") else None
+        text = row[0]
+        if text is None or query.looks == "name" or not query.allows(key, "content"):
+            return None
+        words = " AND ".join(word.text_query() for word in query.words)
+        has_words = "SELECT 1 FROM words WHERE words MATCH ? AND rowid = ?"
+        if self._index.execute(has_words, (words, text)).fetchone() is None:
+            return None
+        return self._content_match(key, text)
+
+    def is_text_pending(self, key: bytes, content_hash: bytes) -> bool:
+        """Whether the indexer is about to read the text of a path that has this content."""
+        row = self._index.execute(_TEXT_OF_KEY, (key,)).fetchone()
+        if row is None or row[0] is None:
+            return False
+        _, text_hash, state, due = row
+        is_queued: bool = state == ExtractionState.WAITING and due <= DUE_SLOW_RETRY
+        return is_queued or text_hash[:HASH_SIZE] != content_hash
+
+    def keys_with_texts(self, texts: Iterable[int], limit: int) -> set[bytes]:
+        """Return up to ``limit`` paths that have one of these texts."""
+        query = "SELECT key FROM entries WHERE text = ?"
+        keys = (key for text in texts for [key] in self._index.execute(query, (text,)))
+        return set(islice(keys, limit))
 
     def content_hash(self, text: int) -> bytes:
         """Return the hash of the content that a text was read from."""

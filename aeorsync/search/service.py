@@ -7,8 +7,8 @@ between indexing steps so that writes are not slowed down.
 import asyncio
 import sqlite3
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final, Literal, TypeVar
 
@@ -24,6 +24,7 @@ from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.runtime.system.interface.files import FileInUseError
 from aeorsync.runtime.worker import WorkerExitedError
 from aeorsync.search import database, formats
+from aeorsync.search.changes import IndexChanges
 from aeorsync.search.index_updater import RETRY_DELAY_MS, IndexUpdater
 from aeorsync.search.worker import IndexerProcess
 from aeorsync.storage.commit.writer import Committed
@@ -105,6 +106,7 @@ class SearchService:
         """Sequence number of the last change that is fully indexed."""
         self._counted = 0.0
         self._problem: str | None = None
+        self._watchers: set[Callable[[IndexChanges], None]] = set()
 
     async def run(self) -> None:
         """Keep the index in sync with the tree, starting with the first search."""
@@ -152,6 +154,15 @@ class SearchService:
             await self._stepped.wait_for(lambda: self._indexed_seq >= seq or self._problem)
         if self._problem and not self._updater.counts.entries:
             raise UnavailableError(f"the search indexer is not running: {self._problem}")
+
+    @contextmanager
+    def watch(self, on_change: Callable[[IndexChanges], None]) -> Iterator[None]:
+        """Report the changes of each indexing step during this block."""
+        self._watchers.add(on_change)
+        try:
+            yield
+        finally:
+            self._watchers.remove(on_change)
 
     def read(self, work: Callable[[sqlite3.Connection], T]) -> T | None:
         """Read from the index, or return None if it is still being created. Blocking.
@@ -229,6 +240,7 @@ class SearchService:
                 self._stepped.notify_all()
             raise
         self._problem = None
+        self._report_changes()
         if not has_more and self._updater.position is not None:
             self._indexed_seq = self._updater.position.seq
         elif not self.was_fully_indexed:
@@ -242,6 +254,12 @@ class SearchService:
             )
             await asyncio.sleep(min(_LONGEST_PAUSE_S, took * BUSY_PAUSE_FACTOR) if is_busy else 0)
         return has_more
+
+    def _report_changes(self) -> None:
+        changes, self._updater.changes = self._updater.changes, IndexChanges()
+        if changes:
+            for on_change in self._watchers:
+                on_change(changes)
 
     def _update_index(self) -> bool:
         with self._step_lock:

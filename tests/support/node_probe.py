@@ -63,6 +63,7 @@ _WAITING_PLACES: Final = {
     "PeerConnection.wait_before_retry",
     "PeerConnectionRegistry._follow_address_changes",
     "PeerExchange.run",
+    "PeerStream._run",
     "PortMapper.run",
     "PresenceWatch.run",
     "PushLoop._watch_commits",
@@ -94,6 +95,7 @@ _NETWORK_WAITS: Final = {
     "accept_connections",
     "EventSourceResponse._listen_for_disconnect",
     "PeerClient.stream_events",
+    "PeerStream._receive",
 }
 """The functions that wait for a new connection, or for the other end of an event stream."""
 

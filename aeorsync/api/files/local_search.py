@@ -13,6 +13,7 @@ from typing import Final
 
 import msgspec
 from msgspec import UNSET, UnsetType
+from msgspec.structs import replace
 
 from aeorsync.api.files.listing import listing_item
 from aeorsync.api.request.positions import FeedPositions
@@ -37,10 +38,34 @@ from aeorsync.search.service import SearchService
 from aeorsync.search.words import parse_query
 from aeorsync.storage.tree.private_folders import is_in_private_store
 from aeorsync.storage.tree.views import Child, View
+from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.responses import UnsearchedNode
 
 MAX_RESULTS: Final = 100
 """Maximum number of results per page."""
+DEFAULT_LIMIT: Final = 20
+"""The page size if the client sets no limit."""
+MAX_LIVE_RESULTS: Final = 1000
+"""Maximum number of results of a live search."""
+
+
+class NodeSearch(RequestBody):
+    """A search that another node forwards on behalf of a client.
+
+    Attributes:
+        q: The search terms.
+        folder: The folder to search in.
+        kind: Whether to search names, contents or both.
+        limit: Maximum number of results.
+        rules: Lists of rules, in the format of API keys. Every list must allow a result. Empty if
+            everything is allowed.
+    """
+
+    q: str
+    folder: str = "/"
+    kind: SearchFields = "both"
+    limit: int = DEFAULT_LIMIT
+    rules: list[list[dict[str, str]]] = []  # noqa: RUF012
 
 
 class Match(msgspec.Struct, frozen=True):
@@ -95,6 +120,13 @@ class SearchRequest:
             access=self.access,
             allows=partial(may_find, node, self.access),
         )
+
+    def peer_requests(self) -> list[NodeSearch]:
+        """Return the requests for a peer. Each holds one set of rules, as in a device's grant."""
+        return [
+            NodeSearch(self.words, self.folder, self.fields, self.limit, access.rule_lists)
+            for access in self.access.alternatives
+        ]
 
 
 def search_locally(
@@ -157,11 +189,11 @@ def _search_page(
     finder = Finder(index, query)
     found, cursor = finder.find_page(start, request.limit)
     with node.repository.view() as view:
-        matches = [_current_match(node, view, request.access, one, finder) for one in found]
+        matches = [current_match(node, view, request.access, one, finder) for one in found]
     return [match for match in matches if match is not None], cursor
 
 
-def _current_match(
+def current_match(
     node: Node, view: View, access: Access, found: SearchMatch, finder: Finder
 ) -> Match | None:
     """Return a result with its current entry, or None if it was deleted or has changed."""
@@ -176,6 +208,15 @@ def _current_match(
         found_in="name" if found.text is None else "content",
         snippet=finder.snippet(found),
     )
+
+
+def localize_match(node: Node, view: View, access: Access, match: Match) -> Match | None:
+    """Return any node's match with this node's entry, or None if the caller may not find it."""
+    path = TreePath(match.entry.path)
+    if not may_find(node, access, to_key(path), match.found_in):
+        return None
+    entry = current_item(node, view, path, access)
+    return match if entry is None else replace(match, entry=entry)
 
 
 def current_item(node: Node, view: View, path: TreePath, access: Access) -> Item | None:

@@ -5,6 +5,8 @@ lacks. That is the default if any folder limits its number of copies.
 
 Each node receives the caller's rules, and also applies the filters of its peer connection. Results
 are merged by reciprocal rank, because scores from different nodes are not comparable.
+
+With `Accept: text/event-stream`, the response is a live search; see `api.files.live_search`.
 """
 
 import asyncio
@@ -14,17 +16,26 @@ from typing import Final, cast
 
 import msgspec
 from msgspec.structs import replace
+from starlette.responses import Response
 
 from aeorsync.api.cluster.members import register_calling_node, scope_of_caller
 from aeorsync.api.cluster.peers import peer_states
+from aeorsync.api.files.live_search import LiveSearch
 from aeorsync.api.files.local_search import (
+    DEFAULT_LIMIT,
     MAX_RESULTS,
     Match,
+    NodeSearch,
     SearchReply,
     SearchRequest,
-    current_item,
-    may_find,
+    localize_match,
     search_locally,
+)
+from aeorsync.api.files.subscriptions import (
+    EVENT_STREAM_TYPE,
+    Left,
+    counting_refusal,
+    is_subscription,
 )
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Node
@@ -37,13 +48,15 @@ from aeorsync.api.web.endpoint import (
     choice_parameter,
     integer_parameter,
     json_response,
+    text_header,
     text_parameter,
     walk_response,
 )
+from aeorsync.api.web.sse import KEEPALIVE_HEADER
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
-from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.paths import TreePath
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
@@ -51,11 +64,8 @@ from aeorsync.search.finder import SEARCH_FIELDS, SearchFields
 from aeorsync.search.service import SearchService
 from aeorsync.search.words import MAX_QUERY_CHARS, parse_query
 from aeorsync.storage.tree.private_folders import private_root
-from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.responses import UnsearchedNode
 
-DEFAULT_LIMIT: Final = 20
-"""The page size if the client sets no limit."""
 PEER_TIMEOUT_S: Final = 5.0
 """Timeout for other nodes, in seconds."""
 _RANK_FUSION_CONSTANT: Final = 60
@@ -64,30 +74,14 @@ _RANK_FUSION_CONSTANT: Final = 60
 routes = Routes()
 
 
-class NodeSearch(RequestBody):
-    """A search that another node forwards on behalf of a client.
-
-    Attributes:
-        q: The search terms.
-        folder: The folder to search in.
-        kind: Whether to search names, contents or both.
-        limit: Maximum number of results.
-        rules: Lists of rules, in the format of API keys. Every list must allow a result. Empty if
-            everything is allowed.
-    """
-
-    q: str
-    folder: str = "/"
-    kind: SearchFields = "both"
-    limit: int = DEFAULT_LIMIT
-    rules: list[list[dict[str, str]]] = []  # noqa: RUF012
-
-
 @routes.add(
     "GET",
     "/search",
     access=Audience.USER,
     errors=(NotFoundError,),
+    extra_schemas=(Left,),
+    media=(EVENT_STREAM_TYPE,),
+    response_headers=(KEEPALIVE_HEADER,),
     parameters=(
         Parameter("q", {"type": "string", "maxLength": MAX_QUERY_CHARS}, "The search terms."),
         text_parameter("in", "Search only in this folder."),
@@ -106,15 +100,22 @@ class NodeSearch(RequestBody):
             "`all` also queries the other nodes, with a 5 s timeout. It is the default if "
             "some content is stored only on other nodes.",
         ),
+        KEEPALIVE_HEADER,
+        text_header("Last-Event-ID", "Id of the last event received. The stream starts over."),
     ),
 )
-async def search(call: Call) -> Json[SearchReply]:
-    """Search files by name and content.
+async def search(call: Call) -> Json[SearchReply] | Response:
+    """Search files by name and content, optionally as a live event stream.
 
     A term matches any part of a name, but only a whole word in text. `rep*` matches a word prefix,
     and `"annual report"` matches a phrase. Case and accents are ignored. All other characters are
     treated as plain text.
     """
+    with counting_refusal(call, "search"):
+        return await _answer_search(call)
+
+
+async def _answer_search(call: Call) -> Json[SearchReply] | Response:
     permissions.require_login(call)
     index = _require_search_index(call.node)
     query = call.query
@@ -131,6 +132,12 @@ async def search(call: Call) -> Json[SearchReply]:
     )
     parse_query(search_request.words)  # reject an invalid query before queuing
     after = query.text("after")
+    if is_subscription(call):
+        if after or query.text("limit"):
+            raise BadRequestError("an event stream includes all matches: omit limit and after")
+        live = LiveSearch(call, index, search_request, query.choice("nodes", ("own", "all"), ""))
+        await live.require_few_results()
+        return await live.open()
     default = "all" if call.node.repository.placement.is_limited and not after else "own"
     if query.choice("nodes", ("own", "all"), default) == "all":
         if after:
@@ -142,23 +149,33 @@ async def search(call: Call) -> Json[SearchReply]:
     )
 
 
-@routes.add("POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,))
-async def search_for_peer(call: Call) -> Json[SearchReply]:
+@routes.add(
+    "POST", "/sync/search", request=NodeSearch, errors=(NotFoundError,), media=(EVENT_STREAM_TYPE,)
+)
+async def search_for_peer(call: Call) -> Json[SearchReply] | Response:
     """Search files on behalf of a client of another node."""
     await register_calling_node(call)
     request = await call.body(NodeSearch)
     index = _require_search_index(call.node)
-    peer_access = scope_of_caller(call).access
     own = rules.Access.from_rule_lists(
         [pair for rule in layer for pair in rule.items()] for layer in request.rules
     )
+
+    def current_access() -> rules.Access:
+        peer_access = scope_of_caller(call).access
+        return rules.Access((*own.layers, *peer_access.layers), peer_access.is_nobody)
+
     search_request = SearchRequest(
         words=request.q,
         folder=paths.parse(request.folder),
         fields=request.kind,
         limit=min(max(1, request.limit), MAX_RESULTS),
-        access=rules.Access((*own.layers, *peer_access.layers), peer_access.is_nobody),
+        access=current_access(),
     )
+    if is_subscription(call):
+        with counting_refusal(call, "search"):
+            parse_query(search_request.words)
+            return await LiveSearch(call, index, search_request, "own", current_access).open()
     await index.prepare()
     return await walk_response(
         call, partial(search_locally, call.node, index, search_request, None)
@@ -184,17 +201,7 @@ async def _search_all_nodes(
     node = call.node
     remotes = {remote.address: remote for remote in node.member.dial_active_peers()}
     peers = await peer_states(node)
-    # A request holds one set of rules, so a device needs one for each grant.
-    bodies = [
-        NodeSearch(
-            search_request.words,
-            search_request.folder,
-            search_request.fields,
-            search_request.limit,
-            access.rule_lists,
-        )
-        for access in search_request.access.alternatives
-    ]
+    bodies = search_request.peer_requests()
 
     async def search_this_node() -> SearchReply:
         await index.prepare()
@@ -281,11 +288,8 @@ def _visible_matches(
     shown = []
     with node.repository.view() as view:
         for match in matches:
-            path = TreePath(match.entry.path)
-            if not may_find(node, search_request.access, to_key(path), match.found_in):
-                continue
-            entry = current_item(node, view, path, search_request.access)
-            shown.append(match if entry is None else replace(match, entry=entry))
+            if visible := localize_match(node, view, search_request.access, match):
+                shown.append(visible)
             if len(shown) == search_request.limit:
                 break
     return shown

@@ -94,6 +94,7 @@ def render_metrics(
             "Bytes still available for files.",
             repository.store.disk_space.available_bytes(),
         ),
+        *_subscription_families(counters),
         *_counter_families(counters),
     )
     return generate_latest(_StaticCollector(families))
@@ -231,6 +232,34 @@ def _search_families(search: SearchState | None) -> Iterator[Metric]:
         )
         yield _gauge("search_bytes", "Size of the search index in bytes.", search.bytes)
         yield _gauge("search_unread", "Files whose text cannot be read.", search.unread)
+
+
+def _subscription_families(counters: Counters) -> Iterator[Metric]:
+    active = GaugeMetricFamily(
+        "aeorsync_subscriptions_active", "Open live queries and searches.", labels=("type",)
+    )
+    registrations = CounterMetricFamily(
+        "aeorsync_subscriptions", "Requests to subscribe, by result.", labels=("type", "status")
+    )
+    updates = CounterMetricFamily(
+        "aeorsync_subscription_updates",
+        "Events that change the result of a subscription.",
+        labels=("type", "direction", "change_type"),
+    )
+    latency = HistogramMetricFamily(
+        "aeorsync_subscription_update_seconds",
+        "Time from noticing changes until their events were ready.",
+        labels=("type",),
+    )
+    with counters.lock:
+        for name, counts in counters.subscriptions.items():
+            active.add_metric((name,), counts.active)
+            for status, count in counts.registrations.items():
+                registrations.add_metric((name, status), count)
+            for labels, count in counts.updates.items():
+                updates.add_metric((name, *labels), count)
+            latency.add_metric((name,), counts.latency.buckets(), counts.latency.sum)
+    yield from (active, registrations, updates, latency)
 
 
 def _placement_families(moves: Moves, repository: Repository) -> Iterator[Metric]:

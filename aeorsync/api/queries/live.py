@@ -32,26 +32,24 @@ from itertools import islice, takewhile
 from typing import Final, TypeAlias
 from weakref import WeakKeyDictionary
 
-import msgspec
 from blake3 import blake3
 from starlette.responses import Response
 
-from aeorsync.api.file_events import encode_envelope
 from aeorsync.api.files.listing import listing_item
+from aeorsync.api.files.subscriptions import RESET_REASON, Left, format_change
 from aeorsync.api.queries.matching import FileQuery
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
 from aeorsync.api.web.sse import (
     EventStream,
     StreamWatcher,
-    format_event,
     format_position,
     keepalive_interval,
     reserve_stream,
 )
 from aeorsync.core.auth.access import Access
 from aeorsync.core.dicts import evict_oldest
-from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.paths import to_key
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import BadRequestError, CorruptError, OverloadedError
 from aeorsync.runtime import blocking
@@ -75,18 +73,6 @@ EntryChange: TypeAlias = tuple[bytes, bytes | None, bytes | None]
 """The key of an entry, and its data before and after. None means no entry."""
 
 
-class Left(msgspec.Struct, frozen=True):
-    """An entry that no longer matches.
-
-    Attributes:
-        path: The former path of the entry.
-        entry_type: Its former type: 2 for a file, 3 for a folder, 8 for a symlink.
-    """
-
-    path: TreePath
-    entry_type: int
-
-
 def open_live_query(call: Call, query: FileQuery, last: str | None) -> Response:
     """Open the stream of a query; ``last`` is the id of the client's last event, if any."""
     if not call.node.is_current_tree:
@@ -101,7 +87,7 @@ async def _generate_events(
     call: Call, query: FileQuery, last: str | None
 ) -> AsyncGenerator[bytes, None]:
     # Listen first, then read the head, so that no commit between the two is missed.
-    with call.node.bus.listen(limit=1) as listener:
+    with call.node.bus.listen(limit=1) as listener, call.node.counters.subscription("query"):
         watch = StreamWatcher(call, listener, follows_rules=True)
         client = _LiveQueryStream(call.node, query, call.memory.owner)
         for event in await blocking.run(client.begin, last):
@@ -110,10 +96,14 @@ async def _generate_events(
         # can delay a send.
         while (wakeup := await watch.next_wakeup(waits=client.is_caught_up)) is not None:
             client.apply_access(watch.access)
+            began, has_changes = loop_time(), not client.is_caught_up
             events = await client.next_events()
             if not await watch.may_send():
                 return
             for event in events:
+                if has_changes:
+                    call.node.counters.record_update_latency("query", loop_time() - began)
+                    has_changes = False
                 yield event
             if wakeup.keepalive is not None:
                 yield wakeup.keepalive
@@ -252,8 +242,7 @@ class _LiveQueryStream:
 
     def _reset_events(self, current: Head) -> list[bytes]:
         self._transition, self._is_ready = self._make_transition(None, current), False
-        reason = "the changes are no longer available; discard all results, which will be resent"
-        return [self._format("reset", {"reason": reason})]
+        return [self._format("reset", {"reason": RESET_REASON})]
 
     def _make_transition(
         self, start: Head | None, end: Head, changes: list[EntryChange] | None = None
@@ -311,10 +300,7 @@ class _LiveQueryStream:
         )
 
     def _format(self, kind: str, payload: object) -> bytes:
-        event_id = self.event_id
-        return format_event(
-            kind, encode_envelope(kind, event_id, self._node.wall.now_ms(), payload), event_id
-        )
+        return format_change(self._node, "query", kind, self.event_id, payload)
 
 
 def _root_hash(head: Head | None) -> bytes:

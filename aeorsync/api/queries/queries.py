@@ -22,6 +22,12 @@ from starlette.responses import Response
 
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import MAX_INLINE_ROWS, listing_item
+from aeorsync.api.files.subscriptions import (
+    EVENT_STREAM_TYPE,
+    Left,
+    counting_refusal,
+    is_subscription,
+)
 from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import NUMERIC_FIELDS, FileQuery, QueryRequest
 from aeorsync.api.request.paging import (
@@ -54,7 +60,6 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.tree.views import Child, View
 from aeorsync.wire.limits import MAX_PAGE, MAX_QUERY_JSON, MIB
 
-_EVENT_STREAM_TYPE: Final = "text/event-stream"
 _CURSOR_PATTERN: Final = re.compile(r"(-?[0-9]{1,18})?(/.*)", re.DOTALL)
 _SIGN_OFFSET: Final = 1 << 63
 _SORT_VALUE_BYTES: Final = 9
@@ -71,8 +76,8 @@ routes = Routes()
     "/query",
     access=Audience.USER,
     request=QueryRequest,
-    extra_schemas=(Item, live.Left),
-    media=(_EVENT_STREAM_TYPE,),
+    extra_schemas=(Item, Left),
+    media=(EVENT_STREAM_TYPE,),
     response_headers=(KEEPALIVE_HEADER,),
     parameters=(
         SNAPSHOT,
@@ -84,8 +89,13 @@ routes = Routes()
 )
 async def run_query(call: Call) -> Json[Listing] | Response:
     """Query files, folders and symlinks, optionally as a live event stream."""
+    with counting_refusal(call, "query"):
+        return await _answer_query(call)
+
+
+async def _answer_query(call: Call) -> Json[Listing] | Response:
     request = await call.body(QueryRequest, MAX_QUERY_JSON)
-    is_live = _EVENT_STREAM_TYPE in call.request.headers.get("accept", "")
+    is_live = is_subscription(call)
     last = call.request.headers.get("last-event-id") or None if is_live else None
     folder = await blocking.run(
         _resolve_query_folder, call, request.path, is_resuming=last is not None

@@ -1,6 +1,6 @@
 """Collects the metrics for Prometheus. `api.operations.prometheus` formats them.
 
-    counted as it happens      commits, requests
+    counted as it happens      commits, requests, subscriptions
     read for each scrape       peers, queue, sizes of the store, process
 
 Labels are the node ids of connected peers and constants of this module, so the number of peer
@@ -11,10 +11,11 @@ of the time.
 
 import threading
 from bisect import bisect_left
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import accumulate
-from typing import Final
+from typing import Final, Literal, TypeAlias, get_args
 
 from aeorsync.api.state.backups import BackupStatus
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
@@ -36,6 +37,8 @@ _METHODS: Final = ("GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "other")
 _STATUS_CLASSES: Final = (2, 3, 4, 5)
 _COMMIT_BUCKETS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10)
 _REQUEST_BUCKETS_S: Final = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10, 60)
+
+SubscriptionType: TypeAlias = Literal["query", "search"]
 
 
 class Histogram:
@@ -61,6 +64,20 @@ class Histogram:
         return list(zip(names, map(float, accumulate(self.counts)), strict=True))
 
 
+class SubscriptionCounters:
+    """The counters of the live queries or of the live searches."""
+
+    def __init__(self) -> None:
+        self.active = 0
+        self.registrations = {"success": 0, "refused": 0}
+        self.updates = {
+            (direction, change): 0
+            for direction in ("sent", "received")
+            for change in ("enter", "update", "leave")
+        }
+        self.latency = Histogram(_REQUEST_BUCKETS_S)
+
+
 class Counters:
     """The counters of one node. Updates are cheap and thread-safe."""
 
@@ -73,6 +90,7 @@ class Counters:
         # Requests answered, by method and class of status.
         self.requests = {(method, status): 0 for method in _METHODS for status in _STATUS_CLASSES}
         self.latency: dict[str, Histogram] = {}  # time until the response started, by method
+        self.subscriptions = {name: SubscriptionCounters() for name in get_args(SubscriptionType)}
         self.lock = threading.Lock()
         self._sizes: StoreSizes | None = None
         self._sizes_until = 0.0
@@ -94,6 +112,29 @@ class Counters:
             if histogram is None:
                 histogram = self.latency[word] = Histogram(_REQUEST_BUCKETS_S)
             histogram.observe(seconds)
+
+    @contextmanager
+    def subscription(self, subscription: SubscriptionType) -> Iterator[None]:
+        """Count a subscription that is active during this block. Only on the event loop."""
+        counters = self.subscriptions[subscription]
+        counters.registrations["success"] += 1
+        counters.active += 1
+        try:
+            yield
+        finally:
+            counters.active -= 1
+
+    def record_update(self, subscription: SubscriptionType, direction: str, kind: str) -> None:
+        """Count an event of a subscription, if it changes the result."""
+        updates = self.subscriptions[subscription].updates
+        if (direction, kind) in updates:
+            with self.lock:
+                updates[direction, kind] += 1
+
+    def record_update_latency(self, subscription: SubscriptionType, seconds: float) -> None:
+        """Count the time from noticing changes until their events were ready."""
+        with self.lock:
+            self.subscriptions[subscription].latency.observe(seconds)
 
     def store_sizes(self, repository: Repository, wall: WallClock) -> StoreSizes:
         """Return the sizes of the store, which may be some seconds old. Blocking."""

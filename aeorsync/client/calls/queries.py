@@ -3,6 +3,7 @@
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Final, Literal, TypeAlias, get_args
+from urllib.parse import urlencode
 
 import msgspec
 
@@ -10,7 +11,7 @@ from aeorsync.client.batched_iterator import BatchedIterator
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, Consistency
 from aeorsync.client.calls.events import EventCalls
 from aeorsync.client.calls.trees import MAX_PAGE_ROWS, Sort
-from aeorsync.client.model import Change, Entry, Event, Page
+from aeorsync.client.model import Change, Entry, Event, Match, Page
 from aeorsync.core.dicts import without_none
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.moved import add_released_names
@@ -155,6 +156,34 @@ class QueryCalls(EventCalls):
             self._events_to_changes(self._listen(request, last_id=last_id, reconnect=reconnect))
         )
 
+    def watch_search(
+        self,
+        words: str,
+        folder: str = "/",
+        *,
+        kind: Literal["both", "name", "content"] = "both",
+        all_nodes: bool = False,
+        reconnect: bool = True,
+    ) -> AsyncGenerator[Change, None]:
+        """Yield the results of `search_texts`, followed by changes to them, as `watch` does.
+
+        An interrupted stream starts over with ``reset``.
+
+        Args:
+            words: The search terms.
+            folder: The folder to search.
+            kind: Whether to search names, content or both.
+            all_nodes: Also search the other nodes, even if no folder limits its copies.
+            reconnect: If False, raise an exception when the stream is interrupted.
+
+        Raises:
+            NotFoundError: Search is not enabled on the server.
+            BadRequestError: The search has more than 1000 results, at the start or later.
+        """
+        query = {"q": words, "in": folder, "kind": kind, "nodes": "all" if all_nodes else None}
+        request = Request("GET", f"/search?{urlencode(without_none(query))}")
+        return BatchedIterator(self._events_to_changes(self._listen(request, reconnect=reconnect)))
+
     async def _events_to_changes(
         self, events: AsyncGenerator[list[Event], None]
     ) -> AsyncGenerator[list[Change], None]:
@@ -162,9 +191,15 @@ class QueryCalls(EventCalls):
             async for batch in events:
                 # Newer servers may send other event types, too.
                 yield [self._event_to_change(event) for event in batch if event.kind in _KINDS]
+                for event in batch:
+                    if event.kind == "overflow":
+                        raise BadRequestError(str(event.payload.get("reason")))
 
     def _event_to_change(self, event: Event) -> Change:
         try:
+            if "entry" in event.payload:
+                match = msgspec.convert(event.payload, Match)
+                return Change(event.id, _KINDS[event.kind], match.entry, match)
             entry = msgspec.convert(event.payload, Entry) if "path" in event.payload else None
         except DECODE_ERRORS as error:
             raise BadRequestError(f"{self.address} sent a malformed event: {error}") from error

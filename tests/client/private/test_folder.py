@@ -188,6 +188,7 @@ def test_unsupported_calls_are_rejected_and_send_nothing(node, diary, folder):
             lambda: there.patch(path, {"a": 1}),
             lambda: there.share(path),
             lambda: list(there.watch(path)),
+            lambda: list(there.watch_search("word")),
             lambda: list(there.events(prefix=path)),
             lambda: list(there.chunks([bytes(32)])),
             lambda: there.diff(None, [path]),

@@ -360,8 +360,14 @@ ROWS: dict[tuple[str, str], list[Row]] = {
     ("GET", "/versions/history/{path:path}"): [Row("/versions/history/{top}/a.txt", "r")],
     ("GET", "/versions/timeline/{path:path}"): [Row("/versions/timeline/{top}/d", "r")],
     # Search is disabled on this node, so authorized callers get 404.
-    ("GET", "/search"): [Row("/search?q=a", SOMEBODY, status=404)],
-    ("POST", "/sync/search"): [Row("/sync/search", ROOT, {"q": "a"}, 404)],
+    ("GET", "/search"): [
+        Row("/search?q=a", SOMEBODY, status=404),
+        Row("/search?q=a", SOMEBODY, status=404, fields={"Accept": "text/event-stream"}),
+    ],
+    ("POST", "/sync/search"): [
+        Row("/sync/search", ROOT, {"q": "a"}, 404),
+        Row("/sync/search", ROOT, {"q": "a"}, 404, fields={"Accept": "text/event-stream"}),
+    ],
     # Sync
     ("POST", "/sync/diff"): [
         Row("/sync/diff", SOMEBODY, {}),
