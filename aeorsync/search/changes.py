@@ -10,23 +10,23 @@ MAX_CHANGES: Final = 2000
 
 @dataclass(slots=True)
 class IndexChanges:
-    """Paths and texts whose matches may have changed. It is true unless it is empty."""
+    """Paths and texts whose matches may have changed. Truthy if it holds any change."""
 
     keys: set[bytes] = field(default_factory=set)
     texts: set[int] = field(default_factory=set)  # row IDs in ``texts``
-    is_everything: bool = False  # whether any other path may have changed too
+    needs_full_search: bool = False  # whether any other path may have changed too
 
     def __bool__(self) -> bool:
-        return bool(self.keys or self.texts or self.is_everything)
+        return bool(self.keys or self.texts or self.needs_full_search)
 
     def add(self, keys: Iterable[bytes] = (), texts: Iterable[int] = ()) -> None:
         """Add changes. If there are too many, remember only that fact."""
         self.keys.update(keys)
         self.texts.update(texts)
         if len(self.keys) + len(self.texts) > MAX_CHANGES:
-            self.keys, self.texts, self.is_everything = set(), set(), True
+            self.keys, self.texts, self.needs_full_search = set(), set(), True
 
     def merge(self, other: "IndexChanges") -> None:
         """Add all changes of another collection."""
         self.add(other.keys, other.texts)
-        self.is_everything |= other.is_everything
+        self.needs_full_search |= other.needs_full_search

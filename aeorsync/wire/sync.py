@@ -190,7 +190,7 @@ class FileAdded(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         etag: The value for `If-Match`.
         mtime: The modification time that the writer supplied, in whole milliseconds.
         executable: Whether the file is executable.
-        mode: The permission bits for a local copy, as three octal digits; absent for 644.
+        mode: The permission bits for a local copy, as three octal digits. If absent, 644.
         reopened: Whether someone made the file readable for all, so that local copies may do the
             same.
         version: The id of this version.
@@ -269,7 +269,7 @@ class FolderAdded(PathOnly, frozen=True, kw_only=True, omit_defaults=True):
         mtime_ns: The creation time that the writer supplied, in nanoseconds since the Unix epoch.
         base: The ETag of only this version; sent only in a conflict.
         losers: The conflicting versions.
-        mode: The permission bits for a local copy, as three octal digits; absent for 755.
+        mode: The permission bits for a local copy, as three octal digits. If absent, 755.
         created: Its identity at this path, for `POST /sync/locate`.
     """
 

@@ -49,6 +49,7 @@ from aeorsync.storage.tree.views import View
 MIN_STEP_INTERVAL_S: Final = 0.1
 PEER_WAIT_S: Final = 5.0
 """Seconds for which a silent peer delays ``ready``."""
+# Estimated memory for each result.
 _SENT_RESULT_BYTES: Final = 400
 _PEER_MATCH_BYTES: Final = 2000
 _PRIVATE_STORE_MARK: Final = f"{SUFFIX}\0{KDF_FILE}".encode()
@@ -69,7 +70,7 @@ class LiveSearch:
     """Produces the events for one client, which may be another node.
 
     ``nodes`` is as in `GET /search`, or empty for the default. For a peer, ``peer_access``
-    returns the permissions of the search, and the stream ends if the caller's own rules change.
+    returns the permissions of the search, and the stream ends if the peer's token changes.
     """
 
     def __init__(
@@ -86,8 +87,8 @@ class LiveSearch:
         self._request = request
         self._nodes = nodes
         self._peer_access = peer_access
-        self._peers = PeerMatches(call.node, lambda keys: self._note(IndexChanges(set(keys))))
-        self._changes = IndexChanges(is_everything=True)
+        self._peers = PeerMatches(call.node, lambda keys: self._queue_changes(IndexChanges(set(keys))))
+        self._changes = IndexChanges(needs_full_search=True)
         self._sent: dict[bytes, tuple[bytes, int]] = {}  # digest and entry type, by key
         self._event_count = 0
         self._reserved_bytes = 0
@@ -99,14 +100,14 @@ class LiveSearch:
         await self._index.prepare()
         return EventStream(self._generate_events(), keepalive_interval(self._call))
 
-    async def require_few_results(self) -> None:
+    async def check_result_limit(self) -> None:
         """Refuse a search that has too many results on this node alone."""
         await self._index.prepare()
         query = self._request.index_query(self._node)
         read = partial(self._index.read, lambda index: _all_keys(Finder(index, query)))
         await self._node.limits.walks.run(read, self._call.memory.owner)
 
-    def _note(self, changes: IndexChanges) -> None:
+    def _queue_changes(self, changes: IndexChanges) -> None:
         self._changes.merge(changes)
         self._wake()
 
@@ -116,7 +117,7 @@ class LiveSearch:
             suppress(UnavailableError, OverloadedError),
             self._node.counters.subscription("search"),
             self._node.bus.listen(limit=1) as listener,
-            self._index.watch(self._note),
+            self._index.watch(self._queue_changes),
         ):
             self._wake = listener.wake
             watch = StreamWatcher(self._call, listener, follows_rules=self._peer_access is None)
@@ -128,7 +129,7 @@ class LiveSearch:
                 while (wakeup := await watch.next_wakeup()) is not None:
                     self._apply_access(watch.access)
                     self._follow_peers()
-                    is_complete = all(stream.has_answered for stream in self._peers)
+                    have_peers_answered = all(stream.has_answered for stream in self._peers)
                     has_changes, began = bool(self._changes), loop_time()
                     results = await self._check_changes()
                     if not await watch.may_send():
@@ -138,7 +139,7 @@ class LiveSearch:
                     if events := self._events(results):
                         self._node.counters.record_update_latency("search", loop_time() - began)
                         yield events
-                    if ready_by is not None and (is_complete or began >= ready_by):
+                    if ready_by is not None and (have_peers_answered or began >= ready_by):
                         ready_by = None
                         yield self._format("ready", {})
                     if wakeup.keepalive is not None:
@@ -158,7 +159,7 @@ class LiveSearch:
         if access.digest == self._request.access.digest:
             return False
         self._request = replace(self._request, access=access)
-        self._note(IndexChanges(is_everything=True))
+        self._queue_changes(IndexChanges(needs_full_search=True))
         return True
 
     def _follow_peers(self) -> None:
@@ -180,7 +181,7 @@ class LiveSearch:
         results = await self._node.limits.walks.run(read, self._call.memory.owner)
         if results is None:  # the index is being created
             await self._index.prepare()
-            self._note(changes)
+            self._queue_changes(changes)
         return results or {}
 
     def _read_results(
@@ -189,7 +190,7 @@ class LiveSearch:
         finder = Finder(index, self._request.index_query(self._node))
         keys = changes.keys | finder.keys_with_texts(changes.texts, MAX_CHANGES + 1)
         changes_privacy = any(key.endswith(_PRIVATE_STORE_MARK) for key in keys)
-        if changes.is_everything or changes_privacy or len(keys) > MAX_CHANGES:
+        if changes.needs_full_search or changes_privacy or len(keys) > MAX_CHANGES:
             keys = {*_all_keys(finder), *self._sent}.union(*remote)
         results: Results = {}
         with self._node.repository.view() as view:
@@ -201,10 +202,10 @@ class LiveSearch:
         return results
 
     def _local_match(self, view: View, finder: Finder, key: bytes) -> Match | None:
-        found = finder.match_key(key)
-        if found is None:
+        indexed = finder.match_key(key)
+        if indexed is None:
             return None
-        return current_match(self._node, view, self._request.access, found, finder)
+        return current_match(self._node, view, self._request.access, indexed, finder)
 
     def _awaits_text(self, view: View, finder: Finder, key: bytes) -> bool:
         """Whether a result that the client has is about to be indexed again."""

@@ -67,6 +67,7 @@ class PeerStream:
         while not self.has_overflowed:
             received: dict[bytes, Match] = {}
             # A connection of its own, so that subscriptions cannot use up those of the sync.
+            # Only the client that is used connects.
             remotes = {remote.address: remote for remote in self._node.member.dial_active_peers()}
             try:
                 with suppress(AeorError):
@@ -75,7 +76,8 @@ class PeerStream:
             finally:
                 for remote in remotes.values():
                     await remote.close()
-            if self.matches is received:  # the stream worked, and may only need a new token
+            was_ready = self.matches is received  # the `ready` event installs this dict
+            if was_ready:  # the stream worked, and may only need a new token
                 pause_s = _FIRST_RETRY_S
             else:
                 self.replace_matches({})

@@ -55,7 +55,8 @@ async def select_node(call: Call, preference: str, path: TreePath | None) -> int
 
 def _may_send(member: Member, node_id: int, path: TreePath) -> bool:
     """Whether roles and policies let a node send changes of a path. Blocking."""
-    return PeerScope(*member.rights.writable_paths(node_id)).access.may_read(path)
+    writable = PeerScope(*member.rights.writable_paths(node_id))
+    return writable.access.may_read(path)  # tests only whether the path is in the scope
 
 
 async def _pull_from_nearest(

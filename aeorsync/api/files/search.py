@@ -136,7 +136,7 @@ async def _answer_search(call: Call) -> Json[SearchReply] | Response:
         if after or query.text("limit"):
             raise BadRequestError("an event stream includes all matches: omit limit and after")
         live = LiveSearch(call, index, search_request, query.choice("nodes", ("own", "all"), ""))
-        await live.require_few_results()
+        await live.check_result_limit()
         return await live.open()
     default = "all" if call.node.repository.placement.is_limited and not after else "own"
     if query.choice("nodes", ("own", "all"), default) == "all":
