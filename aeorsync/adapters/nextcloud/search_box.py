@@ -10,8 +10,8 @@ from aeorsync.adapters.nextcloud.listings import RowSerializer, is_shown
 from aeorsync.adapters.nextcloud.ocs import OcsRoutes
 from aeorsync.api.dav.properties import PropfindRequest
 from aeorsync.api.dav.resources import resource_at
-from aeorsync.api.files.local_search import MAX_RESULTS
-from aeorsync.api.files.search import DEFAULT_LIMIT, search
+from aeorsync.api.files.local_search import DEFAULT_LIMIT, MAX_RESULTS
+from aeorsync.api.files.search import search
 from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
 

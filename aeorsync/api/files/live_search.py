@@ -87,7 +87,9 @@ class LiveSearch:
         self._request = request
         self._nodes = nodes
         self._peer_access = peer_access
-        self._peers = PeerMatches(call.node, lambda keys: self._queue_changes(IndexChanges(set(keys))))
+        self._peers = PeerMatches(
+            call.node, lambda keys: self._queue_changes(IndexChanges(set(keys)))
+        )
         self._changes = IndexChanges(needs_full_search=True)
         self._sent: dict[bytes, tuple[bytes, int]] = {}  # digest and entry type, by key
         self._event_count = 0
