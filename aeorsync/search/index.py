@@ -12,7 +12,14 @@ from typing import Final
 
 import zstandard
 
-from aeorsync.search.database import Counts, ExtractionState, PendingText, full_text, open_writer
+from aeorsync.search.database import (
+    DUE_SLOW_RETRY,
+    Counts,
+    ExtractionState,
+    PendingText,
+    full_text,
+    open_writer,
+)
 from aeorsync.search.extract import read_text
 from aeorsync.search.formats import KINDS, ExtractorKind, unavailable_extractors
 from aeorsync.search.words import fold, name_tokens, separate_words
@@ -154,6 +161,14 @@ class SearchIndex:
         """Postpone a text whose content is unavailable or slow to extract."""
         with self._transaction():
             self._db.execute("UPDATE texts SET due = ? WHERE id = ?", (due_ms, text))
+
+    def retry_postponed(self) -> None:
+        """Make the texts whose content was unavailable due now."""
+        with self._transaction():
+            self._db.execute(
+                "UPDATE texts SET due = 0 WHERE state = ? AND due > ?",
+                (ExtractionState.WAITING, DUE_SLOW_RETRY),
+            )
 
     def delete_unused_texts(self) -> bool:
         """Delete a batch of unreferenced texts. Return whether more may remain."""

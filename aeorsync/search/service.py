@@ -121,6 +121,12 @@ class SearchService:
         """Stop indexing, even in the middle of a step."""
         self._worker.close()
 
+    def index_new_content(self) -> None:
+        """Index the files whose content has arrived after their entry."""
+        self._updater.has_new_content = True
+        if self._listener is not None:
+            self._listener.wake()
+
     def remove_index(self) -> None:
         """Remove the index, which the next search rebuilds. Blocking.
 

@@ -26,6 +26,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.version_cleanup import process_purges_periodically
 from aeorsync.cluster.peers.scope import filters_allow_path_from
+from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.cluster.srv_peers import SrvPeerDiscovery
 from aeorsync.config.settings import Settings
 from aeorsync.config.values import config_error
@@ -123,7 +124,7 @@ class BackgroundServices:
         cleanups = node.files.collector.cleanups
         cleanups.append(partial(remove_unused_records, node))
         await open_task_queue(node)
-        node.member.rebalancer.on_change = partial(publish_placement_event, node)
+        node.member.rebalancer.on_change = partial(_announce_placement, node)
         supervisor.start("tasks", partial(node.tasks.serve, make_task_runner(node)))
         supervisor.start("timetable", partial(scheduler_loop, node))
         supervisor.start("merging", ConflictMerger(node).run)
@@ -169,6 +170,12 @@ class BackgroundServices:
             passes,
             partial(forget_deleted_files, node),
         )
+
+
+def _announce_placement(node: Node, digest: str, moves: Moves) -> None:
+    publish_placement_event(node, digest, moves)
+    if node.search is not None and moves.is_complete:
+        node.search.index_new_content()
 
 
 def open_search(

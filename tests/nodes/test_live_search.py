@@ -3,7 +3,7 @@
 import random
 import threading
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 
 import httpx
 import pytest
@@ -133,6 +133,19 @@ def test_reconnecting_client_starts_over_with_current_results(alone: NodeProcess
             if {"enter", "ready"} <= set(kinds):
                 break
     assert kinds[0] == "reset"
+
+
+def test_more_searches_than_a_key_may_queue_all_receive_a_change(alone: NodeProcess) -> None:
+    headers = {"Accept": "text/event-stream", "Authorization": f"Bearer {alone.key}"}
+    limits = httpx.Limits(max_connections=None)
+    with httpx.Client(headers=headers, limits=limits, timeout=30) as client, ExitStack() as stack:
+        streams = []
+        for _ in range(80):
+            reply = stack.enter_context(client.stream("GET", f"{alone.url}/search?q=marten"))
+            streams.append(reply.iter_lines())
+            assert "event: ready" in streams[-1]
+        alone.put("/c.txt", b"a marten")
+        assert all("event: enter" in lines for lines in streams)
 
 
 def test_search_with_too_many_results_ends_and_is_then_refused(alone: NodeProcess) -> None:

@@ -88,6 +88,24 @@ def test_text_stored_on_only_some_nodes_is_found_from_all(nodes: Pair) -> None:
     wait_until(lambda: found(a, nodes="own") | found(b, nodes="own") == names)
     wait_until(lambda: found(a) == found(b) == names)
     assert found(b, nodes="own") != names
+    a.request_json("DELETE", "/sync/policies", params={"path": "/films"})
+    wait_until(lambda: found(a, nodes="own") == found(b, nodes="own") == names)
+
+
+def test_lagging_peer_reveals_no_text_that_was_deleted_or_replaced(nodes: Pair) -> None:
+    a, b = nodes
+    names = ["/deleted.txt", "/replaced.txt", "/same.txt"]
+    for name in names:
+        a.put(name, f"a secret in {name}".encode())
+    wait_until(lambda: sorted(paths(find(b, "secret"))) == names)
+    b.request_json("PATCH", f"/sync/peers/{a.node_id}", json={"direction": "push"})
+    a.request_json("PATCH", f"/sync/peers/{b.node_id}", json={"direction": "pull"})
+    await_idle(a)
+    a.request_json("DELETE", "/files/deleted.txt")
+    a.put("/replaced.txt", b"nothing")
+    wait_until(lambda: find(a, "secret", nodes="all")["unanswered"] == [])
+    assert paths(find(a, "secret", nodes="all")) == ["/same.txt"]
+    assert sorted(paths(find(b, "secret", nodes="own"))) == names
 
 
 # Live queries

@@ -27,7 +27,7 @@ from aeorsync.api.files.local_search import (
     may_find,
 )
 from aeorsync.api.files.peer_matches import PeerMatches
-from aeorsync.api.files.subscriptions import RESET_REASON, Left, format_change
+from aeorsync.api.files.subscriptions import OVERLOAD_PAUSE_S, RESET_REASON, Left, format_change
 from aeorsync.api.web.endpoint import Call
 from aeorsync.api.web.sse import (
     EventStream,
@@ -180,11 +180,18 @@ class LiveSearch:
         changes, self._changes = self._changes, IndexChanges()
         remote = [stream.matches.copy() for stream in self._peers]
         read = partial(self._index.read, partial(self._read_results, changes, remote))
-        results = await self._node.limits.walks.run(read, self._call.memory.owner)
+        results = await self._run_when_admitted(read)
         if results is None:  # the index is being created
             await self._index.prepare()
             self._queue_changes(changes)
         return results or {}
+
+    async def _run_when_admitted(self, read: Callable[[], Results | None]) -> Results | None:
+        """One change wakes all searches of a caller, which may be more than it can queue."""
+        while True:
+            with suppress(OverloadedError):
+                return await self._node.limits.walks.run(read, self._call.memory.owner)
+            await asyncio.sleep(OVERLOAD_PAUSE_S)
 
     def _read_results(
         self, changes: IndexChanges, remote: list[dict[bytes, Match]], index: sqlite3.Connection

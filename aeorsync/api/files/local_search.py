@@ -211,12 +211,20 @@ def current_match(
 
 
 def localize_match(node: Node, view: View, access: Access, match: Match) -> Match | None:
-    """Return any node's match with this node's entry, or None if the caller may not find it."""
+    """Return any node's match with this node's entry, or None if the caller may not find it.
+
+    A lagging peer must not reveal a path or a text that this node has deleted or replaced.
+    """
     path = TreePath(match.entry.path)
     if not may_find(node, access, to_key(path), match.found_in):
         return None
     entry = current_item(node, view, path, access)
-    return match if entry is None else replace(match, entry=entry)
+    if entry is None:
+        is_deleted = view.entry_at(path) is not None
+        return None if is_deleted else match
+    if match.found_in == "content" and entry.content_hash != match.entry.content_hash:
+        return None
+    return replace(match, entry=entry)
 
 
 def current_item(node: Node, view: View, path: TreePath, access: Access) -> Item | None:

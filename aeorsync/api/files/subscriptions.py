@@ -15,6 +15,8 @@ from aeorsync.core.paths import TreePath
 from aeorsync.errors import AeorError
 
 EVENT_STREAM_TYPE: Final = "text/event-stream"
+OVERLOAD_PAUSE_S: Final = 1.0
+"""Seconds for which a stream waits if its caller has too many long requests."""
 RESET_REASON: Final = (
     "the changes are no longer available; discard all results, which will be resent"
 )

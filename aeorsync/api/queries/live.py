@@ -36,7 +36,7 @@ from blake3 import blake3
 from starlette.responses import Response
 
 from aeorsync.api.files.listing import listing_item
-from aeorsync.api.files.subscriptions import RESET_REASON, Left, format_change
+from aeorsync.api.files.subscriptions import OVERLOAD_PAUSE_S, RESET_REASON, Left, format_change
 from aeorsync.api.queries.matching import FileQuery
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
@@ -62,7 +62,6 @@ from aeorsync.storage.tree.views import PinnedViews
 
 _EVENT_ID_PATTERN: Final = re.compile(r"([0-9a-f]{16})([0-9a-f]{16})-([0-9]{1,12})")
 _TREE_NAME_BYTES: Final = 8
-_OVERLOAD_PAUSE_S: Final = 1.0
 _TREE_NAME_CONTEXT: Final = "aeorsync 2026 trees in event ids of live queries v1"
 CHANGES_PER_READ: Final = 500
 """Number of changes read at a time. A step with fewer is read once for all streams."""
@@ -226,7 +225,7 @@ class _LiveQueryStream:
         except TreeNotRetainedError:
             return self._reset_events(await blocking.run(self._diffs.pin_current_head))
         except OverloadedError:
-            await asyncio.sleep(_OVERLOAD_PAUSE_S)
+            await asyncio.sleep(OVERLOAD_PAUSE_S)
             return ()
 
     def _find_tree(self, name: str) -> Head | None:
