@@ -1,6 +1,6 @@
 """Implements ``backup init`` and ``backup run``."""
 
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from aeorsync.cli.admin.maintenance_work import find_data_folder, show_progress
@@ -9,8 +9,10 @@ from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.start import warn_if_in_synced_folder
 from aeorsync.config.settings import Exit
 from aeorsync.errors import StartupError
+from aeorsync.runtime.command_lines import command_line
+from aeorsync.storage.backup.activation import startable_database
 from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import explain_errors, mark_backup, refusal
+from aeorsync.storage.backup.destination import explain_errors, mark_backup, read_origin, refusal
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.backup.state import BackupState, read_state, write_state
 
@@ -60,6 +62,10 @@ def _back_up(
             origin = copy_folder(data, destination, progress, force=force)
     except StartupError as error:
         state = read_state(data)
+        is_resuming = is_automatic and not (state and state.is_automatic)
+        if is_resuming and _is_backup_of(data, destination):
+            # The refusal may recommend `backup run --force`, which keeps this setting.
+            state = BackupState(str(destination), is_automatic=True)
         if state and _is_about(state, destination) and error.exit_code != Exit.DATA_LOCKED:
             state.error = error.message
             write_state(data, state)
@@ -84,12 +90,21 @@ def _back_up(
         write_state(data, state)
         if recorded and recorded.is_automatic and recorded is not state:
             print_warning(f"The backup in {recorded.destination} is no longer updated.")
+    if is_automatic is None and recorded is None:
+        command = command_line("backup", "init", destination, "-D", data)
+        print_warning(f"Automatic backups are off. To turn them on, run: {command}")
     if state.error:
         raise StartupError(state.error, Exit.DAMAGED)
     if as_json:
         print_json({"destination": state.destination, "good_ms": state.good_ms})
     else:
         print_text(f"The backup in {destination} is up to date.")
+
+
+def _is_backup_of(data: Path, destination: Path) -> bool:
+    with suppress(StartupError), explain_errors(destination):
+        return read_origin(destination).database == startable_database(data)
+    return False
 
 
 def _is_about(state: BackupState, destination: Path) -> bool:

@@ -1,5 +1,6 @@
 """A restore or a move never leaves two folders that can start, and can always be finished."""
 
+import json
 from contextlib import closing, suppress
 from functools import partial
 from unittest.mock import Mock
@@ -218,3 +219,28 @@ def test_a_move_fails_if_its_service_does_not_become_ready(tmp_path, monkeypatch
     with pytest.raises(CommandError, match=r"not ready.*port taken"):
         move(None, tmp_path / "new")
     assert startable(tmp_path) == {"new"}
+
+
+@pytest.mark.parametrize("refused_command", ["init", "init --manual", "run"])
+def test_backups_resume_as_requested_after_restoring_an_older_generation(
+    data, tmp_path, capsys, refused_command
+):
+    usb = tmp_path / "usb"
+    back_up(data, tmp_path / "older")
+    back_up(write_files(data, {"/newer": b"newer"}), usb)
+    restore(tmp_path / "older", None)
+    run = partial(backup_work.run, str(data), usb, as_json=False)
+    init = partial(backup_work.init, str(data), usb, same_disk=True, as_json=False)
+    commands = {
+        "init": partial(init, manual=False),
+        "init --manual": partial(init, manual=True),
+        "run": partial(run, force=False),
+    }
+    for command in commands[refused_command], commands["run"]:
+        with pytest.raises(StartupError, match="--force"):
+            command()
+    capsys.readouterr()
+    run(force=True)
+    is_automatic = json.loads((data / "backup.json").read_bytes())["is_automatic"]
+    assert is_automatic == (refused_command == "init")
+    assert ("aeorsync backup init" in capsys.readouterr().err) == (not is_automatic)
