@@ -1,6 +1,7 @@
 """The bundled systemd units permit everything that the programs need."""
 
 import os
+import re
 import subprocess
 import sys
 import time
@@ -112,6 +113,23 @@ def test_a_service_backs_up_an_access_change_and_reports_a_forbidden_destination
         node.post("/auth/keys", label="tablet")
         wait_until(lambda: status()["warning"])
         assert "ReadWritePaths=" in run("status", *node.client_flags)
+
+
+def test_the_guide_restores_a_service(tmp_path: Path) -> None:
+    guide = (UNITS.parent / "docs/guide/servers.md").read_text()
+    [recipe] = re.findall(r"`/opt/aeorsync/bin/aeorsync (backup restore .*?)`", guide)
+    recipe = recipe.replace("/mnt/backup/aeorsync", str(tmp_path / "usb"))
+    recipe = recipe.replace("/var/lib/aeorsync", str(tmp_path / "state"))
+    program = [sys.executable, "-m", "aeorsync"]
+    with Service(tmp_path / "state/data.aeorsync") as node:
+        node.put("/tax.pdf", b"tax")
+        assert node.stop() == 0
+        init = ["backup", "init", str(tmp_path / "usb"), "-D", str(node.data), "--same-disk"]
+        subprocess.run([*program, *init], check=True)
+        node.data.rename(tmp_path / "lost")
+        subprocess.run([*program, *recipe.split(), "--yes"], check=True)
+        node.start()
+        assert node.read("/tax.pdf") == b"tax"
 
 
 def test_service_accepts_every_setting(tmp_path: Path) -> None:

@@ -84,6 +84,9 @@ def restore(
             confirm(f"Restore it into {new}{consequence}?", assume_yes=yes)
             if is_own:
                 make_folders(app_directory("XDG_DATA_HOME").parent)
+            if new != backup:
+                # The service's user may have another ID here than the owner of the backup.
+                prepare_target(backup, staged, owned_like=new if is_occupied else new.parent)
             is_intact = not origin.is_damaged if new == backup else _copy(backup, staged)
             if originals and not is_intact:  # they may still have the missing content
                 confirm("The backup is damaged. Replace the original node anyway?", assume_yes=yes)
@@ -162,7 +165,6 @@ def _lock(folder: Path) -> FolderLock:
 
 def _copy(source: Path, target: Path) -> bool:
     """Copy what the target lacks, and return whether all content was intact."""
-    prepare_target(source, target)
     with show_progress(as_json=False) as progress:
         if not copy_folder(source, target, progress, force=True).is_damaged:
             return True

@@ -23,9 +23,9 @@ SERVICE_URL: Final = LocalRecord("backup", "service url", TEXT)
 """The node's URL on localhost. Empty if it has settings that the user's service would lack."""
 
 
-def prepare_target(source: Path, target: Path) -> None:
+def prepare_target(source: Path, target: Path, *, owned_like: Path | None = None) -> None:
     """Mark the target of a restore or move. An unfinished one is resumed, a backup refused."""
-    mark_backup(source, target)
+    mark_backup(source, target, owned_like=owned_like)
     if DataFolder(target).is_new:
         write_atomically(target / "unfinished", b"")
     if not (target / "unfinished").exists():

@@ -68,8 +68,11 @@ def explain_errors(destination: Path) -> Iterator[None]:
         ) from error
 
 
-def mark_backup(source: Path, destination: Path) -> bool:
-    """Prepare a new or empty folder for a copy, and return whether only its owner can read it."""
+def mark_backup(source: Path, destination: Path, *, owned_like: Path | None = None) -> bool:
+    """Prepare a new or empty folder for a copy, and return whether only its owner can read it.
+
+    Root gives it to the owner of ``owned_like``, or else to the owner of ``source``.
+    """
     folder = DataFolder(destination)
     if destination.resolve().is_relative_to(source.resolve()):
         raise refusal(f"{destination} is inside {source}", "Choose another folder")
@@ -79,6 +82,8 @@ def mark_backup(source: Path, destination: Path) -> bool:
         if any(not p.name.startswith(("lost+found", ".backup.")) for p in destination.iterdir()):
             raise refusal(f"{destination} contains other files", "Choose a new or empty folder")
         write_atomically(destination / BACKUP_MARKER, _FORMAT)
+        if owned_like:
+            files.restore_ownership(owned_like, [destination])
         files.restore_ownership(source, [destination])
     with FileDescriptor(files.open_directory(destination)) as directory:
         with suppress(OSError):  # some volumes have no access control

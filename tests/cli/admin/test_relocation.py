@@ -1,6 +1,7 @@
 """A restore or a move never leaves two folders that can start, and can always be finished."""
 
 import json
+import os
 from contextlib import closing, suppress
 from functools import partial
 from unittest.mock import Mock
@@ -244,3 +245,15 @@ def test_backups_resume_as_requested_after_restoring_an_older_generation(
     is_automatic = json.loads((data / "backup.json").read_bytes())["is_automatic"]
     assert is_automatic == (refused_command == "init")
     assert ("aeorsync backup init" in capsys.readouterr().err) == (not is_automatic)
+
+
+@pytest.mark.parametrize("has_started", [False, True])
+def test_root_restores_for_the_user_of_the_service_on_this_machine(tmp_path, has_started):
+    if os.geteuid():
+        pytest.skip("only root can change owners")
+    os.chown(tmp_path / "usb", 990, 990)
+    (state := tmp_path / "state").mkdir()
+    new = state / "data.aeorsync"
+    os.chown(write_files(new, {"/a": b"a"}) if has_started else state, 991, 991)
+    restore(tmp_path / "usb", str(new))
+    assert {path.stat().st_uid for path in (new, *new.rglob("*"))} == {991}
