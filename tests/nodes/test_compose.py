@@ -1,6 +1,9 @@
 """The nodes of ``compose.yaml`` form one cluster from their environment alone."""
 
+import os
 import re
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
@@ -8,6 +11,7 @@ from typing import Any
 
 import yaml
 
+from tests.support.backups import back_up, read_files, write_files
 from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
 from tests.support.ports import free_port
 
@@ -33,6 +37,22 @@ def test_all_files_that_the_containerfile_copies_exist() -> None:
     ]
     assert copied
     assert [name for name in copied if "[" not in name and not (ROOT / name).exists()] == []
+
+
+def test_the_guide_restores_into_the_folder_that_a_container_starts_from(tmp_path: Path) -> None:
+    (volume := tmp_path / "volume").mkdir()
+    back_up(write_files(tmp_path / "lost", {"/tax.pdf": b"tax"}), tmp_path / "usb")
+    image = (ROOT / "Containerfile").read_text().replace("=/data", f"={volume}")
+    environment = dict(re.findall(r"^ENV (\w+)=(\S+)", image, re.MULTILINE))
+    environment |= {"HOME": str(volume), "XDG_DATA_HOME": str(volume / ".local/share")}
+    guide = (ROOT / "docs/guide/servers.md").read_text()
+    [recipe] = re.findall(r"`docker run .* aeorsync (backup restore .*?)`", guide)
+    words = recipe.replace("/backup", str(tmp_path / "usb")).split()
+    command = [sys.executable, "-m", "aeorsync", *words, "--yes"]
+    subprocess.run(command, cwd=volume, env=os.environ | environment, check=True)
+    # Released images have no such variable, and start from this folder too.
+    assert environment["AEORSYNC_DATA"] == str(volume / "data.aeorsync")
+    assert read_files(volume / "data.aeorsync") == {"/tax.pdf": b"tax"}
 
 
 def test_nodes_started_concurrently_form_one_cluster_that_survives_a_restart(
