@@ -1,14 +1,16 @@
 """Brings a backup up to date. Restoring and moving a node use the same steps.
 
-    1. take a snapshot of the source's database, and refuse a source that must not be copied
-    2. verify and append the missing chunks; start again if the node has removed one, or has
+    1. check both databases, and repair the backup's
+    2. take a snapshot of the source's database, and refuse a source that must not be copied
+    3. read a share of the backup's old chunks, and drop the damaged ones
+    4. verify and append the missing chunks; start again if the node has removed one, or has
        replaced its signing key
-    3. read the appended chunks back from the disk
-    4. verify and add the missing tree nodes
-    5. commit the snapshot, the keys and the `Origin` in one transaction
-    6. remove what the source no longer has, unless the source is damaged
+    5. read the appended chunks back from the disk, and add the missing tree nodes
+    6. walk the new trees in the backup; keep the previous head if a current tree has a gap
+    7. commit the snapshot, the keys and the `Origin` in one transaction
+    8. remove what the source no longer has, unless any step found the source damaged
 
-Before step 5 the backup only gains data, so an interruption leaves the previous backup whole.
+Before step 7 the backup loses only damaged data, so an interruption leaves the previous backup.
 """
 
 import socket
@@ -18,25 +20,27 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.core.hashing import node_id
-from aeorsync.errors import BusyError, CorruptError
+from aeorsync.errors import BusyError, CorruptError, StartupError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.sqlite_uri import sqlite_uri
-from aeorsync.runtime.system import files
+from aeorsync.storage.backup import checking
+from aeorsync.storage.backup.checking import ANY_AGE
 from aeorsync.storage.backup.destination import (
     ORIGIN,
     SECRET_FILES,
+    CheckRound,
     Origin,
     explain_errors,
     open_backup,
     refusal,
 )
-from aeorsync.storage.backup.reader import FolderReader, connect_read_only
+from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_corruption
+from aeorsync.storage.backup.walking import BackupWalk
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
 from aeorsync.storage.store.base import LOST_CHUNKS, PACKS_MISSING_SINCE, last_seq_of_epoch
-from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import (
     BACKUP_GUARD,
@@ -47,8 +51,8 @@ from aeorsync.storage.store.movable import (
 )
 from aeorsync.storage.store.tables import END
 
+_DAMAGED: Final = 20  # the exit code
 _ATTEMPTS: Final = 10
-_ANY_AGE: Final = 1 << 62
 _MIN_REFUSED_LOSS: Final = 10_000_000
 _PEER_STATES: Final = "foreign.sqlite3"
 
@@ -71,7 +75,13 @@ def copy_folder(
         if has_peer_states := (source / _PEER_STATES).exists():
             with closing(connect_read_only(source / _PEER_STATES)) as original:
                 original.backup(peer_states)
-        origin = _update(reader, target, destination, progress, force=force)
+        previous = _prepare_backup(target, destination)
+        try:
+            origin = _update(reader, target, destination, previous, progress, force=force)
+        except sqlite3.DatabaseError as error:
+            if not is_corruption(error):
+                raise
+            raise CorruptError(f"the database in {source} is damaged") from error
         if has_peer_states:
             with closing(sqlite3.connect(destination / _PEER_STATES)) as copy:
                 peer_states.backup(copy)
@@ -81,50 +91,119 @@ def copy_folder(
         return origin
 
 
+def _prepare_backup(target: EmbeddedStore, destination: Path) -> Origin | None:
+    """Repair the backup's database, and return its origin. None means an unfinished first run."""
+    text = f"the database in {destination} is damaged. Make a backup in a new folder"
+    try:
+        checking.repair_database(target, destination)
+        previous = ORIGIN.read(target)
+    except CorruptError as error:
+        raise StartupError(text, _DAMAGED) from error
+    except sqlite3.DatabaseError as error:
+        if not is_corruption(error):
+            raise
+        raise StartupError(text, _DAMAGED) from error
+    if previous is None and target.head().seq:
+        raise StartupError(text, _DAMAGED)
+    return previous
+
+
 def _update(
     reader: FolderReader,
     target: EmbeddedStore,
     destination: Path,
+    previous: Origin | None,
     progress: Progress,
     *,
     force: bool,
 ) -> Origin:
-    """Run steps 1 to 5."""
-    previous = ORIGIN.read(target)
+    """Check the source's database, and run steps 2 to 7."""
+    is_source_intact = reader.check_database()
     if previous is None:
         MOVING_FROM.write(target, str(reader.folder))
     elif previous.database != DATABASE_ID.read(reader):
         raise refusal(f"{destination} is the backup of another node", "Choose another folder")
     reader.rows("ATTACH ? AS backup", [sqlite_uri(destination / "meta.sqlite3", "ro")])
+    now_ms = SystemClock().now_ms()
     for _ in range(_ATTEMPTS):
         secrets = _read_secret_files(reader, target)
         snapshot, origin = _take_snapshot(reader)
+        origin.is_damaged |= not is_source_intact
+        origin.check_round = CheckRound(now_ms)  # a first run reads everything back
         if previous and not force:
-            command = command_line("backup", "run", destination, "-D", reader.folder, "--force")
-            advice = f"Restore from it, or overwrite it with {command}"
-            if previous.seq > last_seq_of_epoch(snapshot.epochs, snapshot.head, previous.epoch):
-                raise refusal(f"{destination} has changes that this node lacks", advice)
-            ((loss,),) = reader.rows("SELECT total(stored) FROM old_chunks")
-            limit = max(target.sizes().chunk_bytes / 2, _MIN_REFUSED_LOSS)
-            if loss > limit and not origin.is_damaged:
-                raise refusal(f"this node lacks over half of the data in {destination}", advice)
+            _refuse_older_or_emptier(reader, target, destination, snapshot, origin, previous)
+        if previous:
+            checking.drop_cached_packs(destination)
+            origin.check_round = checking.check_old_chunks(
+                reader, target, previous, now_ms, progress
+            )
         is_complete = _copy_chunks(reader, target, origin, progress)
         # A new key must not be stored with the records from before its rotation.
         if is_complete and secrets == _read_secret_files(reader, target):
             break
     else:
         raise BusyError("the node kept removing data that was being copied")
-    _read_back(reader, target, destination, previous.checked if previous else (0, 0), progress)
-    for nodes in reader.batches("name, body FROM new_nodes", 500):
-        if any(node_id(body) != name for name, body in nodes.items()):
-            raise CorruptError(f"the database in {reader.folder} is damaged")
-        target.put_nodes(nodes)
+    checking.drop_cached_packs(destination)
+    checking.check_new_chunks(reader, target, previous.checked if previous else (0, 0), progress)
+    for bodies in reader.batches("rowid, body FROM new_nodes", 500):
+        # The source's names may be damaged. The walk notices a damaged body as a missing node.
+        target.put_nodes({node_id(body): body for body in bodies.values() if body})
+    walk = _walk(reader, target, snapshot, origin, progress)
+    reader.rows("DETACH backup")
+    if previous and not (force or walk.has_current_trees):
+        text = (
+            f"the database in {reader.folder} is damaged, so {destination} keeps its earlier "
+            "state. Stop the node and run aeorsync verify"
+        )
+        raise StartupError(text, _DAMAGED)
+    origin.is_damaged |= not walk.is_complete
     if previous and force:
         previous.spared.clear()
     for name, content in secrets.items():
         snapshot.notes[SECRET_FILES.space, name] = content
     _commit(reader, target, snapshot, origin, previous)
     return origin
+
+
+def _refuse_older_or_emptier(
+    reader: FolderReader,
+    target: EmbeddedStore,
+    destination: Path,
+    snapshot: MovableStoreState,
+    origin: Origin,
+    previous: Origin,
+) -> None:
+    command = command_line("backup", "run", destination, "-D", reader.folder, "--force")
+    advice = f"Restore from it, or overwrite it with {command}"
+    if previous.seq > last_seq_of_epoch(snapshot.epochs, snapshot.head, previous.epoch):
+        raise refusal(f"{destination} has changes that this node lacks", advice)
+    ((loss,),) = reader.rows("SELECT total(stored) FROM old_chunks")
+    limit = max(target.sizes().chunk_bytes / 2, _MIN_REFUSED_LOSS)
+    if loss > limit and not origin.is_damaged:
+        raise refusal(f"this node lacks over half of the data in {destination}", advice)
+
+
+def _walk(
+    reader: FolderReader,
+    target: EmbeddedStore,
+    snapshot: MovableStoreState,
+    origin: Origin,
+    progress: Progress,
+) -> BackupWalk:
+    """Walk the new trees. Manifest pieces that are damaged in the backup are copied again."""
+    replaced: set[bytes] = set()
+    while True:
+        walk = BackupWalk(reader, target, snapshot)
+        walk.run()
+        damaged = walk.damaged_pieces - target.missing(walk.damaged_pieces) - replaced
+        if not damaged:
+            return walk
+        replaced |= damaged
+        start = END.read(target) or (0, 0)
+        reader.rows("DELETE FROM new_chunks")
+        checking.replace_chunks(reader, target, damaged)
+        _copy_chunks(reader, target, origin, progress)
+        checking.check_new_chunks(reader, target, start, progress)
 
 
 def _commit(
@@ -194,35 +273,6 @@ def _copy_chunks(
     return is_complete
 
 
-def _read_back(
-    reader: FolderReader,
-    target: EmbeddedStore,
-    destination: Path,
-    start: tuple[int, int],
-    progress: Progress,
-) -> None:
-    """Verify the chunks from ``start`` on. Bad ones leave the index, to be copied again."""
-    for pack in destination.glob("packs/*.pack"):
-        with files.open_reader(pack) as file:
-            files.drop_cache(file.fileno())
-    reader.rows(
-        "CREATE TEMP TABLE unchecked AS SELECT id, stored FROM backup.chunks"
-        " WHERE (pack, at) >= (?, ?) ORDER BY pack, at",
-        start,
-    )
-    done, is_whole = 0, True
-    for sizes in reader.batches("id, stored FROM unchecked"):
-        intact = {chunk.id for chunk in target.peek(list(sizes)) if is_intact(chunk)}
-        if damaged := sizes.keys() - intact:
-            target.sweep((), damaged, _ANY_AGE)
-            is_whole = False
-        done += sum(sizes.values())
-        progress("bytes checked", done, 0)
-    reader.rows("DETACH backup")
-    if not is_whole:
-        raise CorruptError("its disk did not return the data that was written")
-
-
 def _read_secret_files(reader: FolderReader, target: EmbeddedStore) -> dict[str, bytes]:
     """Return the key files. A missing or damaged key never replaces the one in the backup."""
     folder = DataFolder(reader.folder)
@@ -236,9 +286,9 @@ def _read_secret_files(reader: FolderReader, target: EmbeddedStore) -> dict[str,
 
 def _remove_old_data(reader: FolderReader, target: EmbeddedStore, origin: Origin) -> None:
     for names in reader.batches("name, NULL FROM old_nodes", 10_000):
-        target.sweep(names, (), _ANY_AGE)
+        target.sweep(names, (), ANY_AGE)
     for names in reader.batches("id, NULL FROM old_chunks", 10_000):
-        target.sweep((), names.keys() - origin.spared, _ANY_AGE)
+        target.sweep((), names.keys() - origin.spared, ANY_AGE)
     if target.compact(0 if origin.must_erase else 0.2, lambda: True).damaged:
         raise CorruptError("its disk has damaged data, which the next run replaces")
     origin.must_erase = False

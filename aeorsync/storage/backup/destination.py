@@ -23,6 +23,14 @@ from aeorsync.storage.store.lock import LockedError
 _FORMAT: Final = b"aeorsync backup 1\n"
 
 
+class CheckRound(msgspec.Struct, frozen=True):
+    """The progress of reading a backup's old chunks, which is spread over many runs."""
+
+    finished_ms: int | None = None  # every chunk has been read since this time
+    began_ms: int | None = None  # when the unfinished round began
+    position: tuple[int, int] = (0, 0)  # the pack and offset at which it continues
+
+
 class Origin(msgspec.Struct):
     """What a backup is a copy of. It is committed together with the backup's head."""
 
@@ -37,6 +45,7 @@ class Origin(msgspec.Struct):
     must_erase: bool = False  # whether the packs may still hold purged content
     # Chunks that the node has lost. It forgets a loss in time, but this may be the only copy.
     spared: set[bytes] = set()
+    check_round: CheckRound = CheckRound()
 
 
 ORIGIN: Final = LocalRecord("backup", "origin", as_json(Origin))

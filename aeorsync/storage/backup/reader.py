@@ -3,17 +3,18 @@
 import errno
 import os
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from aeorsync.core.hashing import node_id
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.sqlite_uri import sqlite_uri
 from aeorsync.runtime.system import files, volumes
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import is_intact
-from aeorsync.storage.store.database import SCHEMA_VERSION
+from aeorsync.storage.store.database import SCHEMA_VERSION, sql_id_batches
 from aeorsync.storage.store.movable import MovableStoreState
 from aeorsync.storage.store.startup_checks import require_own_log
 from aeorsync.storage.store.tables import HEAD, RETAINED_SEQ, EmbeddedRecords
@@ -33,10 +34,11 @@ CREATE TEMP TABLE new_chunks AS SELECT id, stored FROM main.chunks
     WHERE id NOT IN (SELECT id FROM backup.chunks) ORDER BY pack, at;
 CREATE TEMP TABLE old_chunks AS SELECT id, stored FROM backup.chunks
     WHERE id NOT IN (SELECT id FROM main.chunks);
-CREATE TEMP TABLE new_nodes AS SELECT name, body FROM main.nodes
+CREATE TEMP TABLE new_nodes AS SELECT CAST(body AS BLOB) AS body FROM main.nodes
     WHERE name NOT IN (SELECT name FROM backup.nodes);
 CREATE TEMP TABLE old_nodes AS SELECT name FROM backup.nodes
     WHERE name NOT IN (SELECT name FROM main.nodes);
+CREATE INDEX temp.old_chunk_ids ON old_chunks (id);
 """
 
 
@@ -53,6 +55,30 @@ def connect_read_only(path: Path) -> sqlite3.Connection:
     return sqlite3.connect(uri, uri=True, isolation_level=None)
 
 
+def is_sound(database: sqlite3.Connection, table: str | None = None) -> bool:
+    """Whether SQLite finds no damage in one table or in all, indexes included."""
+    try:
+        return database.execute(f"PRAGMA main.integrity_check({table or 1})").fetchall() == [
+            ("ok",)
+        ]
+    except sqlite3.DatabaseError as error:
+        if not is_corruption(error):
+            raise
+        return False
+
+
+def is_corruption(error: sqlite3.Error) -> bool:
+    """Whether an error means a damaged file, rather than a full or failing disk."""
+    code = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT)
+    return code & 0xFF in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
+
+
+def find_damaged_nodes(database: sqlite3.Connection) -> dict[bytes, bytes]:
+    """Return the bodies of the tree nodes that do not match their names, by name."""
+    query = "SELECT CAST(name AS BLOB), CAST(coalesce(body, '') AS BLOB) FROM main.nodes"
+    return {name: body for name, body in database.execute(query) if node_id(body) != name}
+
+
 class FolderReader(EmbeddedRecords):
     """Reads local records and chunks. Raises `sqlite3.Error` and `OSError` unconverted."""
 
@@ -61,6 +87,7 @@ class FolderReader(EmbeddedRecords):
             DataFolder(folder).check_initialized()  # explains why there is no database
         require_own_log(folder / "meta.sqlite3")
         self.folder = folder
+        self._is_sound = True
         self._connection = connect_read_only(folder / "meta.sqlite3")
         self._database = self  # type: ignore[assignment]  # reading records only needs `rows`
 
@@ -71,6 +98,25 @@ class FolderReader(EmbeddedRecords):
     def close(self) -> None:
         """Close the database."""
         self._connection.close()
+
+    def check_database(self) -> bool:
+        """Return whether the tables, indexes and tree nodes are intact.
+
+        Raises `CorruptError` if local records may be missing, which a copy could not notice.
+        """
+        self._is_sound = is_sound(self._connection)
+        if not (self._is_sound or is_sound(self._connection, "notes")):
+            raise CorruptError(f"the database in {self.folder} is damaged")
+        return self._is_sound and not find_damaged_nodes(self._connection)
+
+    def has_removed_any(self, chunks: Collection[bytes]) -> bool:
+        """Whether `compare` found any of these chunks only in the backup."""
+        if not self.rows("SELECT 1 FROM old_chunks LIMIT 1"):
+            return False
+        return any(
+            self.rows(f"SELECT 1 FROM old_chunks WHERE id IN ({marks})", batch)  # noqa: S608
+            for marks, batch in sql_id_batches(chunks)
+        )
 
     def compare(self) -> MovableStoreState:
         """Take a snapshot, and save its differences from the database attached as ``backup``.
@@ -98,11 +144,14 @@ class FolderReader(EmbeddedRecords):
 
         Raises `KeyError` if the node has removed the chunk.
         """
-        query, tried = "SELECT pack, at, stored, size, codec FROM main.chunks WHERE id = ?", None
-        while (rows := self.rows(query, (name,))) != tried:
+        tried = None
+        while (rows := self._locate_chunk(name)) != tried:
             if not rows:
                 raise KeyError(name)
-            ((pack, offset, stored, size, codec),) = tried = rows
+            pack, offset, stored, size, codec = rows[0]
+            tried = rows
+            if not all(isinstance(number, int) and number >= 0 for number in rows[0]):
+                continue
             try:
                 with files.open_reader(f"{self.folder}/packs/{pack:08d}.pack") as file:
                     file.seek(offset)
@@ -113,3 +162,11 @@ class FolderReader(EmbeddedRecords):
                 if error.errno not in {errno.ENOENT, errno.EIO}:
                     raise
         return None
+
+    def _locate_chunk(self, name: bytes) -> list[Any]:
+        query = "SELECT pack, at, stored, size, codec FROM main.chunks WHERE "
+        rows = self.rows(query + "id = ?", (name,))
+        if rows or self._is_sound:
+            return rows
+        # One damaged id can hide its neighbors from a search. The plus sign forces a scan.
+        return self.rows(query + "+id = ?", (name,))

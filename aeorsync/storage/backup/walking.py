@@ -1,0 +1,133 @@
+"""Walks the trees of a backup, to prove that it has everything that a head needs.
+
+Tree nodes and manifest pieces are read and checked against their ids. Data chunks are only looked
+up, because `storage.backup.checking` reads them. Three kinds of content may be absent:
+
+- the content of deleted files and replaced versions, which garbage collection removes
+- the content of files on a node that leaves some of them to other nodes
+- another node's snapshots and forks that have never been complete here
+"""
+
+from typing import Final
+
+from aeorsync.core.chunks.manifest import check_piece, check_references
+from aeorsync.core.merge import decode_winner
+from aeorsync.core.paths import from_key
+from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
+from aeorsync.core.versions import decode_entry
+from aeorsync.errors import CorruptError
+from aeorsync.storage.backup.reader import FolderReader
+from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
+from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
+from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.storage.store.movable import MovableStoreState
+from aeorsync.storage.tree.snapshot_records import (
+    FORKS,
+    Fork,
+    Snapshot,
+    history_owner_key,
+    is_record_key,
+    read_record,
+)
+from aeorsync.storage.tree.views import is_system_key, verify_node_bytes
+
+_PLACEMENT_SPACE: Final = "placement"  # has a record only while the node may lack some content
+_CHUNKS_PER_LOOKUP: Final = 2000
+
+
+class BackupWalk:
+    """Compares what the source's new head needs with what the backup and the source have."""
+
+    def __init__(
+        self, source: FolderReader, backup: EmbeddedStore, snapshot: MovableStoreState
+    ) -> None:
+        self._source = source
+        self._backup = backup
+        self._snapshot = snapshot
+        self._files = FileReader(NonQuarantiningSource(backup))
+        self._may_lack_content = any(space == _PLACEMENT_SPACE for space, _ in snapshot.notes)
+        self._visited_nodes = {EMPTY_ROOT}
+        self._visited_pieces: set[bytes] = set()
+        self._needed_chunks: set[bytes] = set()
+        self._records: list[tuple[bytes, bytes]] = []
+        self.has_current_trees = True  # whether no node of the live or tombstone tree is missing
+        self.damaged_pieces: set[bytes] = set()
+        self.is_complete = True  # whether both sides have everything
+
+    def run(self) -> None:
+        """Walk the live tree, the tombstones, and the trees of snapshots and forks."""
+        head = self._snapshot.head
+        has_live_tree = self._walk_tree(head.root)
+        records = self._records.copy()  # not those inside a snapshot
+        self.has_current_trees = self._walk_tree(head.tombstone_root) and has_live_tree
+        for key, entry in records:
+            for root in self._required_roots(key, entry):
+                self._walk_tree(root)
+        self._look_up_chunks()
+        old_nodes = self._source.batches("name, NULL FROM old_nodes", 10_000)
+        if any(self._visited_nodes.intersection(names) for names in old_nodes):
+            self.is_complete = False
+
+    def _required_roots(self, key: bytes, entry: bytes) -> list[bytes]:
+        """Return the roots of a snapshot or fork, except those that may not have arrived."""
+        content, read = decode_winner(entry).content, self._files.read
+        is_fork = from_key(key).startswith(FORKS)
+        record = (
+            read_record(content, read, Fork) if is_fork else read_record(content, read, Snapshot)
+        )
+        if record is None:
+            return []
+        if record.node == self._snapshot.head.node:
+            return list(record.trees)
+        roots, notes = record.trees, self._snapshot.notes
+        spaces = COMPLETE_TREES.space, DAMAGED_TREES.space
+        return [root for root in roots if any((space, root.hex()) in notes for space in spaces)]
+
+    def _walk_tree(self, root: bytes) -> bool:
+        """Visit the nodes that are new to this walk, and return whether all were intact."""
+        waiting, is_intact = [root], True
+        while waiting:
+            name = waiting.pop()
+            if name in self._visited_nodes:
+                continue
+            self._visited_nodes.add(name)
+            try:
+                node = decode_node(verify_node_bytes(name, self._backup.node(name)))
+            except CorruptError:
+                self.is_complete = is_intact = False
+                continue
+            if node.level:
+                waiting += map(child_id, node.values)
+            else:
+                for key, entry in node.pairs():
+                    self._visit_entry(key, entry)
+        return is_intact
+
+    def _visit_entry(self, key: bytes, entry: bytes) -> None:
+        if is_system_key(key) and is_record_key(key):
+            self._records.append((key, entry))
+        elif self._may_lack_content and not is_system_key(history_owner_key(key)):
+            return
+        for version in decode_entry(entry).versions:
+            if not version.deleted:
+                self._visit_content(version.content.depth, version.content.refs)
+
+    def _visit_content(self, depth: int, refs: bytes) -> None:
+        for name, size in check_references(refs):
+            self._needed_chunks.add(name)
+            if depth and name not in self._visited_pieces:
+                self._visited_pieces.add(name)
+                try:
+                    piece = check_piece(self._files.manifest_piece(name), size)
+                except CorruptError:
+                    self.damaged_pieces.add(name)
+                    self.is_complete = False
+                else:
+                    self._visit_content(depth - 1, piece)
+        if len(self._needed_chunks) >= _CHUNKS_PER_LOOKUP:
+            self._look_up_chunks()
+
+    def _look_up_chunks(self) -> None:
+        names, self._needed_chunks = self._needed_chunks, set()
+        if self._backup.missing(names) or self._source.has_removed_any(names):
+            self.is_complete = False

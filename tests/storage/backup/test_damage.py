@@ -1,0 +1,205 @@
+"""A flipped bit on either side never leads to a false success or a worse backup."""
+
+import shutil
+import sqlite3
+from contextlib import closing, suppress
+from pathlib import Path
+from random import Random
+from unittest.mock import patch
+
+import pytest
+
+from aeorsync.core.hashing import chunk_id
+from aeorsync.core.merge import decode_winner
+from aeorsync.core.paths import TreePath, to_key
+from aeorsync.errors import StartupError
+from aeorsync.storage.backup.copying import copy_folder
+from aeorsync.storage.backup.destination import mark_backup
+from aeorsync.storage.maintenance.verify import verify
+from aeorsync.storage.snapshots.snapshots import _save, commit, make_fork, make_snapshot
+from aeorsync.storage.tree.snapshot_records import Snapshot
+from tests.storage.stores import flip_bit, pack_files
+from tests.support.backups import back_up, collect, opened, read_files, write_files
+
+OLD = {f"/note-{number:03}": Random(number).randbytes(200) for number in range(150)}
+NEW = {"/new": Random(-1000).randbytes(500)}
+PLACES = ["nodes", "sqlite_autoindex_nodes_1", "chunks", "feed", "roots", "notes", "packs"]
+PLACES += ["conflicts", "answers", "sqlite_autoindex_answers_1"]
+
+
+@pytest.fixture(scope="module")
+def template(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A backup with `OLD`, of a node that also has `NEW`."""
+    folder = tmp_path_factory.mktemp("damage")
+    back_up(write_files(folder / "data", OLD), folder / "usb")
+    write_files(folder / "data", NEW)
+    return folder
+
+
+def copy_template(template: Path, folder: Path) -> tuple[Path, Path]:
+    shutil.copytree(template, folder, ignore=shutil.ignore_patterns("reserve"))
+    return folder / "data", folder / "usb"
+
+
+def flip_random_bit(folder: Path, place: str, random: Random) -> None:
+    """Flip a bit in a pack, or in the used part of a page of a table or index."""
+    if place == "packs":
+        path = pack_files(folder)[0]
+        content = bytearray(path.read_bytes())
+        offsets = range(len(content))
+    else:
+        path = folder / "meta.sqlite3"
+        with closing(sqlite3.connect(path)) as database:
+            query = (
+                "SELECT rootpage, page_size FROM sqlite_schema, pragma_page_size WHERE name = ?"
+            )
+            ((page, size),) = database.execute(query, (place,))
+        content = bytearray(path.read_bytes())
+        start = (page - 1) * size
+        while content[start] in {2, 5}:  # an interior page names its last child at offset 8
+            start = (int.from_bytes(content[start + 8 : start + 12]) - 1) * size
+        first_cell = int.from_bytes(content[start + 5 : start + 7])
+        offsets = range(start + min(first_cell, size - 1), start + size)
+    content[random.choice(offsets)] ^= 1 << random.randrange(8)
+    path.write_bytes(content)
+
+
+def flip_in_database(folder: Path, text: bytes) -> None:
+    path = folder / "meta.sqlite3"
+    assert text in path.read_bytes()
+    path.write_bytes(path.read_bytes().replace(text, text[:-1] + bytes([text[-1] ^ 1])))
+
+
+def is_updated(data: Path, backup: Path) -> bool:
+    with suppress(StartupError):
+        return not copy_folder(data, backup).is_damaged
+    return False
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("seed", range(2))
+def test_damage_in_the_node_never_costs_the_backup_a_file(
+    template: Path, tmp_path: Path, place: str, seed: int
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    flip_random_bit(data, place, Random(f"{place} {seed}"))
+    if is_updated(data, backup):
+        assert read_files(backup) == OLD | NEW
+    else:
+        with opened(backup) as repository:
+            assert all(repository.store.peek([chunk_id(content)]) for content in OLD.values())
+            assert not [
+                finding for finding in verify(repository).findings if finding.path not in NEW
+            ]
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("seed", range(2))
+def test_damage_in_the_backup_is_repaired_or_reported(
+    template: Path, tmp_path: Path, place: str, seed: int
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    flip_random_bit(backup, place, Random(f"{place} {seed}"))
+    if is_updated(data, backup):
+        assert read_files(backup) == OLD | NEW
+    else:
+        assert place != "packs"
+
+
+@pytest.mark.parametrize("place", PLACES)
+@pytest.mark.parametrize("seed", range(2))
+def test_a_restore_that_reports_no_damage_has_every_file(
+    template: Path, tmp_path: Path, place: str, seed: int
+) -> None:
+    _, backup = copy_template(template, tmp_path / "copy")
+    flip_random_bit(backup, place, Random(f"{place} {seed}"))
+    mark_backup(backup, restored := tmp_path / "restored")
+    if is_updated(backup, restored):
+        assert read_files(restored) == OLD
+
+
+def test_an_update_repairs_a_tree_node_of_the_backup(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    copy_folder(data, backup)
+    flip_in_database(backup, chunk_id(OLD["/note-007"]))
+    assert is_updated(data, backup)
+    assert read_files(backup) == OLD | NEW
+
+
+def test_a_new_tree_with_a_gap_does_not_replace_the_old_one(
+    template: Path, tmp_path: Path
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    flip_in_database(data, chunk_id(NEW["/new"]))
+    with pytest.raises(StartupError, match="keeps its earlier state") as failure:
+        copy_folder(data, backup)
+    assert failure.value.exit_code == 20
+    assert read_files(backup) == OLD
+
+
+def test_content_that_the_node_lacks_without_knowing_stays(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(data) as node:
+        collect(node, OLD["/note-007"])
+    assert copy_folder(data, backup).is_damaged
+    assert read_files(backup) == OLD | NEW
+
+
+def test_content_that_is_left_to_other_nodes_is_not_damage(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(data) as node:
+        node.placement.mark_content_missing()
+        collect(node, OLD["/note-007"])
+    assert is_updated(data, backup)
+
+
+def test_old_chunks_are_checked_over_several_runs(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    pack = pack_files(backup)[0]
+    flip_bit(pack, pack.read_bytes().index(OLD["/note-149"]))
+    with patch("aeorsync.storage.backup.checking._MIN_SHARE_CHUNKS", 60):
+        times = [copy_folder(data, backup).check_round.finished_ms or 0 for _ in range(3)]
+    assert times[0] == times[1] < times[2]
+    assert read_files(backup) == OLD | NEW
+
+
+@pytest.mark.parametrize("is_fork", [False, True])
+def test_content_that_only_a_snapshot_or_fork_needs_stays(
+    template: Path, tmp_path: Path, *, is_fork: bool
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(data) as node:
+        if is_fork:
+            commit(node, lambda draft: make_fork(node, draft, "trial", "")).result()
+        else:
+            commit(node, lambda draft: make_snapshot(node, draft, "monday", {})).result()
+    assert is_updated(write_files(data, {"/note-007": b"later"}), backup)
+    with opened(data) as node:
+        collect(node, OLD["/note-007"])
+    assert copy_folder(data, backup).is_damaged
+    with opened(backup) as repository:
+        assert verify(repository).findings == []
+
+
+def test_a_snapshot_that_never_arrived_is_not_damage(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    record = Snapshot(id="ab", name="theirs", root="11" * 32, created_at=1, node=99)
+    with opened(data) as node:
+        commit(node, lambda draft: _save(node, draft, record)).result()
+    assert is_updated(data, backup)
+
+
+def test_an_update_repairs_a_manifest_outside_its_share(tmp_path: Path) -> None:
+    large = {"/large": Random(5).randbytes(6_000_000)}
+    data, backup = write_files(tmp_path / "data", OLD | large), tmp_path / "usb"
+    back_up(data, backup)
+    with opened(backup) as repository, repository.view() as view:
+        content = decode_winner(view.live_data(to_key(TreePath("/large"))) or b"").content
+        assert content.depth
+        (piece,) = repository.store.peek([content.refs[:32]])
+        stored = bytes(piece.data)
+    pack = pack_files(backup)[0]
+    flip_bit(pack, pack.read_bytes().index(stored))
+    with patch("aeorsync.storage.backup.checking._MIN_SHARE_CHUNKS", 0):
+        assert is_updated(data, backup)
+    assert read_files(backup) == OLD | large
