@@ -10,7 +10,7 @@ cannot be cancelled (standard input, a dead disk), the process still exits after
 
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
@@ -32,6 +32,7 @@ from aeorsync.runtime.redact import escape_unprintable
 if TYPE_CHECKING:
     from aeorsync.client import AsyncClient
     from aeorsync.client.base import BaseClient
+    from aeorsync.remote.connection import Connection
 
 T = TypeVar("T")
 
@@ -55,6 +56,15 @@ AtOption = Annotated[
         "Use the state at this time: 15:00, 'yesterday 15:00', 2h, 3d, friday, 2026-12-20, ...",
     ),
 ]
+
+
+@dataclass(frozen=True, repr=False, kw_only=True)
+class InProcessNode(TargetNode):
+    """A node whose requests are answered in this process, without a network."""
+
+    open_connection: "Callable[[str], AbstractAsyncContextManager[Connection]]" = field(
+        compare=False
+    )
 
 
 @dataclass(slots=True, repr=False)
@@ -234,6 +244,12 @@ def run_with_client(
             loop.call_later(_INTERRUPT_GRACE_S, os._exit, Exit.INTERRUPTED)
 
         processes.add_signal_handler(Signal.INTERRUPT, interrupt)
+        if isinstance(node, InProcessNode):
+            async with (
+                node.open_connection(node.url) as connection,
+                AsyncClient(node.url, connection=connection, patience_s=0) as client,
+            ):
+                return await work(client)
         connection = connect(node.url, node.key, node.cluster_ca, roaming_for(node, "one"))
         if node.is_home:
             connection.ask_for({HOME: "1"})

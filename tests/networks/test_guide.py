@@ -569,6 +569,9 @@ def test_a_backup_restores_a_node_and_its_devices_follow_it_to_another_machine(
     nas.run("aeorsync service stop node")  # else an automatic run might hold the backup's lock
     page.run("flock")
     nas.run("aeorsync service start node")
+    assert "cat.jpg" in page.run("backup ls")
+    page.run("backup get")
+    assert nas.path("cat-from-backup.jpg").read_text() == "a cat"
     expected["/notes/later.txt"] = "after the backup"
     laptop.write("notes/later.txt", "after the backup")
     nas.wait_until(lambda: download(nas, "/notes/later.txt"))

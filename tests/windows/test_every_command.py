@@ -338,6 +338,8 @@ def maintain_data_folder(run: Commands, home: Path) -> None:
     run("gc -D data", "examined")
     run("backup init copy -D data --same-disk --manual", "up to date")
     run("backup run copy -D data", "up to date")
+    run("backup ls copy", "kept")
+    run("backup get copy /kept -o -", "kept")
     run("export -D data backup")
     run("import -D restored backup", "1 of them new")
     run("key export -D data -o cluster.key")

@@ -1,10 +1,12 @@
-"""``aeorsync backup``: back up a node while it runs, and restore it."""
+"""``aeorsync backup``: back up a node while it runs, read the backup, and restore it."""
 
 from pathlib import Path
 from typing import Annotated, Final
 
 from aeorsync.cli.admin.maintenance import DataOption
-from aeorsync.cli.commands import Commands, argument, flag
+from aeorsync.cli.commands import Commands, UsageError, argument, flag
+from aeorsync.cli.file_client import AtOption, SnapshotOption, VersionOption
+from aeorsync.cli.files import listing, transfers
 from aeorsync.cli.node_requests import JsonOption
 from aeorsync.cli.output.confirm import YesOption
 
@@ -14,6 +16,10 @@ Examples:
 aeorsync backup init /mnt/usb/aeorsync
 
 aeorsync backup run /mnt/usb/aeorsync
+
+aeorsync backup ls /mnt/usb/aeorsync /photos
+
+aeorsync backup get /mnt/usb/aeorsync /photos -o photos
 
 aeorsync backup restore /mnt/usb/aeorsync
 """
@@ -64,6 +70,78 @@ def run(
     from aeorsync.cli.admin import backup_work  # noqa: PLC0415 - the store loads slowly
 
     backup_work.run(data, destination.absolute(), force=force, as_json=as_json)
+
+
+@backup.command("ls", epilog=EPILOG)
+def ls(  # noqa: PLR0913  # one parameter per flag
+    destination: DestinationArgument,
+    path: Annotated[str, argument("[PATH]", "A folder or file in the backup.")] = "/",
+    *,
+    long: listing.LongOption = False,
+    recursive: listing.RecursiveOption = False,
+    glob: listing.GlobOption = None,
+    sort: listing.SortOption = "name",
+    reverse: listing.ReverseOption = False,
+    deleted: listing.DeletedOption = False,
+    at: AtOption = None,
+    snapshot: SnapshotOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """List a folder in a backup, without changing the backup."""
+    from aeorsync.cli.admin.backup_reading import reading  # noqa: PLC0415 - the store loads slowly
+
+    with reading(destination, as_json=as_json) as caller:
+        listing.ls(
+            _path_in_backup(path),
+            long=long,
+            recursive=recursive,
+            glob=glob,
+            sort=sort,
+            reverse=reverse,
+            deleted=deleted,
+            at=at,
+            snapshot=snapshot,
+            caller=caller,
+        )
+
+
+@backup.command("get", epilog=EPILOG)
+def get(  # noqa: PLR0913  # one parameter per flag
+    destination: DestinationArgument,
+    paths: Annotated[list[str], argument("PATH...", "Files or folders in the backup.")],
+    *,
+    output: transfers.OutputOption = None,
+    force: transfers.OverwriteOption = False,
+    at: AtOption = None,
+    version: VersionOption = None,
+    snapshot: SnapshotOption = None,
+    quiet: transfers.QuietOption = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Copy files and folders out of a backup, without changing the backup or the node.
+
+    To test a backup, get /. Each damaged file is named, and the others are fetched.
+    """
+    from aeorsync.cli.admin.backup_reading import reading  # noqa: PLC0415 - the store loads slowly
+
+    if output != "-" and Path(output or "").resolve().is_relative_to(destination.resolve()):
+        raise UsageError("the files would go into the backup. Choose another folder with -o")
+    with reading(destination, as_json=as_json) as caller:
+        transfers.get(
+            [_path_in_backup(path) for path in paths],
+            output=output,
+            force=force,
+            at=at,
+            version=version,
+            snapshot=snapshot,
+            quiet=quiet,
+            caller=caller,
+        )
+
+
+def _path_in_backup(text: str) -> str:
+    """Return a spelling that cannot mean a URL, or a file in a synced folder."""
+    return text if not text or text.startswith("/") else f"/{text}"
 
 
 @backup.command("restore", epilog=EPILOG)

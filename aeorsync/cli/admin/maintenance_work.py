@@ -7,7 +7,7 @@ import os
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Final
@@ -30,6 +30,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import escape_unprintable, redact
 from aeorsync.storage.backup.destination import read_origin
+from aeorsync.storage.backup.inspection import inspect_backup
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.collector import CollectionResult, GarbageCollector
 from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
@@ -57,14 +58,29 @@ def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None
 
 def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     """Check every chunk, every tree node and every file; list damage path by path."""
-    with _open_repository(data) as repository, show_progress(as_json=as_json) as report_progress:
-        found = verify_store(repository, report_progress, repair=repair)
+    folder = find_data_folder(data)
+    is_backup = os.access(folder.path, os.R_OK | os.X_OK) and folder.is_backup
+    if is_backup and not repair:
+        found = _verify_backup(folder.path, as_json=as_json)
+    else:
+        with _open_folder(folder) as repository, show_progress(as_json=as_json) as report_progress:
+            found = verify_store(repository, report_progress, repair=repair)
     if as_json:
         print_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
     else:
-        _print_verify_result(found, repair=repair)
+        _print_verify_result(found, repair=repair, is_backup=is_backup)
     if found.count:
         raise typer.Exit(Exit.DAMAGED)
+
+
+def _verify_backup(folder: Path, *, as_json: bool) -> VerificationResult:
+    """Verify a backup without writing to it."""
+    with inspect_backup(folder) as backup, show_progress(as_json=as_json) as report_progress:
+        result = verify_store(backup.repository, report_progress, repair=False)
+        if result.count and backup.has_changed():
+            text = f"{folder} was updated during the check. Run the command again"
+            raise StartupError(text, Exit.DATA_LOCKED)
+    return result
 
 
 def export(
@@ -120,10 +136,16 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         )
 
 
+def _open_repository(
+    data: str | None, *, importing: bool = False
+) -> AbstractContextManager[Repository]:
+    """Open the repository in the folder that ``-D`` means."""
+    return _open_folder(find_data_folder(data, importing=importing), importing=importing)
+
+
 @contextmanager
-def _open_repository(data: str | None, *, importing: bool = False) -> Iterator[Repository]:
+def _open_folder(folder: DataFolder, *, importing: bool = False) -> Iterator[Repository]:
     """Open the repository in a data folder, which an import may create."""
-    folder = find_data_folder(data, importing=importing)
     if importing:
         folder.check_usable()
     elif os.access(folder.path, os.W_OK) and folder.is_backup:
@@ -218,7 +240,7 @@ def _print_gc_result(found: CollectionResult, *, dry_run: bool) -> None:
         print_text(f"some data was not collected: {found.held_back}", "yellow")
 
 
-def _print_verify_result(found: VerificationResult, *, repair: bool) -> None:
+def _print_verify_result(found: VerificationResult, *, repair: bool, is_backup: bool) -> None:
     size = decimal(found.chunk_bytes)
     print_text(
         f"{found.chunks} chunks ({size}), {found.nodes} tree nodes, {found.files} files read"
@@ -247,7 +269,11 @@ def _print_verify_result(found: VerificationResult, *, repair: bool) -> None:
     if rest:
         print_text(f"... and {rest} more; --json lists up to {len(found.findings)}")
     print_text(f"{found.count} damaged", "bold red")
-    if repair:
+    if is_backup and repair:
+        print_text("Update the backup to copy the damaged data from the node again.")
+    elif is_backup:
+        print_text("Repeat this with --repair and then update the backup, or make a new one.")
+    elif repair:
         print_text(
             "Start the node to fetch the damaged data from its peers, or upload the files again."
         )

@@ -12,7 +12,7 @@ from typing import BinaryIO
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.file_client import InProcessNode, ServerPath
 from aeorsync.cli.files.batches import (
     BatchTransfer,
     is_local_folder,
@@ -48,6 +48,7 @@ from aeorsync.client.calls.downloads import download_file, is_other_entry
 from aeorsync.client.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.model import Entry
 from aeorsync.config.values import CommandError
+from aeorsync.core.paths import is_system
 from aeorsync.errors import BadRequestError, BusyError, ConflictError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.pull import pull
@@ -103,7 +104,8 @@ def get(  # one parameter per flag
         raise UsageError("--version applies to a single file")
     report = TransferReport()
     with progress_bar(is_quiet=is_quiet) as shown:
-        run = _Downloader(state, report, shown, force=force)
+        is_backup = isinstance(paths[0].node, InProcessNode)
+        run = _Downloader(state, report, shown, force=force, skips_system=is_backup)
         run_on_paths(
             paths, lambda client: run.download_all(client, paths, output, at), PrivateCheck.MARKER
         )
@@ -118,12 +120,19 @@ class _Downloader:
     """Carries out one ``aeorsync get``."""
 
     def __init__(
-        self, state: ReadSource, report: TransferReport, shown: ProgressBar, *, force: bool
+        self,
+        state: ReadSource,
+        report: TransferReport,
+        shown: ProgressBar,
+        *,
+        force: bool,
+        skips_system: bool,
     ) -> None:
         self._source = state
         self._report = report
         self._progress = shown
         self._force = force
+        self._skips_system = skips_system
 
     async def download_all(
         self,
@@ -217,6 +226,8 @@ class _Downloader:
         """Fetch the contents of a folder, or what they were ``earlier``, into a local folder."""
         path = path if earlier else await self._resolve_real_path(client, path)
         found, scope = await self._list_folder(client, path), RemoteScope.from_path(path)
+        if self._skips_system and path == "/":
+            found = {key: state for key, state in found.items() if not is_system(f"/{key}")}
         sources = {}
         if earlier is not None:
             sources = await rewind_listing(earlier, client, scope, found, self._report)

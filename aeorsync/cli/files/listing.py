@@ -14,6 +14,7 @@ from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import (
     AtOption,
     ForkOption,
+    InProcessNode,
     ServerPath,
     SnapshotOption,
     VersionOption,
@@ -84,6 +85,10 @@ GlobOption = Annotated[
 ]
 SortOption = Annotated[str, option("--sort name|size|mtime|created_at|updated_at", "Sort order.")]
 ReverseOption = Annotated[bool, flag("--reverse -r", "Reverse the sort order.")]
+RecursiveOption = Annotated[
+    bool, flag("--recursive -R", "List all files recursively, with full paths.")
+]
+DeletedOption = Annotated[bool, flag("--deleted", "List deleted files that can be restored.")]
 
 _MAX_NAMED_PATHS: Final = 10
 
@@ -95,9 +100,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     path: FolderArgument = "/",
     *,
     long: LongOption = False,
-    recursive: Annotated[
-        bool, flag("--recursive -R", "List all files recursively, with full paths.")
-    ] = False,
+    recursive: RecursiveOption = False,
     glob: GlobOption = None,
     sort: SortOption = "name",
     reverse: ReverseOption = False,
@@ -107,9 +110,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     limit: Annotated[
         int | None, option("--limit N", "List the first N names. Continue with --after.", min=1)
     ] = None,
-    deleted: Annotated[
-        bool, flag("--deleted", "List deleted files that can be restored.")
-    ] = False,
+    deleted: DeletedOption = False,
     at: AtOption = None,
     snapshot: SnapshotOption = None,
     fork: ForkOption = None,
@@ -305,20 +306,25 @@ def _list_deleted(where: ServerPath, *, as_json: bool) -> None:
         print_json({"path": where.path, "items": to_json(found)})
         return
     deleted = [one for one in found if one.moved_to is None]
+    is_backup = isinstance(where.node, InProcessNode)
     if deleted:
+        advice = "To restore one: aeorsync restore PATH"
+        if is_backup:
+            advice = "To get one, give backup get its path, and an earlier time as --at."
         rows = [
             (format_time(one.deleted_at), format_size(one.size), styled_name(one.path))
             for one in deleted
         ]
         print_lines(
             *aligned_lines(("DELETED", "SIZE", "PATH"), rows),
-            Text("To restore one: aeorsync restore PATH", "dim"),
+            Text(advice, "dim"),
         )
     else:
         print_text("nothing was deleted here", "dim")
     if moved := len(found) - len(deleted):
         omitted = format_count(moved, "moved path")
-        print_text(f"Not listed: {omitted}. Find one: aeorsync history OLD_PATH", "dim")
+        advice = "" if is_backup else " Find one: aeorsync history OLD_PATH"
+        print_text(f"Not listed: {omitted}.{advice}", "dim")
 
 
 def parse_sort_field(word: str) -> str:

@@ -60,6 +60,10 @@ own names.
 
 To resume an interrupted upload, run the same command again. Only missing data is sent.
 """
+OutputOption = Annotated[
+    str | None, option("--output -o WHERE", "Output name, a folder, or - for standard output.")
+]
+OverwriteOption = Annotated[bool, flag("--force -f", "Overwrite existing files.")]
 QuietOption = Annotated[bool, flag("--quiet -q", "Do not show progress.")]
 
 commands = Commands()
@@ -94,10 +98,8 @@ def get(  # noqa: PLR0913  # one parameter per flag
         path_argument("PATH...", "Files or folders on the server."),
     ],
     *,
-    output: Annotated[
-        str | None, option("--output -o WHERE", "Output name, a folder, or - for standard output.")
-    ] = None,
-    force: Annotated[bool, flag("--force -f", "Overwrite existing files.")] = False,
+    output: OutputOption = None,
+    force: OverwriteOption = False,
     at: AtOption = None,
     version: VersionOption = None,
     snapshot: SnapshotOption = None,

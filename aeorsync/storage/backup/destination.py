@@ -100,7 +100,8 @@ def mark_backup(source: Path, destination: Path, *, owned_like: Path | None = No
         return files.is_private(directory)
 
 
-def _require_backup(folder: Path) -> None:
+def require_backup(folder: Path) -> None:
+    """Raise `StartupError` unless a folder is a backup in a format that this version reads."""
     if not DataFolder(folder).is_backup:
         advice = "Mount its disk, or make a first backup with aeorsync backup init"
         raise refusal(f"{folder} has no backup", advice)
@@ -110,7 +111,7 @@ def _require_backup(folder: Path) -> None:
 
 def open_backup(folder: Path) -> EmbeddedStore:
     """Lock a marked folder and open its store for writing."""
-    _require_backup(folder)
+    require_backup(folder)
     if DataFolder(folder).is_new and any(folder.glob("packs/*")):
         raise refusal(f"the database of {folder} is gone", "Make a backup in a new folder")
     return EmbeddedStore(folder, first_head(new_node_id()))
@@ -118,7 +119,7 @@ def open_backup(folder: Path) -> EmbeddedStore:
 
 def read_origin(folder: Path) -> Origin:
     """Return the origin of a complete backup. Needs no write access."""
-    _require_backup(folder)
+    require_backup(folder)
     with closing(FolderReader(folder)) as reader:
         if origin := ORIGIN.read(reader):
             return origin

@@ -380,6 +380,28 @@ class Packs:
         return handle
 
 
+class BorrowedPacks(Packs):
+    """Reads the packs of another folder, and cannot change them."""
+
+    def __init__(self, folder: Path, source: Path, newest: int, end: int) -> None:
+        """Read from ``source``. Only the empty ``folder`` is ever written to."""
+        super().__init__(folder, newest, end)
+        self._source = source
+
+    def missing_packs(self, numbers: Collection[int]) -> set[int]:
+        """Return those packs that are not in the source."""
+        return {number for number in numbers if not self._source_path(number).exists()}
+
+    def _source_path(self, number: int) -> Path:
+        return self._source / self._path(number).name
+
+    def _get_open_pack(self, number: int) -> _OpenPack:
+        if number not in self._handles:
+            with files.open_reader(self._source_path(number)) as file:
+                self._handles.setdefault(number, _OpenPack(os.dup(file.fileno())))
+        return self._handles[number]
+
+
 def make_private_directory(path: Path) -> None:
     """Create a directory that only this user can read, unless it exists. Not durable."""
     try:

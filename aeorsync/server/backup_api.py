@@ -1,0 +1,65 @@
+"""Answers a client in the same process from a backup, with the API of a node.
+
+Nothing listens, no background work runs, and no peer is contacted.
+"""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, closing
+from typing import NoReturn
+
+from aeorsync.adapters.aeordb.peers import AeordbPeers
+from aeorsync.adapters.aeordb.state_store import FILE_NAME, AeordbStateStore
+from aeorsync.api.app import App
+from aeorsync.api.state.files import FileServices
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.startup_gate import StartupGate
+from aeorsync.cluster.member import Member
+from aeorsync.errors import CorruptError
+from aeorsync.remote.backup_transport import NO_CONTENT, BackupTransport
+from aeorsync.remote.connection import Connection
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.concurrency.bus import Bus
+from aeorsync.server.endpoints import endpoints
+from aeorsync.storage.backup.inspection import OpenedBackup
+from aeorsync.storage.data_folder import DataFolder
+from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.signing_key import seal_secret
+
+
+@asynccontextmanager
+async def serve_backup(backup: OpenedBackup, url: str) -> AsyncIterator[Connection]:
+    """Return a connection whose requests read the backup as root."""
+    repository, wall = backup.repository, SystemClock()
+    key, accounts = DataFolder.generate_signing_key(), Accounts(repository)
+    with closing(AeordbStateStore(backup.scratch / FILE_NAME)) as peer_states:
+        member = Member(
+            repository,
+            _refuse_peers,
+            wall,
+            sync_interval_s=1,
+            versionless=AeordbPeers(repository, peer_states, seal_secret(key), wall),
+            dial=_refuse_peers,
+        )
+        node = Node(
+            repository=repository,
+            tree=repository,
+            member=member,
+            accounts=accounts,
+            files=FileServices(repository, accounts, key, wall, backup.scratch),
+            signing_key=key,
+            seal_secret=seal_secret(key),
+            bus=Bus(),
+            wall=wall,
+            is_auth_disabled=True,
+            jwt_expiry=1,
+            started_ms=wall.now_ms(),
+        )
+        gate = StartupGate(wall)
+        gate.open(node)
+        with closing(node.files.chunk_access.index):
+            app = App(gate, endpoints(has_console=False))
+            yield Connection(url, transport=BackupTransport(app))
+
+
+def _refuse_peers(*_arguments: object, **_options: object) -> NoReturn:
+    raise CorruptError(NO_CONTENT)

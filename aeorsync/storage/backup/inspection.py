@@ -1,0 +1,114 @@
+"""Opens a backup as a repository, without writing to its folder or locking it.
+
+SQLite creates files beside a database even to read it, and a store records the damage that it
+finds. The store therefore uses a temporary copy of the database. The packs are read in place.
+
+An update of the backup can meanwhile remove chunks that the copy still lists. They then appear
+to be lost, but are never mistaken for other content, since a chunk is named by its hash.
+"""
+
+import filecmp
+import shutil
+from collections.abc import Callable, Collection, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final, NamedTuple
+
+from aeorsync.errors import AeorError, StartupError
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.system import files
+from aeorsync.storage.backup.destination import ORIGIN, refusal, require_backup
+from aeorsync.storage.data_folder import DATA_LOCKED, DATA_UNUSABLE
+from aeorsync.storage.random_ids import first_head, new_node_id
+from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.storage.store.packs import BorrowedPacks
+from aeorsync.storage.store.startup_checks import require_own_log
+
+_DATABASE: Final = "meta.sqlite3"
+_DATABASE_FILES: Final = (_DATABASE, f"{_DATABASE}-wal")
+_ATTEMPTS: Final = 20
+
+
+class OpenedBackup(NamedTuple):
+    """A backup as it was when it was opened."""
+
+    repository: Repository  # changes to it are discarded
+    scratch: Path  # a private folder that is removed afterward
+    has_changed: Callable[[], bool]  # whether an update has written to the backup since
+
+
+class _InspectedStore(EmbeddedStore):
+    """A store with a copy of a backup's database, and the backup's own packs."""
+
+    def __init__(self, scratch: Path, backup: Path) -> None:
+        super().__init__(scratch, first_head(new_node_id()))
+        self._packs = BorrowedPacks(scratch / "packs", backup / "packs", *self._packs.indexed)
+
+    def _reconcile_packs(self) -> None:
+        """Keep the index, although the temporary folder has none of its packs."""
+
+    def _index_returned_packs(self) -> bool:
+        return False
+
+
+@contextmanager
+def inspect_backup(folder: Path) -> Iterator[OpenedBackup]:
+    """Open a complete backup for reading, or raise `StartupError`."""
+    with ExitStack() as stack:
+        try:
+            require_backup(folder)
+            require_own_log(folder / _DATABASE)
+            scratch = Path(stack.enter_context(TemporaryDirectory(prefix="aeorsync-")))
+            stamps = _copy_database(folder, scratch)
+            with ExitStack() as undo:
+                store = undo.enter_context(closing(_InspectedStore(scratch, folder)))
+                if ORIGIN.read(store) is None:
+                    reason = f"the first backup to {folder} was not finished"
+                    raise refusal(reason, "Use another backup")
+                repository = stack.enter_context(closing(Repository(store, SystemClock())))
+                undo.pop_all()
+        except StartupError:
+            raise
+        except (AeorError, OSError) as error:
+            # The store's advice after the semicolon assumes a node's own folder.
+            reason = str(error).partition("; ")[0]
+            raise StartupError(f"{folder} cannot be read: {reason}", DATA_UNUSABLE) from error
+        yield OpenedBackup(repository, scratch, lambda: _read_stamps(folder) != stamps)
+
+
+def _copy_database(folder: Path, scratch: Path) -> dict[str, tuple[int, int]]:
+    """Copy the database and its log from one moment, and return their stamps."""
+    if not (folder / _DATABASE).exists():
+        raise refusal(f"{folder} has no database", "Use another backup")
+    for _ in range(_ATTEMPTS):
+        stamps = _read_stamps(folder)
+        for name in _DATABASE_FILES:
+            (scratch / name).unlink(missing_ok=True)
+        with suppress(FileNotFoundError):  # an update removes its log when it ends
+            for name in stamps:
+                with (
+                    files.open_reader(folder / name) as original,
+                    (scratch / name).open("wb") as copy,
+                ):
+                    shutil.copyfileobj(original, copy)
+            # Modification times alone are too coarse on some disks.
+            if _are_equal(folder, scratch, stamps) and _read_stamps(folder) == stamps:
+                return stamps
+    raise StartupError(f"{folder} is being updated. Try again in a moment", DATA_LOCKED)
+
+
+def _are_equal(folder: Path, scratch: Path, names: Collection[str]) -> bool:
+    filecmp.clear_cache()
+    return all(filecmp.cmp(folder / name, scratch / name, shallow=False) for name in names)
+
+
+def _read_stamps(folder: Path) -> dict[str, tuple[int, int]]:
+    """Return the size and modification time of each database file that exists."""
+    stamps = {}
+    for name in _DATABASE_FILES:
+        with suppress(FileNotFoundError):
+            status = files.stat(folder / name, follow_symlinks=True)
+            stamps[name] = (status.st_size, status.st_mtime_ns)
+    return stamps
