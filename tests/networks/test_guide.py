@@ -550,8 +550,10 @@ def test_a_backup_restores_a_node_and_its_devices_follow_it_to_another_machine(
     for machine in (nas, desktop):
         machine.run(f"mount --bind {nas.path('disks')} /mnt")
     programs.require("restic")
-    nas.run("mount -t tmpfs none /mnt/backup")
-    desktop.run("mount -t tmpfs none /mnt/backup")
+    for machine in (nas, desktop):
+        machine.run(
+            "truncate -s 2G ~/usb && mkfs.ext4 -q ~/usb && mount -o loop ~/usb /mnt/backup"
+        )
     sign_in_as_ada(nas, laptop)
     nas.aeorsync("invite --person Bo")
     upload(laptop, "/notes/plan.txt", "Sunday's plan")

@@ -13,6 +13,7 @@ from aeorsync.runtime.command_lines import command_line
 from aeorsync.storage.backup.activation import startable_database
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import explain_errors, mark_backup, read_origin, refusal
+from aeorsync.storage.backup.disks import find_disk_risk
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.backup.state import BackupState, read_state, write_state
 
@@ -26,10 +27,9 @@ def init(
     with explain_errors(destination):
         if any(warn_if_in_synced_folder(destination)):
             raise refusal(f"{destination} is inside a synced folder", "Choose another folder")
-        nearest = next(filter(Path.exists, (destination, *destination.parents)), destination)
-        if nearest.stat().st_dev == folder.path.stat().st_dev and not same_disk:
+        if not same_disk and (risk := find_disk_risk(folder.path, destination)):
             advice = "Mount the other disk, or add --same-disk"
-            raise refusal(f"{destination} is on the node's own disk", advice)
+            raise refusal(f"{destination} {risk}", advice)
         if not mark_backup(folder.path, destination):
             print_warning(f"other users can read your files and signing key in {destination}")
         if not folder.has_key:
@@ -45,7 +45,10 @@ def init(
 def run(data: str | None, destination: Path, *, force: bool, as_json: bool) -> None:
     """Update a backup."""
     with explain_errors(destination):
-        _back_up(find_data_folder(data).path, destination, force=force, as_json=as_json)
+        folder = find_data_folder(data).path
+        _back_up(folder, destination, force=force, as_json=as_json)
+        if risk := find_disk_risk(folder, destination):  # a backup there is better than none
+            print_warning(f"{destination} {risk}")
 
 
 def _back_up(

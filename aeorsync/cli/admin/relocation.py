@@ -33,7 +33,8 @@ from aeorsync.storage.backup.activation import (
 )
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import explain_errors, read_origin, refusal
-from aeorsync.storage.backup.state import STATE_FILE
+from aeorsync.storage.backup.disks import DiskRisk, find_disk_risk
+from aeorsync.storage.backup.state import STATE_FILE, read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.random_ids import new_node_id
@@ -122,7 +123,9 @@ def move(data: str | None, new: Path, *, as_json: bool) -> None:
             if DataFolder(old).read_granted_join():
                 raise refusal(f"{old} has an unfinished cluster join", "Start the node once")
             reject_whole_disk(new)
-            prepare_target(old, new)
+            _check_disk(old, new)
+            if not prepare_target(old, new):
+                print_warning(f"other users can read your files and signing key in {new}")
             try:
                 FolderLock(old).release()
             except LockedError:
@@ -150,6 +153,20 @@ def _find_folders(data: str | None) -> tuple[Path, Path]:
     log.set_up("pretty")  # else warnings of the store would go to standard output
     default = app_directory("XDG_DATA_HOME")
     return load({"data": data}, default_data=default).data.resolve(), default.resolve()
+
+
+def _check_disk(old: Path, new: Path) -> None:
+    """Refuse to move a node into memory, and warn about a disk that may be the wrong one."""
+    risk = find_disk_risk(old, new)
+    if risk is DiskRisk.IN_MEMORY:
+        raise refusal(f"{new} {risk}", "Choose a folder on a disk")
+    if risk:
+        print_warning(f"{new} {risk}. If you meant another disk, it is not mounted.")
+    if state := read_state(old):
+        backup = Path(state.destination)
+        with suppress(OSError):  # the backup's disk may be failing
+            if backup.exists() and find_disk_risk(backup, new) is DiskRisk.SAME_DISK:
+                print_warning(f"{new} is on the same disk as the backup. Back up to another disk.")
 
 
 def _lock(folder: Path) -> FolderLock:

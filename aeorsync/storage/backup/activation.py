@@ -23,13 +23,17 @@ SERVICE_URL: Final = LocalRecord("backup", "service url", TEXT)
 """The node's URL on localhost. Empty if it has settings that the user's service would lack."""
 
 
-def prepare_target(source: Path, target: Path, *, owned_like: Path | None = None) -> None:
-    """Mark the target of a restore or move. An unfinished one is resumed, a backup refused."""
-    mark_backup(source, target, owned_like=owned_like)
+def prepare_target(source: Path, target: Path, *, owned_like: Path | None = None) -> bool:
+    """Mark the target of a restore or move. An unfinished one is resumed, a backup refused.
+
+    Return whether only its owner can read it.
+    """
+    is_private = mark_backup(source, target, owned_like=owned_like)
     if DataFolder(target).is_new:
         write_atomically(target / "unfinished", b"")
     if not (target / "unfinished").exists():
         raise refusal(f"{target} is a backup", "Choose another folder")
+    return is_private
 
 
 def startable_database(folder: Path) -> int | None:

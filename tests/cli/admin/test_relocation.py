@@ -23,6 +23,7 @@ from aeorsync.storage.records.members import Members
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.startup_checks import COPY_MARK
 from tests.storage.stores import flip_bit, lose_chunks, pack_files
+from tests.support import mounts
 from tests.support.backups import back_up, read_files, write_files
 from tests.support.nodes import NodeProcess
 from tests.support.seeded import seeded_bytes, seeded_uuid
@@ -257,3 +258,24 @@ def test_root_restores_for_the_user_of_the_service_on_this_machine(tmp_path, has
     os.chown(write_files(new, {"/a": b"a"}) if has_started else state, 991, 991)
     restore(tmp_path / "usb", str(new))
     assert {path.stat().st_uid for path in (new, *new.rglob("*"))} == {991}
+
+
+def test_a_move_and_a_run_warn_about_a_shared_disk(data, tmp_path, capsys):
+    move(None, tmp_path / "new")
+    warnings = " ".join(capsys.readouterr().err.split())
+    assert "own disk" in warnings
+    assert "same disk as the backup" in warnings
+    backup_work.run(str(data), tmp_path / "usb", force=False, as_json=False)
+    assert "own disk" in " ".join(capsys.readouterr().err.split())
+
+
+def test_neither_a_node_nor_its_backup_goes_into_memory(data, tmp_path):
+    if mounts.run("stat", "-f", "-c", "%T", tmp_path).strip() == "tmpfs":
+        pytest.skip("the node must be on a disk")
+    (memory := tmp_path / "memory").mkdir()
+    with mounts.mounted(memory):
+        with pytest.raises(StartupError, match="is in memory"):
+            move(None, memory / "new")
+        with pytest.raises(StartupError, match="is in memory"):
+            backup_work.init(str(data), memory / "b", same_disk=False, manual=False, as_json=False)
+        assert not any(memory.iterdir())

@@ -21,6 +21,7 @@ def check_identity(folder: Path) -> None:
         FileDescriptor(files.open_subdirectory("inner", top)) as inner,
     ):
         require(volumes.volume_id(top) == volumes.volume_id(inner), "the volume IDs differ")
+        require(volumes.disk_ids(top) & volumes.disk_ids(inner), "the disk IDs differ")
         require(volumes.mount_id(top) == volumes.mount_id(inner), "the mount IDs differ")
         require(volumes.mount_id(top) == volumes.mount_id(folder), "the path has another mount ID")
         require(not volumes.mount_points(top), "a new directory contains a mount point")

@@ -3,9 +3,12 @@
 All functions block, and are safe from any thread. Descriptors are those of the ``files`` part.
 """
 
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from aeorsync.runtime.system.interface.files import StrPath
+
+MEMORY: Final = "memory"
+"""The disk ID of a volume that loses its content at a restart."""
 
 
 class Capabilities(NamedTuple):
@@ -84,6 +87,13 @@ class Volumes(Protocol):
 
     def volume_id(self, descriptor: int) -> int:
         """Return the ID of the volume, or 0 if it has none."""
+
+    def disk_ids(self, directory: int) -> frozenset[str]:
+        """Return the IDs of what stores a directory. Two directories on one volume share an ID.
+
+        Only Linux also looks through partitions, subvolumes and device mappers, and reports
+        `MEMORY`. The IDs are valid until something is unmounted.
+        """
 
     def mount_id(self, target: StrPath | int) -> str:
         """Return the ID of the mount that holds a directory; empty if the system has none.

@@ -6,6 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from aeorsync.runtime.system.interface.volumes import MEMORY
+
 _LINUX: Final = frozenset(
     (
         "ext2",
@@ -80,6 +82,34 @@ def physical_location(folder: str) -> tuple[str, str] | None:
                 root, point = (_decode_path(part) for part in row[3:5])
                 return os.fsdecode(row[2]), os.path.normpath(f"{root}/{path[len(point) :]}")
     return "", path
+
+
+def disk_ids(directory: int) -> frozenset[str]:
+    """Return the device number of a directory, and the names of the disks below its mount."""
+    ids, mount = {str(os.fstat(directory).st_dev)}, mount_id(directory)
+    with suppress(OSError, IndexError, ValueError):
+        for row in _read_mountinfo() if mount else ():
+            if os.fsdecode(row[0]) == mount:
+                kind, source = map(_decode_path, row[row.index(b"-", 6) + 1 :][:2])
+                ids |= _find_disks(Path("/sys/dev/block", os.fsdecode(row[2])))
+                if kind in {"tmpfs", "ramfs"}:
+                    ids.add(MEMORY)
+                elif kind == "zfs":
+                    ids.add(f"pool {source.partition('/')[0]}")
+                elif source.startswith("/dev/"):  # btrfs reports a virtual device number
+                    ids.add(source)
+                    ids |= _find_disks(Path("/sys/class/block", Path(source).resolve().name))
+    return frozenset(ids)
+
+
+def _find_disks(device: Path) -> set[str]:
+    """Return the names of the whole disks that store a block device of sysfs."""
+    device = device.resolve()
+    if (device / "partition").exists():
+        device = device.parent
+    if lower_devices := list(device.glob("slaves/*")):
+        return {disk for lower_device in lower_devices for disk in _find_disks(lower_device)}
+    return {device.name} if device.exists() else set()
 
 
 def find_mounts_below(folder: str) -> frozenset[str]:

@@ -8,7 +8,7 @@ from aeorsync.runtime.system.interface.files import FileDescriptor, StrPath
 from aeorsync.runtime.system.interface.volumes import Capabilities
 from aeorsync.runtime.system.linux import mounts, syncing
 from aeorsync.runtime.system.linux.files import real_path
-from aeorsync.runtime.system.linux.mounts import physical_location
+from aeorsync.runtime.system.linux.mounts import disk_ids, physical_location
 from aeorsync.runtime.system.linux.syncing import sync
 from aeorsync.runtime.system.posix.volumes import name_error, space, volume_id
 

@@ -51,6 +51,10 @@ def space(target: StrPath | int) -> Space:
     return mount.space if mount else posix.space(target)
 
 
+def disk_ids(directory: int) -> frozenset[str]:
+    return frozenset({mount_id(directory)})
+
+
 def mount_id(target: StrPath | int) -> str:
     """Return the device number, which identifies a mount because there are no bind mounts."""
     found = os.stat(target)  # noqa: PTH116

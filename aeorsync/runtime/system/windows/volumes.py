@@ -77,6 +77,10 @@ def volume_id(descriptor: int) -> int:
     return entries.stat_handle(handles.from_descriptor(descriptor)).st_dev
 
 
+def disk_ids(directory: int) -> frozenset[str]:
+    return frozenset({str(volume_id(directory))})
+
+
 def mount_id(target: StrPath | int) -> str:
     if not isinstance(target, int):
         native.close_handle(handles.open_raw(handles.locate(target), 0, handles.DIRECTORY))
