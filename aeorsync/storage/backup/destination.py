@@ -70,6 +70,12 @@ def explain_errors(destination: Path) -> Iterator[None]:
         reason = str(error).partition("; ")[0].replace("on the disk of this node", "there")
         if getattr(error, "errno", None) == errno.EROFS:
             reason += " (a systemd unit must list the folder in ReadWritePaths=)"
+        if getattr(error.__cause__ or error, "sqlite_errorname", "") == "SQLITE_IOERR_SHMMAP":
+            reason = (
+                "the file system does not support shared memory maps (mmap), which the database "
+                "needs. Mount mergerfs with cache.files=partial, or choose a folder directly on "
+                "a disk"
+            )
         raise StartupError(
             f"the copy to {destination} failed: {reason}. Earlier data was kept. Fix the "
             "cause, and run the command again",

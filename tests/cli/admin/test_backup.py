@@ -1,8 +1,10 @@
 """``backup init`` and ``backup run`` refuse unsafe places and record true results."""
 
 import json
+import sqlite3
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -84,3 +86,15 @@ def test_a_full_destination_is_not_blamed_on_the_nodes_disk(
     monkeypatch.setattr("aeorsync.storage.store.disk_space.DiskSpace.available_bytes", lambda _: 0)
     with pytest.raises(StartupError, match=r"usb failed: not enough space there: .* needed"):
         backup.init(data.with_name("usb"), same_disk=True)
+
+
+def test_a_file_system_without_mmap_is_not_called_a_failing_disk(
+    data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    error = sqlite3.OperationalError("disk I/O error")
+    error.sqlite_errorcode = sqlite3.SQLITE_IOERR_SHMMAP
+    error.sqlite_errorname = "SQLITE_IOERR_SHMMAP"
+    failing = Mock(side_effect=error)
+    monkeypatch.setattr("aeorsync.storage.store.database.Database._initialize_schema", failing)
+    with pytest.raises(StartupError, match=r"mmap.*cache\.files=partial"):
+        backup.init(data.with_name("pool"), same_disk=True)
