@@ -161,6 +161,8 @@ def _render_long_absence_notice(
 def _render_backup(backup: "JsonOf[BackupStatus] | None") -> Iterator[Text]:
     if backup:
         yield Text(f"  last backup: {format_time(backup['last_success_at'] or 0) or 'none'}")
+        if checked_ms := backup.get("last_checked_at"):
+            yield Text(f"  backup fully checked: {format_time(checked_ms)}")
         if backup["warning"]:
             yield Text(f"  {backup['warning']}", "yellow")
 

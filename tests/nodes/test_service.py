@@ -105,6 +105,7 @@ def test_a_service_backs_up_an_access_change_and_reports_a_forbidden_destination
         began_ms = time.time() * 1000
         node.post("/auth/keys", label="phone")
         wait_until(lambda: status()["last_success_at"] > began_ms)
+        assert "backup fully checked: 2" in run("status", *node.client_flags)
         began_ms = time.time() * 1000
         node.request("DELETE", f"/auth/keys/{key['key_id']}")
         wait_until(lambda: status()["last_success_at"] > began_ms)

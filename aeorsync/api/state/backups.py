@@ -18,10 +18,13 @@ class BackupStatus(msgspec.Struct, frozen=True):
         last_success_at: When the last good backup began, in milliseconds since the Unix epoch.
             Null if there is none.
         warning: Why the backup needs attention. Null if it does not.
+        last_checked_at: All content of the backup has been read and checked since this time, in
+            milliseconds since the Unix epoch. Null if the first check is unfinished.
     """
 
     last_success_at: int | None = None
     warning: str | None = None
+    last_checked_at: int | None = None
 
 
 class BackupMonitor:
@@ -49,14 +52,14 @@ class BackupMonitor:
             return BackupStatus(warning=None if has_peers else advice)
         now_ms, good_ms = self.wall.now_ms(), state.good_ms or 0
         if state.error:
-            return BackupStatus(state.good_ms, f"The last attempt failed: {state.error}")
+            warning = f"The last attempt failed: {state.error}"
+            return BackupStatus(state.good_ms, warning, state.checked_ms)
         if abs(now_ms - good_ms) > 48 * HOUR_MS:  # the clock may have been far ahead
             problem = "is over two days old"
         elif any(good_ms < change_ms < now_ms - HOUR_MS for change_ms in self._changes_ms.copy()):
             problem = "lacks an access change or a purge"
         else:
-            return BackupStatus(good_ms)
+            return BackupStatus(good_ms, None, state.checked_ms)
         command = command_line("backup", "run", state.destination, "-D", self.data)
-        return BackupStatus(
-            state.good_ms, f"The backup {problem}. Check its disk, and run: {command}"
-        )
+        warning = f"The backup {problem}. Check its disk, and run: {command}"
+        return BackupStatus(state.good_ms, warning, state.checked_ms)

@@ -84,10 +84,12 @@ def _back_up(
     if origin.is_damaged:
         state.error = (
             f"the node is damaged. Its intact data was copied to {destination}, and no content "
-            "was removed there. Stop the node and run aeorsync verify"
+            "was removed there, so the backup may have good copies of the damaged files. To list "
+            "them, stop the node and run aeorsync verify"
         )
     else:
         state.good_ms, state.error = origin.at_ms, None
+        state.checked_ms = origin.check_round.finished_ms
     # An extra copy by hand neither ends the automatic backup nor hides its failures.
     if state.is_automatic or not (recorded and recorded.is_automatic):
         write_state(data, state)

@@ -6,6 +6,7 @@ running a command again resumes it.
 
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
+from typing import Final
 
 from aeorsync.cli.admin.maintenance_work import show_progress
 from aeorsync.cli.devices.data_location import reject_whole_disk, switch_data_link
@@ -13,7 +14,7 @@ from aeorsync.cli.devices.local_node import start_service, store_login
 from aeorsync.cli.devices.service_command import ServiceName, start_installed, stop_installed
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_time, print_json
-from aeorsync.cli.printing import print_notice, print_warning
+from aeorsync.cli.printing import print_escaped_warning, print_notice, print_warning
 from aeorsync.config.settings import Exit, load
 from aeorsync.config.target import stored_key
 from aeorsync.config.values import CommandError
@@ -42,6 +43,8 @@ from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.lock import FolderLock, LockedError
+
+_MAX_LISTED: Final = 100
 
 
 def restore(
@@ -88,7 +91,7 @@ def restore(
             if new != backup:
                 # The service's user may have another ID here than the owner of the backup.
                 prepare_target(backup, staged, owned_like=new if is_occupied else new.parent)
-            is_intact = not origin.is_damaged if new == backup else _copy(backup, staged)
+            is_intact = _verify(backup) if new == backup else _copy(backup, staged)
             if originals and not is_intact:  # they may still have the missing content
                 confirm("The backup is damaged. Replace the original node anyway?", assume_yes=yes)
             for path in originals:
@@ -183,11 +186,31 @@ def _lock(folder: Path) -> FolderLock:
 def _copy(source: Path, target: Path) -> bool:
     """Copy what the target lacks, and return whether all content was intact."""
     with show_progress(as_json=False) as progress:
-        if not copy_folder(source, target, progress, force=True).is_damaged:
-            return True
-        # A backup inherits a node's damage flags, although it may still have all the content.
-        with closing(open_repository(DataFolder(target), new_node_id())) as repository:
-            return not verify(repository, progress).count
+        origin = copy_folder(source, target, progress, force=True)
+    # A backup inherits a node's damage flags, although it may still have all the content.
+    is_intact = not origin.is_damaged or _verify(target)
+    if is_intact and origin.unreadable_chunks and DataFolder(source).is_backup:
+        # Verification accepts that deleted files and those with limited copies lack content.
+        print_warning(
+            "Some content is damaged. It belongs to deleted files, old versions, or files that "
+            "other nodes also store."
+        )
+        return False
+    return is_intact
+
+
+def _verify(folder: Path) -> bool:
+    """List what is damaged in a copy, and return whether it is intact."""
+    with (
+        closing(open_repository(DataFolder(folder), new_node_id())) as repository,
+        show_progress(as_json=False) as progress,
+    ):
+        result = verify(repository, progress)
+    for finding in result.findings[:_MAX_LISTED]:
+        print_escaped_warning(f"Damaged: {finding.path or finding.kind}: {finding.text}")
+    if result.count > _MAX_LISTED:
+        print_warning(f"... and {result.count - _MAX_LISTED} more")
+    return not result.count
 
 
 def _hand_over(old: Path, new: Path) -> None:

@@ -234,6 +234,7 @@ def _take_snapshot(reader: FolderReader) -> tuple[MovableStoreState, Origin]:
     snapshot = reader.compare()
     if DataFolder(reader.folder).is_backup:
         origin = ORIGIN.encoding.decode(snapshot.notes[ORIGIN.key])
+        origin.unreadable_chunks = 0
     else:
         origin = Origin(
             DATABASE_ID.read(reader),
@@ -264,6 +265,7 @@ def _copy_chunks(
                     chunks.append(chunk)
                 else:
                     origin.is_damaged = True
+                    origin.unreadable_chunks += 1
             except KeyError:
                 is_complete = False
         target.put_chunks(chunks, are_missing=True)

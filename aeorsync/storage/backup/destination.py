@@ -45,6 +45,7 @@ class Origin(msgspec.Struct):
     must_erase: bool = False  # whether the packs may still hold purged content
     # Chunks that the node has lost. It forgets a loss in time, but this may be the only copy.
     spared: set[bytes] = set()
+    unreadable_chunks: int = 0  # how many of the source's chunks this copy could not read
     check_round: CheckRound = CheckRound()
 
 

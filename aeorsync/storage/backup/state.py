@@ -18,6 +18,7 @@ class BackupState(msgspec.Struct):
     is_automatic: bool = False
     good_ms: int | None = None  # when the last good run took its snapshot
     error: str | None = None  # why the last run failed
+    checked_ms: int | None = None  # all content of the backup has been read since this time
 
 
 def read_state(data: Path) -> BackupState | None:

@@ -18,6 +18,7 @@ from aeorsync.errors import StartupError
 from aeorsync.storage.backup.activation import SERVICE_URL
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.data_folder import DataFolder, open_repository
+from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
@@ -213,6 +214,27 @@ def test_a_damaged_backup_replaces_the_original_only_after_a_second_question(
     assert read_files(data)["/a"] == b"intact"
     restore_damaged(tmp_path / "usb")
     assert any(tmp_path.glob("aeorsync.old-*"))
+
+
+@pytest.mark.parametrize("target", ["usb", "restored"])
+def test_a_restore_lists_a_damaged_tree_node_and_returns_the_rest(data, tmp_path, capsys, target):
+    notes = {f"/note-{number:03}": b"text %d" % number for number in range(200)}
+    back_up(write_files(data, notes), tmp_path / "usb")
+    database, name = tmp_path / "usb/meta.sqlite3", b"note-150"
+    database.write_bytes(database.read_bytes().replace(name, b"note-15p"))
+    with pytest.raises(StartupError, match="restored, but") as raised:
+        restore(tmp_path / "usb", str(tmp_path / target))
+    assert raised.value.exit_code == 20
+    assert "Damaged: " in capsys.readouterr().err
+    with opened(tmp_path / target) as repository:
+        assert 100 < verify(repository).files < 200
+
+
+def test_a_restore_reports_a_damaged_old_version(data, tmp_path):
+    back_up(write_files(write_files(data, {"/a": b"first"}), {"/a": b"second"}), tmp_path / "usb")
+    pack = pack_files(tmp_path / "usb")[-1]
+    flip_bit(pack, pack.read_bytes().index(b"first"))
+    restore_damaged(tmp_path / "usb")
 
 
 def test_a_move_fails_if_its_service_does_not_become_ready(tmp_path, monkeypatch):
