@@ -20,8 +20,6 @@ RUN mkdir -p /usr/share/doc/aeorsync \
 RUN useradd --uid 1000 --home-dir /data --create-home aeorsync && install --owner 1000 --directory /keys
 USER 1000
 WORKDIR /data
-# Without this, `backup restore` would choose another folder than `start`.
-ENV AEORSYNC_DATA=/data/data.aeorsync
 VOLUME /data
 EXPOSE 6830
 ENTRYPOINT ["aeorsync"]

@@ -42,16 +42,14 @@ def test_all_files_that_the_containerfile_copies_exist() -> None:
 def test_the_guide_restores_into_the_folder_that_a_container_starts_from(tmp_path: Path) -> None:
     (volume := tmp_path / "volume").mkdir()
     back_up(write_files(tmp_path / "lost", {"/tax.pdf": b"tax"}), tmp_path / "usb")
-    image = (ROOT / "Containerfile").read_text().replace("=/data", f"={volume}")
-    environment = dict(re.findall(r"^ENV (\w+)=(\S+)", image, re.MULTILINE))
-    environment |= {"HOME": str(volume), "XDG_DATA_HOME": str(volume / ".local/share")}
+    environment = {"HOME": str(volume), "XDG_DATA_HOME": str(volume / ".local/share")}
     guide = (ROOT / "docs/guide/servers.md").read_text()
     [recipe] = re.findall(r"`docker run .* aeorsync (backup restore .*?)`", guide)
-    words = recipe.replace("/backup", str(tmp_path / "usb")).split()
+    words = (
+        recipe.replace("/backup", str(tmp_path / "usb")).replace(" /data", f" {volume}").split()
+    )
     command = [sys.executable, "-m", "aeorsync", *words, "--yes"]
     subprocess.run(command, cwd=volume, env=os.environ | environment, check=True)
-    # Released images have no such variable, and start from this folder too.
-    assert environment["AEORSYNC_DATA"] == str(volume / "data.aeorsync")
     assert read_files(volume / "data.aeorsync") == {"/tax.pdf": b"tax"}
 
 
