@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.core.hashing import node_id
+from aeorsync.core.tree.nodes import decode_node
 from aeorsync.errors import BusyError, CorruptError, StartupError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
@@ -147,16 +148,17 @@ def _update(
     checking.check_new_chunks(reader, target, previous.checked if previous else (0, 0), progress)
     for bodies in reader.batches("rowid, body FROM new_nodes", 500):
         # The source's names may be damaged. The walk notices a damaged body as a missing node.
-        target.put_nodes({node_id(body): body for body in bodies.values() if body})
-    walk = _walk(reader, target, snapshot, origin, progress)
+        target.put_nodes({node_id(body): body for body in filter(_is_node, bodies.values())})
+    if not _is_already_walked(reader, target, snapshot, previous):
+        walk = _walk(reader, target, snapshot, origin, progress)
+        if previous and not (force or walk.has_current_trees):
+            text = (
+                f"the database in {reader.folder} is damaged, so {destination} keeps its earlier "
+                "state. Stop the node and run aeorsync verify"
+            )
+            raise StartupError(text, _DAMAGED)
+        origin.is_damaged |= not walk.is_complete
     reader.rows("DETACH backup")
-    if previous and not (force or walk.has_current_trees):
-        text = (
-            f"the database in {reader.folder} is damaged, so {destination} keeps its earlier "
-            "state. Stop the node and run aeorsync verify"
-        )
-        raise StartupError(text, _DAMAGED)
-    origin.is_damaged |= not walk.is_complete
     if previous and force:
         previous.spared.clear()
     for name, content in secrets.items():
@@ -181,6 +183,30 @@ def _refuse_older_or_emptier(
     limit = max(target.sizes().chunk_bytes / 2, _MIN_REFUSED_LOSS)
     if loss > limit and not origin.is_damaged:
         raise refusal(f"this node lacks over half of the data in {destination}", advice)
+
+
+def _is_node(body: bytes | None) -> bool:
+    try:
+        decode_node(body or b"")
+    except CorruptError:
+        return False
+    return True
+
+
+def _is_already_walked(
+    reader: FolderReader,
+    target: EmbeddedStore,
+    snapshot: MovableStoreState,
+    previous: Origin | None,
+) -> bool:
+    """Whether the last run proved the same trees complete, and no data is added or removed."""
+    # Older versions do not walk, and do not write the round.
+    if previous is None or previous.is_damaged or previous.check_round == CheckRound():
+        return False
+    old, new = target.head(), snapshot.head
+    if (old.root, old.tombstone_root) != (new.root, new.tombstone_root):
+        return False
+    return not reader.has_differences()
 
 
 def _walk(

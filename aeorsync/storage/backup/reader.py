@@ -109,6 +109,11 @@ class FolderReader(EmbeddedRecords):
             raise CorruptError(f"the database in {self.folder} is damaged")
         return self._is_sound and not find_damaged_nodes(self._connection)
 
+    def has_differences(self) -> bool:
+        """Whether any chunk or tree node is to be copied, or is only in the backup."""
+        tables = "new_chunks", "old_chunks", "new_nodes", "old_nodes"
+        return any(self.rows(f"SELECT 1 FROM {table} LIMIT 1") for table in tables)  # noqa: S608
+
     def has_removed_any(self, chunks: Collection[bytes]) -> bool:
         """Whether `compare` found any of these chunks only in the backup."""
         if not self.rows("SELECT 1 FROM old_chunks LIMIT 1"):

@@ -153,6 +153,20 @@ def test_content_that_is_left_to_other_nodes_is_not_damage(template: Path, tmp_p
     assert is_updated(data, backup)
 
 
+def test_a_run_without_changes_does_not_walk_again(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    copy_folder(data, backup)
+    with patch("aeorsync.storage.backup.copying.BackupWalk", side_effect=AssertionError):
+        assert is_updated(data, backup)
+
+
+def test_a_gap_on_both_sides_is_reported_by_every_run(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(data) as node:
+        collect(node, NEW["/new"])
+    assert [is_updated(data, backup) for _ in range(2)] == [False, False]
+
+
 def test_old_chunks_are_checked_over_several_runs(template: Path, tmp_path: Path) -> None:
     data, backup = copy_template(template, tmp_path / "copy")
     pack = pack_files(backup)[0]
@@ -189,7 +203,7 @@ def test_a_snapshot_that_never_arrived_is_not_damage(template: Path, tmp_path: P
     assert is_updated(data, backup)
 
 
-def test_an_update_repairs_a_manifest_outside_its_share(tmp_path: Path) -> None:
+def test_a_run_with_changes_repairs_a_manifest_outside_its_share(tmp_path: Path) -> None:
     large = {"/large": Random(5).randbytes(6_000_000)}
     data, backup = write_files(tmp_path / "data", OLD | large), tmp_path / "usb"
     back_up(data, backup)
@@ -201,5 +215,5 @@ def test_an_update_repairs_a_manifest_outside_its_share(tmp_path: Path) -> None:
     pack = pack_files(backup)[0]
     flip_bit(pack, pack.read_bytes().index(stored))
     with patch("aeorsync.storage.backup.checking._MIN_SHARE_CHUNKS", 0):
-        assert is_updated(data, backup)
-    assert read_files(backup) == OLD | large
+        assert is_updated(write_files(data, NEW), backup)
+    assert read_files(backup) == OLD | large | NEW
