@@ -109,7 +109,7 @@ def restore(
     is_started = bool(url and is_own and has_service and start_service(url))
     _report(backup, new, is_started=is_started, as_json=as_json and is_intact)
     if not is_intact:
-        text = "the node was restored, but the backup is damaged. Run aeorsync verify for details"
+        text = "the node was restored, but the backup is damaged. See the warnings above"
         raise StartupError(text, Exit.DAMAGED)
 
 

@@ -54,8 +54,11 @@ def _rebuild_tables(database: sqlite3.Connection) -> None:
 
 def check_old_chunks(
     reader: FolderReader, backup: EmbeddedStore, previous: Origin, now_ms: int, progress: Progress
-) -> CheckRound:
-    """Read the next share of the old chunks, and return the new state of the round."""
+) -> CheckRound | None:
+    """Read the next share of the old chunks, and return the new state of the round.
+
+    Return None if the disk could not read some of them.
+    """
     state = previous.check_round
     if state.position == (0, 0):
         state = CheckRound(state.finished_ms, now_ms)
@@ -64,8 +67,8 @@ def check_old_chunks(
     due = sizes.chunks * min(now_ms - previous.at_ms, _ROUND_MS) // _ROUND_MS
     share = max(minimum, due) + 1
     damaged = _find_damaged_chunks(reader, backup, state.position, share, progress)
-    # A failed read may be temporary, and the source may no longer have the chunk.
-    replace_chunks(reader, backup, {name for name in damaged if not _is_readable(backup, name)})
+    if not replace_chunks(reader, backup, damaged):
+        return None
     last_rows = reader.rows("SELECT pack, at FROM unchecked WHERE rowid = ?", (share,))
     if not last_rows:
         return CheckRound(state.began_ms)
@@ -74,14 +77,25 @@ def check_old_chunks(
 
 
 def replace_chunks(
-    reader: FolderReader, backup: EmbeddedStore, damaged: Collection[bytes]
-) -> None:
-    """Drop damaged chunks from the backup, and add them to those that the run copies."""
+    reader: FolderReader, backup: EmbeddedStore, suspects: Collection[bytes]
+) -> bool:
+    """Drop chunks with wrong bytes from the backup, and add them to those that the run copies.
+
+    Return whether all could be read. The others stay, because a read error may be temporary.
+    """
+    is_readable, damaged = True, []
+    for name in suspects:
+        chunks = backup.peek([name])
+        if not chunks:
+            is_readable = False
+        elif not is_intact(chunks[0]):
+            damaged.append(name)
     if damaged:
         backup.sweep((), damaged, ANY_AGE)
     for name in damaged:
         query = "INSERT INTO new_chunks SELECT id, stored FROM main.chunks WHERE id = ?"
         reader.rows(query, (name,))
+    return is_readable
 
 
 def check_new_chunks(
@@ -121,7 +135,3 @@ def _find_damaged_chunks(
         done += sum(sizes.values())
         progress("bytes checked", done, 0)
     return damaged
-
-
-def _is_readable(backup: EmbeddedStore, name: bytes) -> bool:
-    return any(map(is_intact, backup.peek([name])))

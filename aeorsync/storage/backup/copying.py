@@ -2,7 +2,7 @@
 
     1. check both databases, and repair the backup's
     2. take a snapshot of the source's database, and refuse a source that must not be copied
-    3. read a share of the backup's old chunks, and drop the damaged ones
+    3. read a share of the backup's old chunks, and drop those with wrong bytes
     4. verify and append the missing chunks; start again if the node has removed one, or has
        replaced its signing key
     5. read the appended chunks back from the disk, and add the missing tree nodes
@@ -125,7 +125,7 @@ def _update(
     elif previous.database != DATABASE_ID.read(reader):
         raise refusal(f"{destination} is the backup of another node", "Choose another folder")
     reader.rows("ATTACH ? AS backup", [sqlite_uri(destination / "meta.sqlite3", "ro")])
-    now_ms = SystemClock().now_ms()
+    now_ms, is_readable = SystemClock().now_ms(), True
     for _ in range(_ATTEMPTS):
         secrets = _read_secret_files(reader, target)
         snapshot, origin = _take_snapshot(reader)
@@ -135,9 +135,9 @@ def _update(
             _refuse_older_or_emptier(reader, target, destination, snapshot, origin, previous)
         if previous:
             checking.drop_cached_packs(destination)
-            origin.check_round = checking.check_old_chunks(
-                reader, target, previous, now_ms, progress
-            )
+            next_round = checking.check_old_chunks(reader, target, previous, now_ms, progress)
+            is_readable = next_round is not None
+            origin.check_round = next_round or previous.check_round
         is_complete = _copy_chunks(reader, target, origin, progress)
         # A new key must not be stored with the records from before its rotation.
         if is_complete and secrets == _read_secret_files(reader, target):
@@ -151,19 +151,16 @@ def _update(
         target.put_nodes({node_id(body): body for body in filter(_is_node, bodies.values())})
     if not _is_already_walked(reader, target, snapshot, previous):
         walk = _walk(reader, target, snapshot, origin, progress)
-        if previous and not (force or walk.has_current_trees):
-            text = (
-                f"the database in {reader.folder} is damaged, so {destination} keeps its earlier "
-                "state. Stop the node and run aeorsync verify"
-            )
-            raise StartupError(text, _DAMAGED)
+        if previous:
+            _refuse_gap(reader, destination, walk)
         origin.is_damaged |= not walk.is_complete
     reader.rows("DETACH backup")
     if previous and force:
         previous.spared.clear()
-    for name, content in secrets.items():
-        snapshot.notes[SECRET_FILES.space, name] = content
+    snapshot.notes.update({SECRET_FILES.at(name).key: secret for name, secret in secrets.items()})
     _commit(reader, target, snapshot, origin, previous)
+    if not is_readable:
+        raise _unreadable_backup_error(destination)
     return origin
 
 
@@ -183,6 +180,25 @@ def _refuse_older_or_emptier(
     limit = max(target.sizes().chunk_bytes / 2, _MIN_REFUSED_LOSS)
     if loss > limit and not origin.is_damaged:
         raise refusal(f"this node lacks over half of the data in {destination}", advice)
+
+
+def _refuse_gap(reader: FolderReader, destination: Path, walk: BackupWalk) -> None:
+    """Keep the previous head if a current tree has a gap. A restore returns what it can."""
+    if not (walk.has_current_trees or DataFolder(reader.folder).is_backup):
+        text = (
+            f"the database in {reader.folder} is damaged, so {destination} keeps its earlier "
+            "state. Stop the node and run aeorsync verify"
+        )
+        raise StartupError(text, _DAMAGED)
+
+
+def _unreadable_backup_error(destination: Path) -> StartupError:
+    command = command_line("verify", "--repair", "-D", destination)
+    text = (
+        f"new data was copied, but the disk cannot read some older data in {destination}. "
+        f"Check the disk. If the error stays, update the backup again after {command}"
+    )
+    return StartupError(text, _DAMAGED)
 
 
 def _is_node(body: bytes | None) -> bool:

@@ -9,6 +9,7 @@ to be lost, but are never mistaken for other content, since a chunk is named by 
 
 import filecmp
 import shutil
+import sqlite3
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
@@ -18,7 +19,7 @@ from typing import Final, NamedTuple
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files
-from aeorsync.storage.backup.destination import ORIGIN, refusal, require_backup
+from aeorsync.storage.backup.destination import ORIGIN, SECRET_FILES, refusal, require_backup
 from aeorsync.storage.data_folder import DATA_LOCKED, DATA_UNUSABLE
 from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.repository import Repository
@@ -62,6 +63,7 @@ def inspect_backup(folder: Path) -> Iterator[OpenedBackup]:
             require_own_log(folder / _DATABASE)
             scratch = Path(stack.enter_context(TemporaryDirectory(prefix="aeorsync-")))
             stamps = _copy_database(folder, scratch)
+            _erase_secrets(scratch / _DATABASE)
             with ExitStack() as undo:
                 store = undo.enter_context(closing(_InspectedStore(scratch, folder)))
                 if ORIGIN.read(store) is None:
@@ -97,6 +99,15 @@ def _copy_database(folder: Path, scratch: Path) -> dict[str, tuple[int, int]]:
             if _are_equal(folder, scratch, stamps) and _read_stamps(folder) == stamps:
                 return stamps
     raise StartupError(f"{folder} is being updated. Try again in a moment", DATA_LOCKED)
+
+
+def _erase_secrets(copy: Path) -> None:
+    """Erase the node's keys from a copied database, which a killed command leaves behind."""
+    # The store reports a database that is too damaged for this.
+    with suppress(sqlite3.Error), closing(sqlite3.connect(copy, isolation_level=None)) as database:
+        database.execute("PRAGMA secure_delete = ON")
+        database.execute("DELETE FROM notes WHERE space = ?", (SECRET_FILES.space,))
+        database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
 
 
 def _are_equal(folder: Path, scratch: Path, names: Collection[str]) -> bool:

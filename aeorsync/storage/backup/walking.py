@@ -5,7 +5,7 @@ up, because `storage.backup.checking` reads them. Three kinds of content may be 
 
 - the content of deleted files and replaced versions, which garbage collection removes
 - the content of files on a node that leaves some of them to other nodes
-- another node's snapshots and forks that have never been complete here
+- the trees of snapshots and forks that another node has made, and that were never complete here
 """
 
 from typing import Final
@@ -19,6 +19,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
+from aeorsync.storage.records.placement import PARTIAL_CONTENT_KEYS
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MovableStoreState
 from aeorsync.storage.tree.snapshot_records import (
@@ -31,7 +32,6 @@ from aeorsync.storage.tree.snapshot_records import (
 )
 from aeorsync.storage.tree.views import is_system_key, verify_node_bytes
 
-_PLACEMENT_SPACE: Final = "placement"  # has a record only while the node may lack some content
 _CHUNKS_PER_LOOKUP: Final = 2000
 
 
@@ -45,7 +45,7 @@ class BackupWalk:
         self._backup = backup
         self._snapshot = snapshot
         self._files = FileReader(NonQuarantiningSource(backup))
-        self._may_lack_content = any(space == _PLACEMENT_SPACE for space, _ in snapshot.notes)
+        self._may_lack_content = any(key in snapshot.notes for key in PARTIAL_CONTENT_KEYS)
         self._visited_nodes = {EMPTY_ROOT}
         self._visited_pieces: set[bytes] = set()
         self._needed_chunks: set[bytes] = set()
@@ -77,11 +77,15 @@ class BackupWalk:
         )
         if record is None:
             return []
-        if record.node == self._snapshot.head.node:
-            return list(record.trees)
-        roots, notes = record.trees, self._snapshot.notes
+        is_own = record.node == self._snapshot.head.node
+        return [root for root in record.trees if self._has_arrived(root, is_own=is_own)]
+
+    def _has_arrived(self, root: bytes, *, is_own: bool) -> bool:
         spaces = COMPLETE_TREES.space, DAMAGED_TREES.space
-        return [root for root in roots if any((space, root.hex()) in notes for space in spaces)]
+        if any((space, root.hex()) in self._snapshot.notes for space in spaces):
+            return True
+        # A purge on another node gives even this node's snapshots a new root.
+        return is_own and not self._backup.missing_nodes([root])
 
     def _walk_tree(self, root: bytes) -> bool:
         """Visit the nodes that are new to this walk, and return whether all were intact."""

@@ -1,5 +1,6 @@
 """A flipped bit on either side never leads to a false success or a worse backup."""
 
+import errno
 import shutil
 import sqlite3
 from contextlib import closing, suppress
@@ -9,12 +10,15 @@ from unittest.mock import patch
 
 import pytest
 
+from aeorsync.cluster.placement.confirmations import HISTORY_FETCHED_FOR
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import StartupError
+from aeorsync.runtime.system import files
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import mark_backup
+from aeorsync.storage.backup.inspection import inspect_backup
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.snapshots.snapshots import _save, commit, make_fork, make_snapshot
 from aeorsync.storage.tree.snapshot_records import Snapshot
@@ -217,3 +221,58 @@ def test_a_run_with_changes_repairs_a_manifest_outside_its_share(tmp_path: Path)
     with patch("aeorsync.storage.backup.checking._MIN_SHARE_CHUNKS", 0):
         assert is_updated(write_files(data, NEW), backup)
     assert read_files(backup) == OLD | large | NEW
+
+
+def test_a_disk_that_fails_to_read_for_one_run_keeps_every_file(
+    template: Path, tmp_path: Path
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    copy_folder(data, backup)
+    with (
+        patch.object(files, "read_at", side_effect=OSError(errno.EIO, "Input/output error")),
+        pytest.raises(StartupError, match="cannot read") as failure,
+    ):
+        copy_folder(data, backup)
+    assert failure.value.exit_code == 20
+    assert read_files(backup) == OLD | NEW
+    assert is_updated(data, backup)
+
+
+def test_force_does_not_replace_a_whole_tree_with_a_damaged_one(
+    template: Path, tmp_path: Path
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    flip_in_database(data, chunk_id(NEW["/new"]))
+    with pytest.raises(StartupError, match="keeps its earlier state"):
+        copy_folder(data, backup, force=True)
+    assert read_files(backup) == OLD
+
+
+def test_content_is_required_again_once_no_folder_limits_its_copies(
+    template: Path, tmp_path: Path
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(data) as node:
+        HISTORY_FETCHED_FOR.write(node, "a former placement")
+        collect(node, OLD["/note-007"])
+    assert copy_folder(data, backup).is_damaged
+    assert read_files(backup) == OLD | NEW
+
+
+def test_an_own_snapshot_that_a_peer_has_rewritten_is_not_damage(
+    template: Path, tmp_path: Path
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(data) as node:
+        record = Snapshot(id="ab", name="ours", root="11" * 32, created_at=1, node=node.head.node)
+        commit(node, lambda draft: _save(node, draft, record)).result()
+    assert is_updated(data, backup)
+
+
+def test_the_temporary_copy_of_a_backup_has_no_signing_key(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    key = (data / "signing.key").read_bytes().strip()
+    assert key in (backup / "meta.sqlite3").read_bytes()
+    with inspect_backup(backup) as opened_backup:
+        copies = opened_backup.scratch.glob("meta.sqlite3*")
+        assert not [path for path in copies if key in path.read_bytes()]
