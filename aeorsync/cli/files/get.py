@@ -126,7 +126,7 @@ class _Downloader:
         shown: ProgressBar,
         *,
         force: bool,
-        skips_system: bool,
+        skips_system: bool = False,
     ) -> None:
         self._source = state
         self._report = report
