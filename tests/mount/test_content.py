@@ -15,6 +15,7 @@ import pytest
 from msgspec.structs import replace
 
 from aeorsync import AsyncClient
+from aeorsync.client.calls.uploads import ChunkUploader
 from aeorsync.client.private.folder import AsyncPrivateFolder
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import parse
@@ -25,7 +26,7 @@ from aeorsync.mount.content import ContentReader, FileReader, RemoteFile
 from aeorsync.runtime.system import files
 from aeorsync.wire.limits import KIB, MIB
 from tests.support.loops import until
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 from tests.support.private import PrivateFolderSetup
 from tests.support.relay import Relay
 
@@ -256,6 +257,26 @@ async def test_a_version_that_the_server_has_dropped_is_an_io_error(server: Serv
         server.node.post("/system/purges", path=file.path)
         with raises_eio():
             await read_all(reader)
+
+    def is_purged():  # until then, the purge also removes the chunks of later tests' uploads
+        purges = server.node.request_json("GET", "/system/purges")["items"]
+        return all(node["done"] for purge in purges for node in purge["nodes"])
+
+    wait_until(is_purged)
+
+
+async def test_an_upload_whose_chunks_a_purge_has_removed_sends_them_again(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+):
+    async def lose_chunks(_, batcher):
+        monkeypatch.undo()
+        while batcher.batch():
+            pass
+
+    monkeypatch.setattr(ChunkUploader, "send", lose_chunks)
+    file, data = await server.put(5 * MIB)
+    async with server.reading() as contents:
+        assert await read_all(contents.open(file)) == data
 
 
 async def test_a_file_is_read_from_a_snapshot(server: Server):

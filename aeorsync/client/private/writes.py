@@ -125,6 +125,22 @@ class PrivateWriteCalls(PrivateReadCalls):
         options: WriteOptions,
         progress: Progress | None,
     ) -> WriteResult:
+        try:
+            return await self._upload_and_commit(path, local, head, options, progress)
+        except BadRequestError as error:
+            if "missing" not in error.details or not await blocking.run(local.rewind):
+                raise
+        # A purge also removes the chunks of uploads that are not committed yet.
+        return await self._upload_and_commit(path, local, b"", options, None)
+
+    async def _upload_and_commit(
+        self,
+        path: str,
+        local: LocalFile,
+        head: bytes,
+        options: WriteOptions,
+        progress: Progress | None,
+    ) -> WriteResult:
         full_path, batcher = (
             self._upload_target(path, options),
             ChunkBatcher(local.read, head, self.store.key),
