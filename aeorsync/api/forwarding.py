@@ -26,7 +26,7 @@ from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Endpoint
 from aeorsync.api.web.query import Query
 from aeorsync.api.web.raw_headers import header_values
-from aeorsync.api.web.sse import KEEPALIVE_COMMENT
+from aeorsync.api.web.sse import EVENT_STREAM_TYPE, KEEPALIVE_COMMENT
 from aeorsync.errors import UnavailableError
 from aeorsync.wire.headers import (
     CONSISTENCY_HEADER,
@@ -61,7 +61,6 @@ _LEADER_ONLY_HEADERS: Final = {
 _FORWARDED_HEADER: Final = b"x-aeorsync-forwarded"
 """The header with the client's scheme and address, and their signature."""
 _REQUEST_ID_HEADER: Final = b"x-request-id"
-_EVENT_STREAM_TYPE: Final = "text/event-stream"
 _EMPTY_STREAM_S: Final = 2.0
 _SIGNATURE_CONTEXT: Final = "aeorsync 2026 forwarded requests v1"
 
@@ -80,7 +79,7 @@ async def forward_if_needed(node: Node, endpoint: Endpoint, scope: Scope) -> Res
         address = await _leader_address(node, endpoint, scope)
     except UnavailableError:
         if endpoint.is_event_source:
-            return StreamingResponse(_empty_stream(), media_type=_EVENT_STREAM_TYPE)
+            return StreamingResponse(_empty_stream(), media_type=EVENT_STREAM_TYPE)
         raise
     if address is None:
         return None
@@ -148,7 +147,7 @@ class ForwardedResponse(Response):
                     raise
                 status, headers, pieces = (
                     200,
-                    [(b"content-type", _EVENT_STREAM_TYPE.encode())],
+                    [(b"content-type", EVENT_STREAM_TYPE.encode())],
                     _empty_stream(),
                 )
             # A streaming response also ends when the client disconnects.

@@ -43,6 +43,7 @@ from aeorsync.wire.peers import PeerSettings
 
 DATA_LOCKED = 4
 DATA_UNUSABLE = 5
+DATA_DAMAGED = 20
 CONFIG = 3
 BACKUP_MARKER = "backup"
 _UNSHOWN_KEY_FILE = "root.key.new"

@@ -31,12 +31,7 @@ from aeorsync.api.files.local_search import (
     localize_match,
     search_locally,
 )
-from aeorsync.api.files.subscriptions import (
-    EVENT_STREAM_TYPE,
-    Left,
-    counting_refusal,
-    is_subscription,
-)
+from aeorsync.api.files.subscriptions import Left, counting_refusal, is_subscription
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
@@ -52,7 +47,7 @@ from aeorsync.api.web.endpoint import (
     text_parameter,
     walk_response,
 )
-from aeorsync.api.web.sse import KEEPALIVE_HEADER
+from aeorsync.api.web.sse import EVENT_STREAM_TYPE, KEEPALIVE_HEADER
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules

@@ -10,11 +10,10 @@ from aeorsync.api.file_events import encode_envelope
 from aeorsync.api.state.counters import SubscriptionType
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call
-from aeorsync.api.web.sse import format_event
+from aeorsync.api.web.sse import EVENT_STREAM_TYPE, format_event
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import AeorError
 
-EVENT_STREAM_TYPE: Final = "text/event-stream"
 OVERLOAD_PAUSE_S: Final = 1.0
 """Seconds for which a stream waits if its caller has too many long requests."""
 RESET_REASON: Final = (

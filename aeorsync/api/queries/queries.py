@@ -22,12 +22,7 @@ from starlette.responses import Response
 
 from aeorsync.api.files import resolve
 from aeorsync.api.files.listing import MAX_INLINE_ROWS, listing_item
-from aeorsync.api.files.subscriptions import (
-    EVENT_STREAM_TYPE,
-    Left,
-    counting_refusal,
-    is_subscription,
-)
+from aeorsync.api.files.subscriptions import Left, counting_refusal, is_subscription
 from aeorsync.api.queries import live
 from aeorsync.api.queries.matching import NUMERIC_FIELDS, FileQuery, QueryRequest
 from aeorsync.api.request.paging import (
@@ -52,7 +47,7 @@ from aeorsync.api.web.endpoint import (
     walk_response,
 )
 from aeorsync.api.web.replies import Item, Listing
-from aeorsync.api.web.sse import KEEPALIVE_HEADER
+from aeorsync.api.web.sse import EVENT_STREAM_TYPE, KEEPALIVE_HEADER
 from aeorsync.core import paths
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, NotFoundError

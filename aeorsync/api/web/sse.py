@@ -36,6 +36,7 @@ _TIMER_SLOTS_PER_S = 20
 each stream would cost more than the streams themselves."""
 _PEER_TIMER_SLOTS_PER_S = 1
 """Timer slots per second for streams to peers, which are few and all use keepalives."""
+EVENT_STREAM_TYPE = "text/event-stream"
 KEEPALIVE_COMMENT = b":\n\n"
 """An empty comment. It is not an event and does not change the client's last event id."""
 STREAM_MEMORY_BYTES = 40 * limits.KIB

@@ -7,7 +7,7 @@ import os
 import re
 import shutil
 from collections.abc import Iterator
-from contextlib import AbstractContextManager, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Final
@@ -47,7 +47,8 @@ _HASH_PATTERN: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
 
 def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None:
     """Remove unreferenced chunks and tree nodes to free disk space."""
-    with _open_repository(data) as repository, show_progress(as_json=as_json) as report_progress:
+    folder = find_data_folder(data)
+    with _open_repository(folder) as repository, show_progress(as_json=as_json) as report_progress:
         collector = GarbageCollector(repository, SystemClock())
         found = collector.run(dry_run=dry_run, deleted=deleted, progress=report_progress)
     if as_json:
@@ -63,7 +64,10 @@ def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     if is_backup and not repair:
         found = _verify_backup(folder.path, as_json=as_json)
     else:
-        with _open_folder(folder) as repository, show_progress(as_json=as_json) as report_progress:
+        with (
+            _open_repository(folder) as repository,
+            show_progress(as_json=as_json) as report_progress,
+        ):
             found = verify_store(repository, report_progress, repair=repair)
     if as_json:
         print_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
@@ -87,7 +91,8 @@ def export(
     file: Path, data: str | None, *, snapshot: str | None, base: str | None, as_json: bool
 ) -> None:
     """Write everything, or a snapshot, with the history of conflicts into one new file."""
-    with _open_repository(data) as repository, show_progress(as_json=as_json) as report_progress:
+    folder = find_data_folder(data)
+    with _open_repository(folder) as repository, show_progress(as_json=as_json) as report_progress:
         done = export_tree(
             repository,
             file,
@@ -117,7 +122,7 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
     except OSError as error:
         raise StartupError(f"{file} cannot be read: {error.strerror}", Exit.USAGE) from error
     with (
-        _open_repository(data, importing=True) as repository,
+        _open_repository(find_data_folder(data, importing=True), importing=True) as repository,
         show_progress(as_json=as_json) as report_progress,
     ):
         done = import_archive(repository, file, system=system, progress=report_progress)
@@ -136,15 +141,8 @@ def import_(file: Path, data: str | None, *, system: bool, as_json: bool) -> Non
         )
 
 
-def _open_repository(
-    data: str | None, *, importing: bool = False
-) -> AbstractContextManager[Repository]:
-    """Open the repository in the folder that ``-D`` means."""
-    return _open_folder(find_data_folder(data, importing=importing), importing=importing)
-
-
 @contextmanager
-def _open_folder(folder: DataFolder, *, importing: bool = False) -> Iterator[Repository]:
+def _open_repository(folder: DataFolder, *, importing: bool = False) -> Iterator[Repository]:
     """Open the repository in a data folder, which an import may create."""
     if importing:
         folder.check_usable()

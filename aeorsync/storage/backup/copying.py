@@ -39,7 +39,7 @@ from aeorsync.storage.backup.destination import (
 )
 from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_corruption
 from aeorsync.storage.backup.walking import BackupWalk
-from aeorsync.storage.data_folder import DataFolder
+from aeorsync.storage.data_folder import DATA_DAMAGED, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
 from aeorsync.storage.store.base import LOST_CHUNKS, PACKS_MISSING_SINCE, last_seq_of_epoch
 from aeorsync.storage.store.embedded import EmbeddedStore
@@ -52,7 +52,6 @@ from aeorsync.storage.store.movable import (
 )
 from aeorsync.storage.store.tables import END
 
-_DAMAGED: Final = 20  # the exit code
 _ATTEMPTS: Final = 10
 _MIN_REFUSED_LOSS: Final = 10_000_000
 _PEER_STATES: Final = "foreign.sqlite3"
@@ -99,13 +98,13 @@ def _prepare_backup(target: EmbeddedStore, destination: Path) -> Origin | None:
         checking.repair_database(target, destination)
         previous = ORIGIN.read(target)
     except CorruptError as error:
-        raise StartupError(text, _DAMAGED) from error
+        raise StartupError(text, DATA_DAMAGED) from error
     except sqlite3.DatabaseError as error:
         if not is_corruption(error):
             raise
-        raise StartupError(text, _DAMAGED) from error
+        raise StartupError(text, DATA_DAMAGED) from error
     if previous is None and target.head().seq:
-        raise StartupError(text, _DAMAGED)
+        raise StartupError(text, DATA_DAMAGED)
     return previous
 
 
@@ -189,7 +188,7 @@ def _refuse_gap(reader: FolderReader, destination: Path, walk: BackupWalk) -> No
             f"the database in {reader.folder} is damaged, so {destination} keeps its earlier "
             "state. Stop the node and run aeorsync verify"
         )
-        raise StartupError(text, _DAMAGED)
+        raise StartupError(text, DATA_DAMAGED)
 
 
 def _unreadable_backup_error(destination: Path) -> StartupError:
@@ -198,7 +197,7 @@ def _unreadable_backup_error(destination: Path) -> StartupError:
         f"new data was copied, but the disk cannot read some older data in {destination}. "
         f"Check the disk. If the error stays, update the backup again after {command}"
     )
-    return StartupError(text, _DAMAGED)
+    return StartupError(text, DATA_DAMAGED)
 
 
 def _is_node(body: bytes | None) -> bool:
