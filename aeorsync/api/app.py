@@ -46,6 +46,7 @@ from aeorsync.api.accounts import (
     suspensions,
     users,
 )
+from aeorsync.api.attention import listing as attention
 from aeorsync.api.cluster import (
     absence,
     addresses,
@@ -154,7 +155,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(members, certificates, policies, joining, roles, placement, diverged, rotations),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
-        *(addresses, port_mapping, public_address, suspensions),
+        *(addresses, port_mapping, public_address, suspensions, attention),
         *(
             metrics,
             stats,

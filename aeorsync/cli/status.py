@@ -1,5 +1,6 @@
 """``aeorsync status``: shows the peers, conflicts and problems of a running node."""
 
+import shlex
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -8,7 +9,6 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
-from aeorsync.cli.cluster.overview import describe_unconfirmed_nodes
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
 from aeorsync.cli.node_requests import escape_json, send_request
@@ -20,8 +20,9 @@ from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count
-from aeorsync.errors import DeniedError
+from aeorsync.errors import DeniedError, NotFoundError
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.wire.attention import NO_BACKUP_ADVICE
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.status import StatusReply
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
     from aeorsync.search.service import SearchState
     from aeorsync.storage.records.exposed_keys import ExposedKey
+    from aeorsync.wire.attention import AttentionItem, AttentionReply
     from aeorsync.wire.conflicts import ConflictsReply
     from aeorsync.wire.suspensions import SuspensionItem
 
@@ -53,20 +55,67 @@ def status(*, caller: RequestOptions) -> None:
         caller.node.at_named_node(), "GET", "/sync/conflicts"
     )
     suspensions = list_suspensions(caller.node.at_named_node())
+    attention = _fetch_attention(caller.node)
     expiring = list_expiring(caller.node)
     extra_fields = {
+        **({"attention": attention} if attention else {}),
         **({"expiring": expiring} if expiring else {}),
         **({"suspensions": suspensions} if suspensions else {}),
         "url": caller.node.url,
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
+    printable = escape_json(reply)
+    if attention is None:
+        warnings = _render_older_warnings(printable, suspensions, caller.node)
+    else:
+        warnings = list(_render_attention(attention, caller.node))
     caller.show(
         {**reply, **extra_fields},
-        lambda _: _render_status(
-            escape_json(reply), conflicts, suspensions, expiring, caller.node
-        ),
+        lambda _: _render_status(printable, conflicts, warnings, expiring, caller.node),
     )
+
+
+def _fetch_attention(node: TargetNode) -> "list[JsonOf[AttentionItem]] | None":
+    """Return what needs the caller's attention, or None if the node is too old to tell."""
+    try:
+        reply: JsonOf[AttentionReply] = send_request(node.at_named_node(), "GET", "/attention")
+    except CommandError as error:
+        if isinstance(error.__cause__, NotFoundError | DeniedError):
+            return None
+        raise
+    return reply["items"]
+
+
+def _render_attention(
+    items: "list[JsonOf[AttentionItem]]", node: TargetNode
+) -> Iterator[RenderableType]:
+    for item in items:
+        yield Text(f"  {escape_unprintable(item['text'])}", "yellow")
+        if item["command"]:
+            yield Text(f"    {escape_unprintable(_adapt_command(item, node))}", "cyan")
+
+
+def _adapt_command(item: "JsonOf[AttentionItem]", node: TargetNode) -> str:
+    """Return an item's command for this shell and this node, unless it runs on the server."""
+    if item["kind"] not in {"suspension", "node", "more"}:
+        return item["command"]
+    try:
+        return node_command(node, *shlex.split(item["command"])[1:])
+    except ValueError:  # a quote is not closed
+        return item["command"]
+
+
+def _render_older_warnings(
+    reply: "JsonOf[StatusReply]", suspensions: "list[JsonOf[SuspensionItem]]", node: TargetNode
+) -> list[RenderableType]:
+    """Render the warnings of a node without an attention list, as it has worded them."""
+    backup = reply.get("backup")
+    warnings = [reply.get("lost_packs"), reply.get("full_disk")]
+    if backup and backup["warning"] != NO_BACKUP_ADVICE:  # `_render_backup` shows that
+        warnings.append(backup["warning"])
+    lines = [Text(f"  {warning}", "yellow") for warning in warnings if warning]
+    return [*lines, *render_suspensions(suspensions, node, "  ")]
 
 
 def _show_folders_instead(caller: RequestOptions) -> int:
@@ -74,8 +123,12 @@ def _show_folders_instead(caller: RequestOptions) -> int:
     from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # loads the registry
     from aeorsync.service.folder_list import list_folders  # noqa: PLC0415
 
-    suspended = render_suspensions(list_suspensions(caller.node), caller.node)
-    for line in (*suspended, *render_expiring(list_expiring(caller.node))):
+    attention = _fetch_attention(caller.node)
+    if attention is None:
+        warnings = render_suspensions(list_suspensions(caller.node), caller.node)
+    else:
+        warnings = list(_render_attention(attention, caller.node))
+    for line in (*warnings, *render_expiring(list_expiring(caller.node))):
         print_lines(line, err=caller.as_json)
     if caller.as_json or caller.url or caller.key or caller.profile or not list_folders().folders:
         raise CommandError(
@@ -90,7 +143,7 @@ def _show_folders_instead(caller: RequestOptions) -> int:
 def _render_status(
     reply: "JsonOf[StatusReply]",
     conflicts: "JsonOf[ConflictsReply]",
-    suspensions: "list[JsonOf[SuspensionItem]]",
+    warnings: list[RenderableType],
     expiring: list[Expiry],
     node: TargetNode,
 ) -> list[RenderableType]:
@@ -102,11 +155,8 @@ def _render_status(
     problems = (
         reply.get("shut_out"),
         reply.get("held_back"),
-        reply.get("lost_packs"),
-        reply.get("full_disk"),
         reply.get("old_versions"),
         reply.get("untrusted_proxy"),
-        describe_unconfirmed_nodes(reply.get("unconfirmed_nodes") or []),
     )
     lines: list[RenderableType] = [
         head,
@@ -118,7 +168,7 @@ def _render_status(
         *_render_long_absence_notice(reply.get("absence"), node),
         *_render_search_problem(reply.get("search")),
         *_render_exposed_keys(reply.get("exposed_keys") or [], node),
-        *render_suspensions(suspensions, node, "  "),
+        *warnings,
         *render_expiring(expiring),
         *(Text(f"  {problem}", "red") for problem in problems if problem),
         Text(),
@@ -163,8 +213,8 @@ def _render_backup(backup: "JsonOf[BackupStatus] | None") -> Iterator[Text]:
         yield Text(f"  last backup: {format_time(backup['last_success_at'] or 0) or 'none'}")
         if checked_ms := backup.get("last_checked_at"):
             yield Text(f"  backup fully checked: {format_time(checked_ms)}")
-        if backup["warning"]:
-            yield Text(f"  {backup['warning']}", "yellow")
+        if backup["warning"] == NO_BACKUP_ADVICE:
+            yield Text(f"  {NO_BACKUP_ADVICE}", "yellow")
 
 
 def _render_search_problem(search: "JsonOf[SearchState] | None") -> list[RenderableType]:

@@ -4,7 +4,16 @@ GET  /attention        -> AttentionReply
 POST /devices/reports  -> the same list, in the reply's `attention`
 """
 
+from typing import Final
+
 import msgspec
+
+LONG_OFFLINE_MS: Final = 86_400_000
+"""A node that has been offline for this long may be lost."""
+NO_BACKUP_ADVICE: Final = (
+    "To back up to another disk, run on the server: aeorsync backup init DEST"
+)
+"""Only the status shows this. To have no backup may be a choice, so it is not on the list."""
 
 
 class AttentionItem(msgspec.Struct, frozen=True, kw_only=True):

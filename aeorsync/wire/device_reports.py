@@ -13,6 +13,7 @@ from msgspec import Meta
 
 from aeorsync.core import paths
 from aeorsync.errors import AeorError
+from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.bodies import RequestBody
 
 REPORT_INTERVAL_S: Final = 15.0
@@ -139,9 +140,14 @@ class ReportRequest(RequestBody):
 
 
 class ReportReply(msgspec.Struct, frozen=True):
-    """Confirms that the node has received a report."""
+    """Confirms that the node has received a report.
+
+    Attributes:
+        attention: What needs the caller's attention, as in ``GET /attention``.
+    """
 
     ok: bool = True
+    attention: list[AttentionItem] = []
 
 
 class ReceivedReport(RequestBody, kw_only=True):

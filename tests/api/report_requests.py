@@ -2,6 +2,7 @@
 
 from itertools import count
 from typing import Any
+from unittest.mock import ANY
 
 from tests.support.api.nodes import NodeClient
 
@@ -31,7 +32,8 @@ def send_report(
     call: NodeClient, token: str | None = None, known: list[str] | None = None, **changes: Any
 ) -> None:
     body = {"report": report_body(**changes), "known_folders": known}
-    assert call.json("POST", "/devices/reports", json=body, token=token) == {"ok": True}
+    reply = call.json("POST", "/devices/reports", json=body, token=token)
+    assert reply == {"ok": True, "attention": ANY}
 
 
 def listed_clients(call: NodeClient, token: str | None = None) -> list[dict[str, Any]]:

@@ -134,7 +134,8 @@ def test_a_backup_is_old_after_two_days(schedule: Schedule) -> None:
     schedule.clock.ahead = 47_000 * HOUR_S
     assert schedule.warning() is None
     schedule.clock.ahead = 49_000 * HOUR_S
-    assert "two days old. Check its disk, and run: aeorsync backup run usb" in schedule.warning()
+    advice = "two days old. Check its disk, and run on the server: aeorsync backup run usb"
+    assert advice in schedule.warning()
 
 
 def test_an_access_change_is_a_warning_after_an_hour_until_the_next_backup(

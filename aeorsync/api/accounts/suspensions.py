@@ -40,7 +40,7 @@ class ResumeRequest(RequestBody):
 async def list_suspensions(call: Call) -> Json[SuspensionsReply]:
     """List the suspended links, invitations, keys and users that the caller can resume."""
     permissions.require_login(call)
-    suspensions = await blocking.run(lambda: list(_find_suspensions(call.node, call.caller)))
+    suspensions = await blocking.run(lambda: list(find_suspensions(call.node, call.caller)))
     return json_response(SuspensionsReply(suspensions))
 
 
@@ -58,7 +58,7 @@ async def resume(call: Call) -> Json[SuspensionItem]:
     request = await call.body(ResumeRequest)
     await call.stop_if_retry()
     path = paths.parse(request.path)
-    suspensions = await blocking.run(lambda: list(_find_suspensions(call.node, call.caller)))
+    suspensions = await blocking.run(lambda: list(find_suspensions(call.node, call.caller)))
     ended = next(
         (item for item in suspensions if (item.id, item.path) == (request.id, path)), None
     )
@@ -69,7 +69,8 @@ async def resume(call: Call) -> Json[SuspensionItem]:
     )
 
 
-def _find_suspensions(node: Node, caller: Caller) -> Iterator[SuspensionItem]:
+def find_suspensions(node: Node, caller: Caller) -> Iterator[SuspensionItem]:
+    """Yield the suspensions that a caller can resume. Blocking."""
     accounts = node.accounts
     manager = manager_of(node, caller)
     labels = {key.key_id: key.label or "" for key in manager.records} | usernames(accounts)

@@ -17,6 +17,7 @@ from uuid import UUID
 
 import msgspec
 
+from aeorsync.api.attention.listing import list_for_report
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import caller_node_id
 from aeorsync.api.state.device_reports import Now
@@ -58,7 +59,7 @@ async def receive_report(call: Call) -> Json[ReportReply]:
     received, now = add_report(call, request.report), Now.read(node.wall)
     if request.known_folders is not None:
         node.device_reports.forget_obsolete(received, set(request.known_folders), now)
-    return json_response(ReportReply())
+    return json_response(ReportReply(attention=await list_for_report(call)))
 
 
 @routes.add("POST", "/sync/device-reports", request=ExchangeRequest)

@@ -5,11 +5,10 @@ import msgspec
 from aeorsync import __version__
 from aeorsync.api.cluster.peers import peer_states
 from aeorsync.api.state.backups import BackupStatus
-from aeorsync.api.state.data_disk import disk_used_fraction, disk_warning
+from aeorsync.api.state.data_disk import describe_full_disk, disk_used_fraction
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.absence import Return
 from aeorsync.cluster.peers.records import PeerState
-from aeorsync.cluster.placement.rebalancer import Moves
 from aeorsync.cluster.srv_peers import SrvState
 from aeorsync.runtime import blocking
 from aeorsync.search.service import SearchState
@@ -89,7 +88,12 @@ async def show_status(call: Call) -> Json[StatusReply]:
     await member.absence.recheck_clock()
     peers = await peer_states(node)
     names = await blocking.run(node.member.node_names)
-    has_lost = node.repository.placement.has_lost_packs
+    lost_packs = None
+    if node.repository.placement.has_lost_packs:
+        lost_packs = f"this node is not ready: {member.rebalancer.moves.recovery_advice}"
+    full_disk = None
+    if disk_state := describe_full_disk(await blocking.run(disk_used_fraction, node.folder)):
+        full_disk = f"the data folder's disk is {disk_state}; see docs/guide/troubleshooting.md"
     return json_response(
         StatusReply(
             node_id=member.node_id,
@@ -108,22 +112,13 @@ async def show_status(call: Call) -> Json[StatusReply]:
             search=None if node.search is None else await blocking.run(node.search.state),
             exposed_keys=node.files.exposed_keys.found,
             held_back=node.repository.store.copy_warning,
-            lost_packs=_not_ready_message(member.rebalancer.moves) if has_lost else None,
+            lost_packs=lost_packs,
             untrusted_proxy=node.own_addresses.untrusted_proxy,
             backup=await node.backup_status(),
             unconfirmed_nodes=node.rotations.unconfirmed_names() if node.rotations else [],
-            full_disk=disk_warning(await blocking.run(disk_used_fraction, node.folder)),
+            full_disk=full_disk,
             old_versions=await blocking.run(
                 eviction.describe_evictions, node.repository, node.wall.now_ms()
             ),
         )
     )
-
-
-def _not_ready_message(moves: Moves) -> str:
-    text = f"this node is not ready: {moves.recovery_message}"
-    if moves.paths:
-        text += f" ({', '.join(moves.paths)})"
-    if moves.problem:
-        text += ". Put the packs back, upload these files again, or delete them"
-    return text

@@ -1,14 +1,19 @@
 """Tracks whether a node's backup is current. It never reads the backup's disk, which may hang."""
 
+import re
 from collections import deque
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
 from aeorsync.core.times import HOUR_MS
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.storage.backup.state import read_state
+from aeorsync.storage.backup.state import BackupState, read_state
+from aeorsync.wire.attention import NO_BACKUP_ADVICE, AttentionItem
+
+_RECOMMENDED_COMMAND: Final = re.compile(r" aeorsync (backup|verify)\b")
 
 
 class BackupStatus(msgspec.Struct, frozen=True):
@@ -46,20 +51,54 @@ class BackupMonitor:
         try:
             state = read_state(self.data)
         except OSError as error:
-            return BackupStatus(warning=f"The backup's status cannot be read: {error}")
+            return BackupStatus(warning=_unreadable_state(error).text)
         if state is None:
-            advice = "To back up to another disk, run on the server: aeorsync backup init DEST"
-            return BackupStatus(warning=None if has_peers else advice)
-        now_ms, good_ms = self.wall.now_ms(), state.good_ms or 0
-        if state.error:
-            warning = f"The last attempt failed: {state.error}"
-            return BackupStatus(state.good_ms, warning, state.checked_ms)
-        if abs(now_ms - good_ms) > 48 * HOUR_MS:  # the clock may have been far ahead
-            problem = "is over two days old"
-        elif any(good_ms < change_ms < now_ms - HOUR_MS for change_ms in self._changes_ms.copy()):
-            problem = "lacks an access change or a purge"
-        else:
-            return BackupStatus(good_ms, None, state.checked_ms)
-        command = command_line("backup", "run", state.destination, "-D", self.data)
-        warning = f"The backup {problem}. Check its disk, and run: {command}"
+            return BackupStatus(warning=None if has_peers else NO_BACKUP_ADVICE)
+        trouble = self._trouble_of(state)
+        warning = None if trouble is None else f"{trouble.text} {trouble.command}".rstrip()
         return BackupStatus(state.good_ms, warning, state.checked_ms)
+
+    def find_trouble(self) -> AttentionItem | None:
+        """Return the backup's entry in the attention list. Blocking."""
+        try:
+            state = read_state(self.data)
+        except OSError as error:
+            return _unreadable_state(error)
+        return None if state is None else self._trouble_of(state)
+
+    def _trouble_of(self, state: BackupState) -> AttentionItem | None:
+        run = command_line("backup", "run", state.destination, "-D", self.data)
+        if state.error:
+            return _failure(state.error, run)
+        if problem := self._describe_age(state.good_ms or 0):
+            text = f"The backup {problem}. Check its disk, and run on the server:"
+            return AttentionItem(id="backup-old", kind="backup", text=text, command=run)
+        if state.disk_risk:
+            text = (
+                f"The backup in {state.destination} {state.disk_risk}. Mount another disk there, "
+                "name another folder, or add --same-disk to accept the risk. Run on the server:"
+            )
+            init = command_line("backup", "init", state.destination, "-D", self.data)
+            return AttentionItem(id="backup-unsafe", kind="backup", text=text, command=init)
+        return None
+
+    def _describe_age(self, good_ms: int) -> str | None:
+        now_ms = self.wall.now_ms()
+        if abs(now_ms - good_ms) > 48 * HOUR_MS:  # the clock may have been far ahead
+            return "is over two days old"
+        if any(good_ms < change_ms < now_ms - HOUR_MS for change_ms in self._changes_ms.copy()):
+            return "lacks an access change or a purge"
+        return None
+
+
+def _failure(error: str, run_command: str) -> AttentionItem:
+    text = f"The last backup failed: {error}"
+    if _RECOMMENDED_COMMAND.search(error):
+        return AttentionItem(id="backup-failed", kind="backup", text=text)
+    text = f"{text.removesuffix('.')}. When that is fixed, run on the server:"
+    return AttentionItem(id="backup-failed", kind="backup", text=text, command=run_command)
+
+
+def _unreadable_state(error: OSError) -> AttentionItem:
+    text = f"The backup's status cannot be read: {error}. Check that file's owner and disk."
+    return AttentionItem(id="backup-unknown", kind="backup", text=text)

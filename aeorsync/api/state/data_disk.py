@@ -41,9 +41,8 @@ def disk_used_fraction(folder: Path | None) -> float:
     return usage.used / max(1, usage.used + usage.free)
 
 
-def disk_warning(used: float) -> str | None:
-    """Return a warning for the operator if the disk is not healthy."""
+def describe_full_disk(used: float) -> str | None:
+    """Return how full a disk is, or None if it is healthy."""
     if disk_status(used) == "healthy":
         return None
-    state = "full, read-only or gone" if used == 1 else f"{int(used * 100)} % full"
-    return f"the data folder's disk is {state}; see docs/guide/troubleshooting.md"
+    return "full, read-only or gone" if used == 1 else f"{int(used * 100)} % full"

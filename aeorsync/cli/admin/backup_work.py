@@ -37,7 +37,9 @@ def init(
         with closing(FolderReader(folder.path)) as reader:
             if reader.list_records("links"):  # peer connections
                 print_warning("the backup lacks any content that only other nodes store")
-        _back_up(folder.path, destination, is_automatic=not manual, as_json=as_json)
+        _back_up(
+            folder.path, destination, is_automatic=not manual, same_disk=same_disk, as_json=as_json
+        )
     if not (manual or as_json):
         print_text("The running node updates it daily, and soon after access changes.")
 
@@ -51,13 +53,14 @@ def run(data: str | None, destination: Path, *, force: bool, as_json: bool) -> N
             print_warning(f"{destination} {risk}")
 
 
-def _back_up(
+def _back_up(  # one parameter per flag
     data: Path,
     destination: Path,
     *,
     as_json: bool,
     force: bool = False,
     is_automatic: bool | None = None,
+    same_disk: bool = False,
 ) -> None:
     """Copy the node, and record the result. ``is_automatic`` is None to keep that setting."""
     try:
@@ -80,7 +83,10 @@ def _back_up(
         else BackupState(str(destination))
     )
     if is_automatic is not None:
-        state.is_automatic = is_automatic
+        state.is_automatic, state.allows_any_disk = is_automatic, same_disk
+    # The warning of an automatic run has no reader, so the node's attention list shows it.
+    is_disk_checked = state.is_automatic and not state.allows_any_disk
+    state.disk_risk = find_disk_risk(data, destination) if is_disk_checked else None
     if origin.is_damaged:
         state.error = (
             f"the node is damaged. Its intact data was copied to {destination}, and no content "

@@ -15,6 +15,8 @@ from aeorsync.core.plurals import format_count, join_first
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.wire.attention import LONG_OFFLINE_MS
+from aeorsync.wire.rotation import explain_old_key
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.members import MembersReply, MemberState
@@ -45,7 +47,6 @@ _MIN_QUORUM_CLUSTER_SIZE: Final = 3
 _MAX_NAME_WIDTH: Final = 32
 _MIN_SHOWN_LAG_MS: Final = 2_000
 """A lag below this is shown as in sync."""
-_LONG_OFFLINE_MS: Final = 86_400_000
 
 
 class NodePlacement(TypedDict, total=False):
@@ -371,21 +372,10 @@ def _suggested_command(target: TargetNode | None, *arguments: str) -> str:
     return node_command(target, *arguments) if target else command_line(*arguments)
 
 
-def describe_unconfirmed_nodes(names: list[str]) -> str | None:
-    """Return the warning for nodes that may still have a replaced signing key, or None."""
-    if not names:
-        return None
-    return (
-        f"the old signing key may still open {join_printable(names)}. A node that is off gets the "
-        "new key when it starts, and a paused one when you resume it. For any other, run aeorsync "
-        "key export here. Then upgrade that node, and run aeorsync key import there"
-    )
-
-
 def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[str]:
     """Yield a message for each problem that needs attention."""
-    if warning := describe_unconfirmed_nodes(reply.get("unconfirmed_nodes", [])):
-        yield warning
+    if unconfirmed := reply.get("unconfirmed_nodes"):
+        yield explain_old_key(join_printable(unconfirmed))
     for text in filter(
         None, (reply.get("shut_out"), reply.get("lost_packs"), reply.get("held_back"))
     ):
@@ -410,7 +400,7 @@ def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[s
         if (
             node["presence"] == "failed"
             and node["since"] is not None
-            and SystemClock().now_ms() - node["since"] > _LONG_OFFLINE_MS
+            and SystemClock().now_ms() - node["since"] > LONG_OFFLINE_MS
         ):
             command = _suggested_command(target, "cluster", "remove", str(node["node_id"]))
             yield f"{display_name(node)} has long been offline; if it is lost: {command}"

@@ -92,6 +92,16 @@ class Moves(msgspec.Struct, frozen=True):
         because = "" if self.problem is None else f"; {self.problem}"
         return f"{lost}, and is fetching their contents: {self.lacking} files are missing{because}"
 
+    @property
+    def recovery_advice(self) -> str:
+        """The `recovery_message` for an administrator, with paths and what to do."""
+        text = self.recovery_message
+        if self.paths:
+            text += f" ({', '.join(self.paths)})"
+        if self.problem:
+            text += ". Put the packs back, upload these files again, or delete them"
+        return text
+
 
 NO_MOVES: Final = Moves()
 

@@ -19,6 +19,8 @@ class BackupState(msgspec.Struct):
     good_ms: int | None = None  # when the last good run took its snapshot
     error: str | None = None  # why the last run failed
     checked_ms: int | None = None  # all content of the backup has been read since this time
+    allows_any_disk: bool = False  # the owner gave `--same-disk`
+    disk_risk: str | None = None  # why the last automatic backup is on an unsafe disk
 
 
 def read_state(data: Path) -> BackupState | None:

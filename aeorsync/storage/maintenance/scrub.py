@@ -73,6 +73,13 @@ def scrub(
     return found
 
 
+def find_unreadable_files(repository: Repository) -> dict[str, set[bytes]]:
+    """Return `ScrubResult.files` for the damage that is known, without reading file content."""
+    result = ScrubResult()
+    _find_missing_chunks(repository, result, ignore_progress, lambda: None)
+    return result.files
+
+
 def _scrub_nodes(
     repository: Repository, found: ScrubResult, progress: Progress, check: Callable[[], None]
 ) -> None:
@@ -94,10 +101,7 @@ def _scrub_nodes(
 def _find_missing_chunks(
     repository: Repository, found: ScrubResult, progress: Progress, check: Callable[[], None]
 ) -> None:
-    """Find the missing chunks that current files need.
-
-    All chunks that are present have just been read.
-    """
+    """Find the missing chunks that current files need."""
     lost, start, done = set(found.damaged_chunks), b"", 0
     while True:
         try:

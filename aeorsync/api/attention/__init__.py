@@ -1,0 +1,1 @@
+"""Derives the list of what needs attention, for each caller."""

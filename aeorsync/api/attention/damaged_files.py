@@ -1,0 +1,80 @@
+"""Finds the current files that need a lost chunk.
+
+Only a walk of the tree can tell which files those are. A node without lost chunks never walks.
+Otherwise it walks again only for one of these reasons:
+
+reason                                      because
+another chunk was lost                      other files may need it
+a damaged file has changed                  it may have moved
+the tree has changed, and the walk is old   a damaged file may have been restored from the trash
+"""
+
+import sys
+import threading
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+from aeorsync.core.paths import TreePath, to_key
+from aeorsync.core.versions import Entry
+from aeorsync.errors import CorruptError, UnavailableError
+from aeorsync.storage.maintenance.scrub import find_unreadable_files
+from aeorsync.storage.repository import Repository
+
+_MAX_WALK_AGE_S: Final = 600.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Walk:
+    seq: int = 0
+    at_s: float = 0.0
+    lost_chunks: set[bytes] = field(default_factory=set)
+    missing_by_path: dict[str, set[bytes]] = field(default_factory=dict)
+    entries: list[Entry | None] = field(default_factory=list)  # of those paths
+
+
+class DamagedFiles:
+    """Remembers the last walk. Blocking and thread-safe."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._walk = _Walk()
+        self._paths: list[str] = []
+
+    def list_paths(self, repository: Repository, now_s: float) -> list[str]:
+        """Return the damaged files. During another caller's walk, return the previous result."""
+        if self._lock.acquire(blocking=False):
+            try:
+                with suppress(CorruptError, UnavailableError):  # keep what is known
+                    self._paths = self._find_paths(repository, now_s)
+            finally:
+                self._lock.release()
+        return self._paths
+
+    def _find_paths(self, repository: Repository, now_s: float) -> list[str]:
+        lost = set(repository.lost_chunks.list_to_fetch(sys.maxsize))
+        if self._walk.missing_by_path:  # the store forgets a lost chunk after a week
+            lost |= repository.missing_chunks(set().union(*self._walk.missing_by_path.values()))
+        if not lost:
+            self._walk = _Walk()
+        elif self._is_walk_due(repository, lost, now_s):
+            seq = repository.head.seq
+            files = find_unreadable_files(repository)
+            self._walk = _Walk(seq, now_s, lost, files, _read_entries(repository, files))
+            lost.update(*files.values())
+        return sorted(path for path, chunks in self._walk.missing_by_path.items() if chunks & lost)
+
+    def _is_walk_due(self, repository: Repository, lost: set[bytes], now_s: float) -> bool:
+        walk = self._walk
+        if lost - walk.lost_chunks:
+            return True
+        if repository.head.seq == walk.seq:
+            return False
+        if now_s - walk.at_s > _MAX_WALK_AGE_S:
+            return True
+        return _read_entries(repository, walk.missing_by_path) != walk.entries
+
+
+def _read_entries(repository: Repository, files: dict[str, set[bytes]]) -> list[Entry | None]:
+    with repository.view() as view:
+        return [view.entry(to_key(TreePath(path))) for path in files]

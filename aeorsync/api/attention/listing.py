@@ -1,0 +1,51 @@
+"""``GET /attention``: lists what needs the caller's attention. Nothing is stored.
+
+entries                              for whom
+this node's (`node_entries`)         administrators
+those that its peers have reported   administrators
+suspensions (`suspension_entries`)   whoever can resume them
+"""
+
+from typing import Final
+
+from aeorsync.api.attention import node_entries
+from aeorsync.api.attention.suspension_entries import RecentSuspensions, list_suspension_entries
+from aeorsync.api.request import permissions
+from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, json_response
+from aeorsync.runtime import blocking
+from aeorsync.runtime.command_lines import command_line
+from aeorsync.wire.attention import AttentionItem, AttentionReply
+
+_MAX_ENTRIES: Final = 50
+
+routes = Routes()
+
+
+@routes.add("GET", "/attention", access=Audience.USER)
+async def show_attention(call: Call) -> Json[AttentionReply]:
+    """List what needs the caller's attention, and what to do about it."""
+    permissions.require_login(call)
+    suspensions = await blocking.run(list_suspension_entries, call.node, call.caller)
+    return json_response(AttentionReply(items=await _complete_list(call, suspensions)))
+
+
+async def list_for_report(call: Call) -> list[AttentionItem]:
+    """Return the list for the reply to a device's report, without reading all shares again."""
+    recent = call.node.feature_state(RecentSuspensions)
+    return await _complete_list(call, await recent.entries(call.node, call.caller))
+
+
+async def _complete_list(call: Call, suspensions: list[AttentionItem]) -> list[AttentionItem]:
+    entries = suspensions
+    if call.caller.is_root:
+        entries = [*await node_entries.list_for_administrator(call.node), *suspensions]
+    if len(entries) <= _MAX_ENTRIES:
+        return entries
+    shown = entries[: _MAX_ENTRIES - 1]
+    rest = AttentionItem(
+        id="more",
+        kind="more",
+        text=f"{len(entries) - len(shown)} more things need attention. To see all suspensions:",
+        command=command_line("keys", "list"),
+    )
+    return [*shown, rest]

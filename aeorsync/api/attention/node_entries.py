@@ -1,0 +1,128 @@
+"""The entries of the attention list that are for administrators, most urgent first.
+
+id                     listed while                                           sent to peers
+packs-lost             the node lacks packs that it was started without       yes
+files-damaged          a current file needs a chunk that was found damaged    yes
+disk-full              the data folder's disk is over 90% full, or read-only  yes
+backup-…               see `api.state.backups`                                yes
+certificate-expiring   the renewal fails, and under 14 days are left          yes
+node-lost:ID           a peer has been offline for a day, and is not paused   no
+old-key:ID             a member has not confirmed the new signing key         no
+
+Every report of an administrator's device asks for these entries, so each check must be cheap.
+A command with ``-D`` is for the server's shell. Any other runs anywhere, and has POSIX quoting.
+"""
+
+from typing import Final
+
+from aeorsync.api.attention.damaged_files import DamagedFiles
+from aeorsync.api.cluster.peers import describe_peers
+from aeorsync.api.state.data_disk import describe_full_disk, disk_used_fraction
+from aeorsync.api.state.node import Node
+from aeorsync.core.plurals import format_count
+from aeorsync.core.times import DAY_MS
+from aeorsync.runtime import blocking
+from aeorsync.runtime.command_lines import command_line
+from aeorsync.wire.attention import LONG_OFFLINE_MS, AttentionItem
+from aeorsync.wire.rotation import explain_old_key
+
+_CERTIFICATE_WARNING_MS: Final = 14 * DAY_MS
+_MAX_NAMED_FILES: Final = 5
+
+
+async def list_for_administrator(node: Node) -> list[AttentionItem]:
+    """Return all entries in the table."""
+    return [*await list_own_entries(node), *await _lost_nodes(node), *_nodes_with_old_key(node)]
+
+
+async def list_own_entries(node: Node) -> list[AttentionItem]:
+    """Return the entries about this node itself."""
+    damage = _lost_packs(node) or await blocking.run(_damaged_files, node)
+    disk = await blocking.run(_full_disk, node)
+    backup = await blocking.run(node.backups.find_trouble) if node.backups else None
+    return [entry for entry in (damage, disk, backup, _expiring_certificate(node)) if entry]
+
+
+def _lost_packs(node: Node) -> AttentionItem | None:
+    if not node.repository.placement.has_lost_packs:
+        return None
+    text = f"The node is not ready: {node.member.rebalancer.moves.recovery_advice}."
+    return AttentionItem(id="packs-lost", kind="damage", text=text)
+
+
+def _damaged_files(node: Node) -> AttentionItem | None:
+    paths = node.feature_state(DamagedFiles).list_paths(node.repository, node.wall.monotonic())
+    if not paths:
+        return None
+    names = ", ".join(paths[:_MAX_NAMED_FILES])
+    if len(paths) > _MAX_NAMED_FILES:
+        names += " and others"
+    text = (
+        f"The node has damaged data in {names}. Check its disk. Then upload a good copy of each "
+        "file, from a device or a backup, or delete the file."
+    )
+    return AttentionItem(id="files-damaged", kind="damage", text=text)
+
+
+def _full_disk(node: Node) -> AttentionItem | None:
+    state = describe_full_disk(disk_used_fraction(node.folder))
+    if state is None:
+        return None
+    text = (
+        f"The node's disk is {state}. Check the disk, and remove unrelated files from it, or move "
+        "the node to a larger one. Never delete anything inside its data folder."
+    )
+    return AttentionItem(id="disk-full", kind="disk", text=text)
+
+
+def _expiring_certificate(node: Node) -> AttentionItem | None:
+    if node.public_address is None:
+        return None
+    status = node.public_address.status
+    if status.expires_at is None or status.reason is None:
+        return None
+    left_ms = status.expires_at - node.wall.now_ms()
+    if left_ms > _CERTIFICATE_WARNING_MS:
+        return None
+    days = format_count(left_ms // DAY_MS + 1, "day")
+    expiry = f"expires within {days}" if left_ms > 0 else "has expired"
+    sentences = (
+        f"The certificate for {status.name} {expiry}, and could not be renewed.",
+        status.reason,
+        status.advice,
+    )
+    text = " ".join(filter(None, sentences))
+    return AttentionItem(id="certificate-expiring", kind="certificate", text=text)
+
+
+async def _lost_nodes(node: Node) -> list[AttentionItem]:
+    offline_before = node.wall.now_ms() - LONG_OFFLINE_MS
+    failed = (peer for peer in node.member.peers() if peer.enabled and peer.presence == "failed")
+    lost = [peer for peer in failed if peer.since < offline_before]
+    if not lost:
+        return []
+    member_ids = await node.member.roster.current_ids()
+    entries = []
+    for peer in await describe_peers(node, lost):
+        group = "cluster" if peer.node_id in member_ids else "peers"
+        text = (
+            f"The node {peer.display_name} has been offline for over a day. Start it, or check "
+            "its network. If it is lost for good, remove it:"
+        )
+        command = command_line(group, "remove", str(peer.node_id))
+        entries.append(
+            AttentionItem(id=f"node-lost:{peer.node_id}", kind="node", text=text, command=command)
+        )
+    return entries
+
+
+def _nodes_with_old_key(node: Node) -> list[AttentionItem]:
+    if node.rotations is None:
+        return []
+    unconfirmed = zip(
+        node.rotations.unconfirmed_ids(), node.rotations.unconfirmed_names(), strict=True
+    )
+    return [
+        AttentionItem(id=f"old-key:{node_id}", kind="node", text=explain_old_key(name))
+        for node_id, name in unconfirmed
+    ]
