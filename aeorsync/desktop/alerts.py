@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.core.plurals import format_count
 from aeorsync.core.times import DAY_MS
@@ -20,11 +20,8 @@ from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import PauseReason
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.redact import redact
+from aeorsync.service.attention import AttentionList
 from aeorsync.service.folder_list import FolderList, ListedFolder
-
-if TYPE_CHECKING:
-    from aeorsync.remote.admin import JsonOf
-    from aeorsync.wire.suspensions import SuspensionItem
 
 GRACE_S: Final = 60
 """How long a folder must be stopped or offline. Both are normal just after login or sleep."""
@@ -46,7 +43,7 @@ class AlertKind(StrEnum):
     OFFLINE = "offline"
     KEY = "key"
     METERED = "metered"
-    SUSPENDED = "suspended"
+    ATTENTION = "attention"
 
 
 _TITLES_AND_ADVICE: Final = {
@@ -56,10 +53,7 @@ _TITLES_AND_ADVICE: Final = {
     AlertKind.OFFLINE: ("The server is unreachable", "The changes are only on this computer."),
     AlertKind.KEY: ("Access expires soon", "Ask for a new invitation or key to keep syncing."),
     AlertKind.METERED: ("Syncing is paused", "It resumes on another network."),
-    AlertKind.SUSPENDED: (
-        "Shared access is suspended",
-        "A file or folder was replaced. To see why, and to resume: aeorsync keys list",
-    ),
+    AlertKind.ATTENTION: ("The server needs attention", "For details, run: aeorsync sync status"),
 }
 
 
@@ -109,14 +103,14 @@ def find_alerts(listing: FolderList, key_expiries: Mapping[Path, int], now_ms: i
     return alerts
 
 
-def suspension_alerts(by_folder: "Mapping[Path, list[JsonOf[SuspensionItem]]]") -> list[Alert]:
-    """Return one alert for each suspension, however many folders have its node."""
+def attention_alerts(lists: Sequence[AttentionList]) -> list[Alert]:
+    """Return one alert for each entry of a cluster, however many logins see it."""
     lines = {
-        f"{item['id']} {item['path']}": f"{item['path']}: {item['holder']} {item['label']}"
-        for suspensions in by_folder.values()
-        for item in suspensions
+        f"{attention.cluster or attention.url} {item.id}": item.text
+        for attention in lists
+        for item in attention.items
     }
-    return [Alert(AlertKind.SUSPENDED, "", detail, line) for detail, line in lines.items()]
+    return [Alert(AlertKind.ATTENTION, "", detail, line) for detail, line in lines.items()]
 
 
 def _find_causes(

@@ -4,21 +4,21 @@ The monitor runs in its own thread, so a slow disk or notification daemon never 
 It shares only files with the sync service, which therefore does not depend on it.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from enum import Enum, auto
 from queue import Empty, SimpleQueue
 from typing import Final
 
-from aeorsync.desktop.alerts import AlertHistory, Notification, find_alerts, suspension_alerts
+from aeorsync.desktop.alerts import AlertHistory, Notification, attention_alerts, find_alerts
 from aeorsync.desktop.key_expiry import KeyExpiries
-from aeorsync.desktop.node_queries import SUSPENSION_INTERVAL_MS, NodeQueries, fetch_suspensions
 from aeorsync.desktop.summary import Badge, Summary, active_folders, summarize
 from aeorsync.errors import AeorError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import desktop, processes
+from aeorsync.service.attention import AttentionList, read_attention
 from aeorsync.service.folder_list import FolderList, list_folders, user_pauses
 
 _POLL_S: Final = 2
@@ -60,7 +60,6 @@ class Monitor:
         self._pauses = user_pauses()
         self._history = AlertHistory()
         self._expiries = KeyExpiries()
-        self._suspensions = NodeQueries(fetch_suspensions, SUSPENSION_INTERVAL_MS)
         self._is_metered = False
         self._retry_s, self._retry_at = _FIRST_RETRY_S, 0.0
         self._last_error = ""
@@ -123,18 +122,21 @@ class Monitor:
             error = _describe_error(failure)
             self.summary = Summary(Badge.ERROR, ("Cannot read the status",))
         else:
-            self.summary = summarize(listing, self._clock.now_ms())
-            self._send_due_notifications(listing)
+            attention = read_attention(folder.status for folder in active_folders(listing))
+            self.summary = summarize(listing, self._clock.now_ms(), attention)
+            self._send_due_notifications(listing, attention)
         if error and error != self._last_error:
             _log.warning("cannot update the state", error=error)
         self._last_error = error
 
-    def _send_due_notifications(self, listing: FolderList) -> None:
+    def _send_due_notifications(
+        self, listing: FolderList, attention: Sequence[AttentionList]
+    ) -> None:
         now_ms, monotonic_s = self._clock.now_ms(), self._clock.monotonic()
         alerts = find_alerts(
             listing, self._expiries.update(active_folders(listing), now_ms), now_ms
         )
-        alerts += suspension_alerts(self._suspensions.update(active_folders(listing), now_ms))
+        alerts += attention_alerts(attention)
         for notification in self._history.find_due(alerts, listing, monotonic_s):
             if monotonic_s < self._retry_at:
                 return

@@ -16,6 +16,7 @@ from aeorsync.core.times import DAY_MS
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import Pause, PauseReason
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.service.attention import AttentionList
 from aeorsync.service.folder_list import FolderList, ListedFolder
 from aeorsync.service.folder_status import ClientState
 
@@ -61,10 +62,16 @@ def active_folders(listing: FolderList) -> list[ListedFolder]:
     ]
 
 
-def summarize(listing: FolderList, now_ms: int) -> Summary:
+def summarize(
+    listing: FolderList, now_ms: int, attention: Sequence[AttentionList] = ()
+) -> Summary:
     """Return the summary of the active folders."""
     folders = active_folders(listing)
-    found = [*_describe_problems(listing, folders), *_describe_activity(folders, now_ms)]
+    found = [
+        *_describe_problems(listing, folders),
+        *_describe_attention(attention),
+        *_describe_activity(folders, now_ms),
+    ]
     found = found or [(Badge.NONE, "Up to date" if folders else "No synced folders yet")]
     reasons = {one.status.pause and one.status.pause.reason for one in folders}
     return Summary(
@@ -104,6 +111,11 @@ def _describe_problems(
         yield Badge.WARNING, format_count(conflicts, "conflict")
     if problems := sum(one.status.status_record.problem_count for one in folders if not one.held):
         yield Badge.WARNING, f"{format_count(problems, 'file')} not synced"
+
+
+def _describe_attention(lists: Sequence[AttentionList]) -> Iterator[tuple[Badge, str]]:
+    if count := sum(len(attention.items) for attention in lists):
+        yield Badge.WARNING, f"{format_count(count, 'warning')} from the server"
 
 
 def _describe_activity(

@@ -87,9 +87,13 @@ def list_folders() -> FolderList:
     for record, _ in registry.all():
         if record.folder not in known and (other := read_status(record)):
             listed.append(_list_folder(None, record, other))
+    return FolderList((*listed, *list_running_mounts()), problem)
+
+
+def list_running_mounts() -> list[ListedFolder]:
+    """Return the mounts that are running and have a status."""
     mounts = mount_states(app_directory("XDG_STATE_HOME"))
-    listed += filter(None, (list_mount(mount) for mount in mounts if mount.is_running))
-    return FolderList(tuple(listed), problem)
+    return list(filter(None, (list_mount(mount) for mount in mounts if mount.is_running)))
 
 
 def list_mount(mount: MountState) -> ListedFolder | None:

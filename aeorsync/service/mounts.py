@@ -29,8 +29,13 @@ from msgspec.structs import replace
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import BusyError, StartupError
-from aeorsync.folder.ledger.lock import is_locked, lock_path, try_lock_briefly
-from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
+from aeorsync.folder.ledger.lock import is_locked, try_lock_briefly
+from aeorsync.folder.ledger.registry import (
+    FolderRecord,
+    FolderRegistry,
+    StatusRecord,
+    exclude_from_syncing,
+)
 from aeorsync.runtime import command_lines, durable
 from aeorsync.runtime.command_lines import MountNames
 from aeorsync.runtime.system import files, locks
@@ -169,10 +174,7 @@ class MountPoint:
         mounts = self._folder.parent
         for directory in (mounts, self._folder):
             durable.make_folders(directory, mode=_DIRECTORY_MODE)
-        # No release syncs or uploads a directory that has the names of a ledger and its lock.
-        ledger = FolderRecord(mounts).ledger
-        for marker in (ledger, lock_path(ledger)):
-            os.close(locks.open_lock_file(marker))
+        exclude_from_syncing(mounts)
         with _locked(self._folder / _LOCK_FILE):
             yield
 

@@ -2,7 +2,8 @@
 
 A report is sent within a second of a new state or a finished pass, every `REPORT_INTERVAL_S`
 otherwise, and when the client exits. During a sync, reports use a connection of their own. Their
-failures are ignored, so they never disturb syncing.
+failures are ignored, so they never disturb syncing. The replies say what needs attention
+(`attention`).
 
 A report names the path on the server and nothing else. Of a path inside a private folder it names
 only the private folder's root. No report is sent until the client knows which case applies.
@@ -34,6 +35,7 @@ from aeorsync.folder.watch.retry import cause_of
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait, loop_time
 from aeorsync.runtime.system import files, user
+from aeorsync.service.attention import store_attention
 from aeorsync.service.failures import exit_code
 from aeorsync.service.mounts import mount_records
 from aeorsync.service.status_writer import StatusWriter
@@ -43,6 +45,7 @@ from aeorsync.wire.device_reports import (
     REPORT_INTERVAL_S,
     Cause,
     FolderReport,
+    ReportReply,
     ReportRequest,
     SyncState,
 )
@@ -114,12 +117,15 @@ class Reporter:
         status: StatusWriter,
         connect: Callable[[], FolderClient],
         is_forgotten: Callable[[], bool],
+        identify_login: Callable[[], str],
     ) -> None:
-        """Both functions may block. ``connect`` returns a new client for the current login."""
+        """The functions may block. ``connect`` returns a new client for the current login."""
         self._folder = folder
         self._status = status
         self._connect = connect
         self._is_forgotten = is_forgotten
+        self._identify_login = identify_login
+        self._login_id = ""  # that of the sync when the last report was sent
         self._client: FolderClient | None = None
         self._final_client: FolderClient | None = None
         self._run_id = randomness.token_hex(8)
@@ -202,6 +208,9 @@ class Reporter:
             self._has_sent_known_folders = False
         self._attempted = condition, self._passes
         self._repeat_at_s = now_s + REPORT_INTERVAL_S
+        if self._login_id != self._status.status_record.login_id:
+            self._login_id = self._status.status_record.login_id
+            await self._disconnect()  # its replies are meant for the previous login
         try:
             await self._send(condition, _REQUEST_TIMEOUT_S)
         except NotFoundError:
@@ -245,8 +254,18 @@ class Reporter:
         if self._client is None:
             self._client = await blocking.run(self._connect)
         async with asyncio.timeout(timeout_s):
-            await self._client.call("POST", "/devices/reports", request)
+            reply = await self._client.call("POST", "/devices/reports", request)
         self._has_sent_known_folders = True
+        with suppress(AeorError, OSError, msgspec.ValidationError):
+            await blocking.run(self._store_attention, reply, is_final=is_final)
+
+    def _store_attention(self, reply: object, *, is_final: bool) -> None:
+        """Store the list in a reply, unless the user has logged out since. Blocking."""
+        items = msgspec.convert(reply, ReportReply).attention
+        login_id = self._status.status_record.login_id
+        if items and login_id != self._identify_login():
+            return
+        store_attention(login_id, self._status.record, items, is_final=is_final)
 
     async def _disconnect(self) -> None:
         client, self._client = self._client, None

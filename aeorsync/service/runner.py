@@ -49,6 +49,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.runtime.system import files
+from aeorsync.service.attention import identify_login
 from aeorsync.service.download_only import flag_unsent_edits
 from aeorsync.service.failures import (
     NODE_CHANGED_MESSAGE,
@@ -157,6 +158,7 @@ class FolderRunner:
             self._status,
             lambda: self._create_client(self._find_node()),
             lambda: self._watcher is not None and self._watcher.is_forgotten(),
+            self._identify_current_login,
         )
 
     async def run(self) -> int:
@@ -211,6 +213,10 @@ class FolderRunner:
 
     def _find_node(self) -> TargetNode:
         return find_node(self._folder, self._sync_options.key)
+
+    def _identify_current_login(self) -> str:
+        node = self._find_node()
+        return identify_login(node.url, node.key)
 
     def _create_client(
         self, node: TargetNode, limit: BandwidthLimit | None = None
@@ -319,7 +325,10 @@ class FolderRunner:
                 self._folder.max_delete, dry_run=self._sync_options.dry_run
             )
             options = replace(options, exclude=(*options.exclude, *outputs))
-            self._status.set_fields(options=StoredOptions.from_options(options))
+            self._status.set_fields(
+                options=StoredOptions.from_options(options),
+                login_id=identify_login(node.url, node.key),
+            )
             while True:
                 sync = self._create_sync(root, ledger, client, private, options)
                 sync.folder_lock = self._folder_lock

@@ -9,11 +9,14 @@ import pytest
 from aeorsync.cli.run import run
 from aeorsync.config.settings import Exit
 from aeorsync.desktop import entries, instance
-from aeorsync.desktop.alerts import DAY_MS, Notification, suspension_alerts
+from aeorsync.desktop.alerts import DAY_MS, Notification
 from aeorsync.desktop.key_expiry import KeyExpiries
 from aeorsync.desktop.monitor import Command, Monitor
-from aeorsync.desktop.node_queries import NodeQueries, fetch_suspensions
+from aeorsync.folder.ledger.registry import StatusRecord
+from aeorsync.service.attention import store_attention
 from aeorsync.service.folder_list import user_pauses
+from aeorsync.service.user_records import user_registry
+from aeorsync.wire.attention import AttentionItem
 from tests.support.desktop_alerts import PAUSED, folder
 from tests.support.nodes import NodeProcess, wait_until
 
@@ -131,17 +134,25 @@ def test_the_menu_labels_of_folders_are_distinct_and_free_of_markup(notes: Path)
     assert not set("".join(labels)) & set("<>&_")
 
 
-def test_a_suspended_link_raises_one_alert_however_many_folders_are_synced(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_servers_warning_is_notified_once_across_restarts_and_again_if_it_returns(
+    notes: Path,
 ) -> None:
-    with NodeProcess(tmp_path / "data") as node, node.client() as client:
-        node.put("/notes/invoice", b"Miller")
-        node.post("/auth/keys", public_link={"path": "/notes/invoice"})
-        client.delete("/files/notes/invoice").raise_for_status()
-        node.put("/notes/invoice", b"Novak")
-        monkeypatch.setenv("AEORSYNC_KEY", node.key)
-        folders = [folder(name=name, url=node.url) for name in ("notes", "photos")]
-        queries = NodeQueries(fetch_suspensions, DAY_MS)
-        wait_until(lambda: len(queries.update(folders, DAY_MS)) == len(folders))
-        [alert] = suspension_alerts(queries.update(folders, DAY_MS))
-    assert "/notes/invoice" in str(alert)
+    url = "http://127.0.0.1:1"
+    record = user_registry().find_or_new(notes, url, "/notes")
+    record.create_directory()
+    record.write(StatusRecord(local=str(notes), url=url, path="/notes", login_id="ada"))
+
+    def notified(*texts: str) -> list[str]:
+        """Start the app afresh, and return the first lines of its notifications."""
+        items = [AttentionItem(id="backup", kind="backup", text=text) for text in texts]
+        store_attention("ada", record, items, is_final=False)
+        shown: list[Notification] = []
+        monitor = Monitor(lambda notification: not shown.append(notification))
+        monitor.poll()
+        assert ("1 warning from the server" in monitor.summary.lines) is bool(texts)
+        return [notification.text.splitlines()[0] for notification in shown]
+
+    assert notified("No backup for 3 days.") == ["No backup for 3 days."]
+    assert notified("No backup for 4 days.") == []
+    assert notified() == []
+    assert notified("No backup for 3 days.") == ["No backup for 3 days."]

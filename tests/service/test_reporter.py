@@ -21,11 +21,15 @@ from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Problem, ProblemReason
 from aeorsync.service import reporter
+from aeorsync.service.attention import forget_attention, read_attention
+from aeorsync.service.folder_status import ClientState, FolderStatus
 from aeorsync.service.reporter import Reporter
 from aeorsync.service.status_writer import StatusWriter
+from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.device_reports import REPORT_INTERVAL_S, ReportRequest
 
 IN_SYNC = ("in-sync", "")
+FULL_DISK = AttentionItem(id="disk", kind="disk", text="The disk is full.")
 
 
 class Laptop:
@@ -40,16 +44,24 @@ class Laptop:
         self.error: Exception | None = None
         self.hangs = self.is_forgotten = False
         self.now_s = 0.0
+        self.login_id = "ada"
+        self.status.set_fields(login_id=self.login_id)
+        self.attention: list[AttentionItem] = []
         self.reporter = Reporter(
-            folder, self.status, lambda: cast("FolderClient", self), lambda: self.is_forgotten
+            folder,
+            self.status,
+            lambda: cast("FolderClient", self),
+            lambda: self.is_forgotten,
+            lambda: self.login_id,
         )
 
-    async def call(self, _method: str, _path: str, body: ReportRequest) -> None:
+    async def call(self, _method: str, _path: str, body: ReportRequest) -> object:
         self.requests.append(msgspec.json.decode(msgspec.json.encode(body), type=ReportRequest))
         if self.hangs:
             await asyncio.Event().wait()
         if self.error is not None:
             raise self.error
+        return {"ok": True, "attention": msgspec.to_builtins(self.attention)}
 
     async def close(self) -> None:
         pass
@@ -62,6 +74,10 @@ class Laptop:
     def complete_pass(self, *problems: Problem) -> None:
         ended = events.PassEnded(events.Outcome(problems=problems))
         self.emit(events.PassStarted("start", is_full=True), ended)
+
+    def shown(self) -> list[AttentionItem]:
+        lists = read_attention([FolderStatus(self.status.status_record, ClientState.WATCHING)])
+        return [item for attention in lists for item in attention.items]
 
     def sent(self, since: int = 0) -> list[tuple[str, str]]:
         return [(one.report.state, one.report.cause) for one in self.requests[since:]]
@@ -105,6 +121,34 @@ async def test_an_idle_client_reports_that_another_folder_was_forgotten(laptop: 
     shutil.rmtree(other.folder)
     await laptop.tick(REPORT_INTERVAL_S)
     assert len(laptop.requests[-1].known_folders or ()) == 1
+
+
+async def test_an_unchanged_attention_list_is_not_written_again(
+    laptop: Laptop, tmp_path: Path
+) -> None:
+    laptop.attention = [FULL_DISK]
+    laptop.complete_pass()
+    await laptop.tick()
+    assert laptop.shown() == [FULL_DISK]
+    [file] = (tmp_path / "aeorsync" / "attention").glob("*.json")
+    inode = file.stat().st_ino
+    assert await laptop.tick(REPORT_INTERVAL_S) == [IN_SYNC]
+    assert file.stat().st_ino == inode
+    laptop.attention = []
+    await laptop.tick(REPORT_INTERVAL_S)
+    assert laptop.shown() == []
+
+
+async def test_a_running_client_does_not_bring_the_list_back_after_a_logout(
+    laptop: Laptop,
+) -> None:
+    laptop.attention = [FULL_DISK]
+    laptop.complete_pass()
+    await laptop.tick()
+    forget_attention("ada")
+    laptop.login_id = "nobody"
+    await laptop.tick(REPORT_INTERVAL_S)
+    assert laptop.shown() == []
 
 
 async def test_status_of_an_earlier_run_is_not_reported_as_in_sync(laptop: Laptop) -> None:

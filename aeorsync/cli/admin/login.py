@@ -218,10 +218,13 @@ def _verify_login(node: TargetNode) -> str:
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Remove a stored login. The key stays valid (see aeorsync keys)."""
+    from aeorsync.service import attention  # noqa: PLC0415  # loads the registry
+
     name, profiles = _profile_name(profile), Profiles.for_current_user()
     old = profiles.get(name)
     if old is None or not profiles.remove(name):
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)
+    attention.forget_attention(attention.identify_login(old.url, old.key))
     for other in profiles.names_for_key(old.url, old.key) if old.key else ():
         text = f"another profile has the same key; to remove it: aeorsync logout --profile {other}"
         print_warning(text)

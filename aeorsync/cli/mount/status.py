@@ -9,7 +9,9 @@ from rich.filesize import decimal
 from rich.text import Text
 
 from aeorsync.cli.sync.status import (
+    attention_fields,
     held_to_dicts,
+    print_attention,
     print_status,
     status_console,
     status_to_dict,
@@ -20,6 +22,7 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderState, StatusRecord
 from aeorsync.runtime.redact import redact
+from aeorsync.service.attention import read_attention
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.service.mount_point import mounts_containing, parse_real_path
 from aeorsync.service.mounts import MountState, mount_states
@@ -43,9 +46,12 @@ def show_status(text: str | None, *, as_json: bool) -> int:
         is_requested = text is not None and state is states[0]
         if is_requested or status.client is not ClientState.NONE or status.advice:
             shown.append((state, status))
+    statuses = [status for _, status in shown]
+    attention = read_attention(statuses)
     if as_json:
         objects = [_mount_to_dict(state, status) for state, status in shown]
-        print(json.dumps({"mounts": objects}))  # noqa: T201 - this line is the product
+        document = {"mounts": objects, **attention_fields(attention)}
+        print(json.dumps(document))  # noqa: T201 - this line is the product
     else:
         console = status_console()
         for state, status in shown:
@@ -54,7 +60,8 @@ def show_status(text: str | None, *, as_json: bool) -> int:
                 console.print(Text(f"  {line}"))
         if not shown:
             console.print("Nothing is mounted. To start: aeorsync mount URL DIR", style="dim")
-    return worst_exit_code([status for _, status in shown])
+        print_attention(console, attention)
+    return worst_exit_code(statuses)
 
 
 def read_mount_status(state: MountState) -> FolderStatus:

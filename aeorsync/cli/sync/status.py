@@ -32,7 +32,8 @@ from aeorsync.folder.moves.selection import configured_paths
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import MountNames, command_line
 from aeorsync.runtime.redact import redact
-from aeorsync.service.folder_list import read_held_deletions
+from aeorsync.service.attention import AttentionList, read_attention
+from aeorsync.service.folder_list import list_running_mounts, read_held_deletions
 from aeorsync.service.folder_status import ClientState, FolderStatus, describe_pause, read_status
 from aeorsync.service.mounts import refuse_mount
 from aeorsync.service.user_records import user_registry
@@ -85,9 +86,13 @@ def show_status(local: str | None, *, as_json: bool) -> int:
         if not found:
             raise UsageError(f"{path} is not in a synced folder; aeorsync sync status lists them")
     shown = [(status, record) for record, _ in found if (status := read_status(record))]
+    statuses = [status for status, _ in shown]
+    mounts = list_running_mounts() if local is None else []
+    attention = read_attention([*statuses, *(mount.status for mount in mounts)])
     if as_json:
         objects = [status_to_dict(status, record) for status, record in shown]
-        print(json.dumps({"folders": objects}))  # noqa: T201 - this line is the product
+        document = {"folders": objects, **attention_fields(attention)}
+        print(json.dumps(document))  # noqa: T201 - this line is the product
     else:
         console = status_console()
         for status, record in shown:
@@ -96,7 +101,8 @@ def show_status(local: str | None, *, as_json: bool) -> int:
             console.print(
                 "No synced folders. To start: aeorsync sync LOCAL REMOTE_URL", style="dim"
             )
-    return worst_exit_code([status for status, _ in shown])
+        print_attention(console, attention)
+    return worst_exit_code(statuses)
 
 
 def status_console() -> Console:
@@ -110,6 +116,24 @@ def print_status(
     """Print the status of a synced folder, or of a ``mount``."""
     for line in _status_lines(status, _private_state_code(record), mount):
         console.print(wrap_words(console, line))
+
+
+def print_attention(console: Console, lists: Sequence[AttentionList]) -> None:
+    """Print what needs attention. Each command has its own line, so it can be copied."""
+    for attention in lists:
+        age = "" if attention.is_current else f" (as of {format_time_ago(attention.received_at)})"
+        lines = [Text(f"Needs attention on {attention.url}{age}:", "bold yellow")]
+        for item in attention.items:
+            lines.append(Text(f"  {item.text}"))
+            if item.command:
+                lines.append(Text(f"    {item.command}", "cyan"))
+        for line in lines:
+            console.print(wrap_words(console, line))
+
+
+def attention_fields(lists: Sequence[AttentionList]) -> dict[str, Any]:
+    """Return the JSON field for what needs attention; no field if nothing does."""
+    return {"attention": msgspec.to_builtins(lists)} if lists else {}
 
 
 def worst_exit_code(statuses: Sequence[FolderStatus]) -> int:

@@ -8,6 +8,7 @@ from aeorsync.desktop.page import folders
 from aeorsync.errors import StartupError
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.runtime.redact import escape_unprintable, redact
+from aeorsync.service.attention import read_attention
 from aeorsync.service.folder_list import ListedFolder, list_folders
 
 MAX_SHOWN: Final = 20
@@ -20,6 +21,7 @@ def read_overview() -> dict[str, Any]:
         limit = settings.load_settings(file).bandwidth_limit if file.exists() else 0
     return {
         "folders": [_describe(folder) for folder in listed.folders],
+        "attention": read_attention(folder.status for folder in listed.folders),
         "settings_problem": redact(listed.settings_problem),
         "bandwidth_limit": limit or 0,
     }

@@ -152,6 +152,25 @@ def test_pause_limit_problems_and_resolving_a_conflict(
     assert nas.get("/sync/conflicts")["items"] == []
 
 
+def test_a_suspended_link_is_shown_once_with_the_command_that_resumes_it(
+    page: Page, computer: Computer, nas: NodeProcess
+) -> None:
+    notes = computer.new_folder(nas, {"<b>invoice": b"Miller"}, "notes")
+    invoice = f"{notes.path}/<b>invoice"
+    nas.post("/auth/keys", public_link={"path": invoice})
+    with nas.client() as client:
+        client.delete(f"/files{invoice}").raise_for_status()
+    notes.put("<b>invoice", b"Novak")
+    for name in ("notes", "copy"):
+        local = str(computer.home / name)
+        computer.run("sync", local, nas.url + notes.path, AEORSYNC_KEY=nas.key)
+    page.goto(create_link())
+    warning = page.get_by_role("status").filter(has_text=invoice)
+    expect(warning).to_have_count(1)
+    expect(warning).to_contain_text("aeorsync keys resume")
+    check_layout(page, "desktop-warning")
+
+
 def test_held_deletions_are_restored_or_carried_out(
     page: Page, computer: Computer, nas: NodeProcess
 ) -> None:

@@ -3,7 +3,7 @@ import { ApiError, asSentence } from "/console/js/parts/api.js";
 import { cardSection, emptyState, pageHeading } from "/console/js/parts/components.js";
 import { formField } from "/console/js/parts/dialogs.js";
 import { h, insteadOfDefault, repeatWhileVisible, replaceContent, replaceContentIfChanged, requireElement, smallText } from "/console/js/parts/dom.js";
-import { formatCount, formatNumber } from "/console/js/parts/formatting.js";
+import { formatCount, formatNumber, formatRelativeTime } from "/console/js/parts/formatting.js";
 import { icon } from "/console/js/parts/icons.js";
 import { showNotice, withBusyButton } from "/console/js/parts/notices.js";
 import { t } from "/console/js/parts/translation.js";
@@ -48,8 +48,17 @@ function showParts(parts) {
   if (parts.length !== main.children.length || parts.some((part, index) => main.children[index] !== part)) replaceContent(main, parts);
 }
 
+/** @param {import("./types.js").AttentionList} list */
+function attentionBanners({ url, items, is_current: isCurrent, received_at: receivedAt }) {
+  const source = isCurrent ? t`Reported by ${url}` : t`Reported by ${url}, ${formatRelativeTime(receivedAt)}`;
+  return items.map(({ text, command }) => {
+    const details = h("span", null, h("span", null, text), command && h("code", null, command), smallText(source));
+    return h("p", { class: "hint server-warning", role: "status" }, icon("alert"), details);
+  });
+}
+
 /** @param {Overview} overview */
-function draw({ folders, settings_problem: settingsProblem, bandwidth_limit: limit }) {
+function draw({ folders, attention, settings_problem: settingsProblem, bandwidth_limit: limit }) {
   if (!folders.length && !settingsProblem) return showParts([welcome]);
   const isAllPaused = folders.every(({ pause }) => pause);
   const actions = [
@@ -60,6 +69,7 @@ function draw({ folders, settings_problem: settingsProblem, bandwidth_limit: lim
   replaceContentIfChanged(
     banners,
     settingsProblem && h("p", { class: "hint", role: "alert" }, icon("alert"), t`The settings have an error: ${asSentence(settingsProblem)}`),
+    ...attention.flatMap(attentionBanners),
     location.search === "?private" && h("p", { class: "hint", role: "status" }, icon("lock"), h("span", null, privateFolderNote())),
   );
   if (limit !== shownLimit) limitInput.value = limit ? String(limit) : "";
