@@ -1,6 +1,5 @@
 """``aeorsync status``: shows the peers, conflicts and problems of a running node."""
 
-import shlex
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
@@ -16,7 +15,7 @@ from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_time, print_lines
 from aeorsync.cli.printing import print_text
 from aeorsync.cli.server_options import RequestOptions
-from aeorsync.cli.suggested_commands import node_command
+from aeorsync.cli.suggested_commands import attention_command, node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count
@@ -93,17 +92,7 @@ def _render_attention(
     for item in items:
         yield Text(f"  {escape_unprintable(item['text'])}", "yellow")
         if item["command"]:
-            yield Text(f"    {escape_unprintable(_adapt_command(item, node))}", "cyan")
-
-
-def _adapt_command(item: "JsonOf[AttentionItem]", node: TargetNode) -> str:
-    """Return an item's command for this shell and this node, unless it runs on the server."""
-    if item["kind"] not in {"suspension", "node", "more"}:
-        return item["command"]
-    try:
-        return node_command(node, *shlex.split(item["command"])[1:])
-    except ValueError:  # a quote is not closed
-        return item["command"]
+            yield Text(f"    {attention_command(node, item['kind'], item['command'])}", "cyan")
 
 
 def _render_older_warnings(
@@ -137,7 +126,7 @@ def _show_folders_instead(caller: RequestOptions) -> int:
             Exit.NODE_REFUSED,
         )
     print_text(f"{caller.node.url} responds. Only an administrator may see its status.", "dim")
-    return show_status(None, as_json=False)
+    return show_status(None, as_json=False, with_attention=False)  # it was printed above
 
 
 def _render_status(

@@ -1,10 +1,12 @@
 """Builds the commands that messages recommend, such as an undo, ready to be copied."""
 
+from contextlib import suppress
+
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import TargetNode
 from aeorsync.errors import StartupError
-from aeorsync.runtime.command_lines import command_line
+from aeorsync.runtime.command_lines import command_line, split_posix
 from aeorsync.runtime.redact import escape_unprintable
 
 
@@ -19,6 +21,14 @@ def node_command(node: TargetNode, *words: str) -> str:
     """Return a command that goes to this node, also if another one is the default."""
     where = () if _is_default_server(node) else ("--url", node.url)
     return escape_unprintable(command_line(*words, *where))
+
+
+def attention_command(node: TargetNode, kind: str, command: str) -> str:
+    """Return an attention entry's command for this shell and node, unless it is for the server."""
+    if kind in {"suspension", "node", "more"}:
+        with suppress(ValueError):  # a quote is not closed
+            return node_command(node, *split_posix(command)[1:])
+    return escape_unprintable(command)
 
 
 def _is_default_server(node: TargetNode) -> bool:

@@ -75,6 +75,11 @@ def join(words: Iterable[str]) -> str:
     return user.join(words)
 
 
+def split_posix(line: str) -> list[str]:
+    """Return the words of a command that a node has quoted. Raises `ValueError` if it cannot."""
+    return shlex.split(line)
+
+
 def command_line(*words: str | Path) -> str:
     """Return an ``aeorsync`` command, quoted for the user's shell."""
     return join(["aeorsync", *map(str, words)])

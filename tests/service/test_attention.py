@@ -70,6 +70,14 @@ def test_a_node_cannot_send_escape_sequences_to_the_terminal(
     assert status(capsys).endswith("  a\\x1b[2J\\nb\n    c\\x9b\\u202ed\n")
 
 
+def test_a_command_names_its_server_if_that_is_not_the_default(
+    records: list[FolderRecord], capsys: pytest.CaptureFixture[str]
+) -> None:
+    item = AttentionItem(id="a", kind="suspension", text="", command="aeorsync keys resume 7")
+    store_attention(LOGIN_ID, records[0], [item], is_final=True)
+    assert status(capsys).endswith(f"    aeorsync keys resume 7 --url {URL}\n")
+
+
 def test_entries_disappear_with_the_last_folder(
     records: list[FolderRecord], capsys: pytest.CaptureFixture[str]
 ) -> None:

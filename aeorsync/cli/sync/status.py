@@ -14,10 +14,11 @@ from rich.text import Text
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.output.wrapping import wrap_words
+from aeorsync.cli.suggested_commands import attention_command
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.folders import parse_local
-from aeorsync.config.settings import Exit
+from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import RawValue
 from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.private_key import compute_state_code, read_key
@@ -75,7 +76,7 @@ _STATES_WORST_FIRST: Final = (
 )
 
 
-def show_status(local: str | None, *, as_json: bool) -> int:
+def show_status(local: str | None, *, as_json: bool, with_attention: bool = True) -> int:
     """Print the status of folders, and return the exit code of the worst."""
     registry = user_registry()
     found = registry.all()
@@ -101,7 +102,8 @@ def show_status(local: str | None, *, as_json: bool) -> int:
             console.print(
                 "No synced folders. To start: aeorsync sync LOCAL REMOTE_URL", style="dim"
             )
-        print_attention(console, attention)
+        if with_attention:
+            print_attention(console, attention)
     return worst_exit_code(statuses)
 
 
@@ -126,7 +128,10 @@ def print_attention(console: Console, lists: Sequence[AttentionList]) -> None:
         for item in attention.items:
             lines.append(Text(f"  {item.text}"))
             if item.command:
-                lines.append(Text(f"    {item.command}", "cyan"))
+                command = attention_command(
+                    TargetNode(attention.url, None), item.kind, item.command
+                )
+                lines.append(Text(f"    {command}", "cyan"))
         for line in lines:
             console.print(wrap_words(console, line))
 

@@ -4,6 +4,7 @@ import shutil
 import subprocess
 import tomllib
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 from playwright.sync_api import Browser, Page, expect
@@ -153,17 +154,17 @@ def test_pause_limit_problems_and_resolving_a_conflict(
 
 
 def test_a_suspended_link_is_shown_once_with_the_command_that_resumes_it(
-    page: Page, computer: Computer, nas: NodeProcess
+    page: Page, computer: Computer, tmp_path: Path
 ) -> None:
-    notes = computer.new_folder(nas, {"<b>invoice": b"Miller"}, "notes")
-    invoice = f"{notes.path}/<b>invoice"
-    nas.post("/auth/keys", public_link={"path": invoice})
-    with nas.client() as client:
+    invoice = "/notes/<b>invoice"
+    with NodeProcess(tmp_path / "data") as node, node.client() as client:
+        node.put(invoice, b"Miller")
+        node.post("/auth/keys", public_link={"path": invoice})
         client.delete(f"/files{invoice}").raise_for_status()
-    notes.put("<b>invoice", b"Novak")
-    for name in ("notes", "copy"):
-        local = str(computer.home / name)
-        computer.run("sync", local, nas.url + notes.path, AEORSYNC_KEY=nas.key)
+        node.put(invoice, b"Novak")
+        for name in ("notes", "copy"):
+            local = str(computer.home / name)
+            computer.run("sync", local, f"{node.url}/notes", AEORSYNC_KEY=node.key)
     page.goto(create_link())
     warning = page.get_by_role("status").filter(has_text=invoice)
     expect(warning).to_have_count(1)
