@@ -1,14 +1,16 @@
 """Steps that change a server directly. Each step checks its reported result."""
 
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 from urllib.parse import quote, urlsplit
 
-from tests.tools.folders.trees import Seen, digest
+from tests.tools.folders.trees import Seen, digest, walk
 from tests.tools.product.checks import attempt, require_versions, visible_to
 from tests.tools.product.laptop import PRIVATE_NAME
 from tests.tools.product.model import (
     InvariantError,
+    Placed,
     PublicLink,
     can_create,
     hashes_of,
@@ -345,13 +347,39 @@ def rotate_key(world: World) -> None:
 
 
 def back_up_node(world: World, number: str) -> None:
-    """Create or update the backup of a running node, and verify it."""
+    """Create or update the backup of a running node, verify it, and get all files from it."""
     site = world.site
     node = site.nodes[int(number) % len(site.nodes)]
     destination = site.base / f"backup-of-{node.data.name}"
     words = ("run", "--force") if destination.exists() else ("init", "--same-disk", "--manual")
     site.root.require("backup", *words, destination, "-D", node.data)
+    is_unchanged = site.tree(node) is world.trees[node]  # a watching client may be writing
     site.root.require("verify", "-D", destination)
+    if is_unchanged:
+        _require_files_in_backup(world, destination, world.trees[node])
+
+
+def _require_files_in_backup(world: World, backup: Path, server: Seen) -> None:
+    """Require that ``backup get /`` returns the server's files, and all that the model needs."""
+    site, output = world.site, world.site.base / f"from-backup-{world.step_number}"
+    done = site.root.run("backup", "get", backup, "/", "-o", output)
+    printed = world.log_command(done)
+    # `get` fetches only the winner of a conflict.
+    fetched = Seen(walk(output / TOP.lstrip("/")), server.copies, [])
+    expected = _files_and_links(server)
+    if site.is_placed:  # files that only another node stores must be named instead
+        absent = expected - _files_and_links(fetched)
+        expected -= {(content, path) for content, path in absent if path in printed}
+    elif done.returncode:
+        raise InvariantError("truth", "a backup cannot be read", printed)
+    elif not site.is_cut and (lost := world.model.missing(fetched)):
+        detail = world.model.contents.describe(lost)
+        raise InvariantError("no loss", "an acknowledged content is not in a backup", detail)
+    require_versions(world, "a backup has other files", _files_and_links(fetched), expected)
+
+
+def _files_and_links(seen: Seen) -> set[Placed]:
+    return {(leaf.content, path) for path, leaf in seen.tree.items() if leaf.kind != "folder"}
 
 
 def cut(world: World) -> None:
