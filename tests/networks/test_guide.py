@@ -561,6 +561,7 @@ def test_a_backup_restores_a_node_and_its_devices_follow_it_to_another_machine(
     words = {"REPOSITORY": f"/mnt/restic -p {nas.path('password')}"}
     page = Recipe(internet, None, "backup.md", nas, words)
     page.run("backup init")
+    assert "checked" in page.run("aeorsync status")
     expected = {"/notes/plan.txt": "Monday's plan", "/photos/cat.jpg": "a cat"}
     for path, text in expected.items():
         upload(nas, path, text)
@@ -569,11 +570,14 @@ def test_a_backup_restores_a_node_and_its_devices_follow_it_to_another_machine(
     laptop.run("aeorsync add ~/notes /notes")
     await_file(laptop, "notes/plan.txt", "Monday's plan")
     nas.run("aeorsync service stop node")  # else an automatic run might hold the backup's lock
-    page.run("flock")
+    page.run("backup run")
     nas.run("aeorsync service start node")
+    page.run("backup-test")
+    assert {f"/{name}": text for name, text in files(nas, "backup-test").items()} == expected
     assert "cat.jpg" in page.run("backup ls")
     page.run("backup get")
     assert nas.path("cat-from-backup.jpg").read_text() == "a cat"
+    page.run("flock")
     expected["/notes/later.txt"] = "after the backup"
     laptop.write("notes/later.txt", "after the backup")
     nas.wait_until(lambda: download(nas, "/notes/later.txt"))

@@ -4,8 +4,10 @@ import json
 import os
 import re
 
+from tests.support.messages import assert_mentions
 from tests.support.networks.household import NAS
 from tests.support.networks.internet import Internet
+from tests.support.networks.machine import Machine
 from tests.support.networks.recipes import Recipe, parse_steps, section
 
 URL = "https://nas.local:6830"
@@ -14,9 +16,18 @@ SHARED = "aeorsync/Shared with me"
 TRIP = "Ada/Documents/Trip"
 
 
-def test_a_household_follows_the_tutorial(internet: Internet) -> None:
+def add_server(internet: Internet) -> Machine:
+    """Add ``nas``, with a second disk at ``/mnt/backup``."""
     nas = internet.add_machine("nas", "home", NAS)
     internet.set_dns_name("nas.local", NAS)
+    nas.path("disks/backup").mkdir(parents=True)
+    nas.run(f"mount --bind {nas.path('disks')} /mnt")
+    nas.run("truncate -s 2G ~/usb && mkfs.ext4 -q ~/usb && mount -o loop ~/usb /mnt/backup")
+    return nas
+
+
+def test_a_household_follows_the_tutorial(internet: Internet) -> None:
+    nas = add_server(internet)
     laptop, notebook, spare, phone = (
         internet.add_machine(name, "home", f"192.168.1.{number}")
         for number, name in enumerate(("laptop", "notebook", "spare", "phone"), 20)
@@ -66,6 +77,8 @@ def test_a_household_follows_the_tutorial(internet: Internet) -> None:
     nas.wait_until(lambda: nas.read("Photos/hill.jpg") == "grass")
     assert not laptop.path(f"{SHARED}/Photos").exists()
     assert not notebook.path(f"{SHARED}/Photos").exists()
+
+    assert_mentions(follow("Make a backup").output, "beach.jpg", "hill.jpg")
 
     assert browse(f"{URL}/console/session", link=follow("Another device").words["CODE"]) == 200
     assert spare.read("aeorsync/Documents/diary.txt") == "dear diary"

@@ -61,12 +61,12 @@ _SYNCED_FOLDERS_NOTICE: Final = (
     "Synced folders delete their copies at their next sync, unless they lost access."
 )
 _COPIES_REMAIN_NOTICE: Final = (
-    "Exports, backups, downloads, edited copies and copies under other names are not "
+    "Exports, older backups, downloads, edited copies and copies under other names are not "
     "removed. If a password leaked, change it first."
 )
 _CURRENT_KEPT_NOTICE: Final = "The current files are kept, including in synced folders."
 _OLD_COPIES_NOTICE: Final = (
-    "Exports, backups, downloads and folders that have not synced yet keep what they have."
+    "Exports, older backups, downloads and folders that have not synced yet keep what they have."
     " If a password leaked, change it first."
 )
 _SNAPSHOT_LOSS_NOTICE: Final = "A snapshot that holds an old version of a file loses that file."
