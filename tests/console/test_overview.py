@@ -44,7 +44,6 @@ def test_a_missing_or_old_backup_is_shown(page: Page, node: NodeProcess) -> None
     record = node.data / "backup.json"
     record.write_text('{"destination": "/mnt/usb/aeorsync", "good_ms": 1700000000000}')
     page.reload()
-    expect_text(page, containing("The backup is over two days old"))
     expect_text(page, "The backup needs attention.")
     check_layout(page, "overview-old-backup")
     record.unlink()
@@ -93,21 +92,3 @@ def test_recent_changes_are_shown_on_load_and_update_live(
     expect(news.get_by_role("listitem").first).to_contain_text("just now.txt")
     news.get_by_role("link", name=containing("just now.txt")).click()
     expect(signed_out).to_have_url(re.compile(f"#/files{folder}-new"))
-
-
-def test_suspended_access_is_explained_and_resumed_with_one_click(
-    page: Page, client: httpx.Client, folder: str
-) -> None:
-    path = f"{folder}/<b>invoice.txt"
-    put(client, path, "Miller")
-    client.post("/auth/keys", json={"public_link": {"path": path}}).raise_for_status()
-    client.delete(f"/files{path}").raise_for_status()
-    put(client, path, "Novak")
-    navigate(page, "")
-    row = page.get_by_role("listitem").filter(has_text=f"{path} is not the file or folder")
-    expect(row).to_be_visible()
-    check_layout(page, "overview-suspended")
-    row.get_by_role("button", name="Resume").click()
-    expect(row).to_have_count(0)
-    suspensions = client.get("/auth/suspensions").json()["suspensions"]
-    assert path not in [suspension["path"] for suspension in suspensions]

@@ -23,6 +23,7 @@ export const SECTIONS = /** @type {const} */ ({
   devices: { name: t`Devices`, icon: "devices" },
   settings: { name: t`Settings`, icon: "access" },
   server: { name: t`Server`, icon: "cluster" },
+  attention: { name: t`Attention`, icon: "alert" },
 });
 
 const hasHome = () => !!ownFolder();
@@ -44,6 +45,7 @@ export const PAGES = {
   cluster: { section: "server", tab: t`Nodes`, isAllowed: isAdministrator, load: () => import("./cluster/page.js") },
   snapshots: { section: "server", tab: t`Snapshots`, isAllowed: isAdministrator, load: () => import("./snapshots.js") },
   upkeep: { section: "server", tab: t`Maintenance`, isAllowed: isAdministrator, load: () => import("./maintenance/page.js") },
+  attention: { section: "attention", load: () => import("./attention/page.js") },
 };
 
 /** Returns the pages that the signed-in user may open. */

@@ -48,10 +48,7 @@ export function healthSection(stats, tasks) {
 function healthWarnings({ sizes, health: { status, unhealthy_peers: unhealthyPeers, laggy_peers: laggingPeers } }, tasks) {
   /** @type {HealthWarning[]} */
   const reasons = [];
-  const left = t`${formatSize(sizes.disk_free)} of disk space left.`;
-  if (status === "unhealthy")
-    reasons.push({ text: t`${left} New files will soon be rejected. Free up space below, or move to a larger disk.` });
-  if (status === "degraded") reasons.push({ text: t`${left} Free up space below before the disk is full.` });
+  if (status !== "healthy") reasons.push({ text: t`${formatSize(sizes.disk_free)} of disk space left.`, href: "#/attention", label: t`View details` });
   const cluster = { href: "#/cluster", label: t`View details` };
   if (unhealthyPeers) reasons.push({ text: t`This node cannot currently pull from ${formatCount(unhealthyPeers, "node")}.`, ...cluster });
   if (laggingPeers) reasons.push({ text: t`Changes from ${formatCount(laggingPeers, "node")} are delayed.`, ...cluster });

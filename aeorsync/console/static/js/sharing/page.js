@@ -3,7 +3,6 @@ import { openShareDialog } from "../access/share-dialog.js";
 import { displayName } from "../files/names.js";
 import { folderTitle } from "../files/places.js";
 import { SHARING_CHANGED_EVENT, fetchVisibleKeys, linkRow } from "../files/public-links.js";
-import { showSuspensions } from "../overview-suspensions.js";
 import { encodePath, getJson } from "../parts/api.js";
 import { cardSection, pageHeading } from "../parts/components.js";
 import { h, isolatedText, lineList, listItem, replaceContent, smallText, softParagraph, statusTag, strongText } from "../parts/dom.js";
@@ -22,7 +21,7 @@ export const title = t`Sharing`;
 /** @param {HTMLElement} main @param {unknown} _ @param {AbortSignal} signal */
 export async function show(main, _, signal) {
   const { is_root: isRoot, person } = currentSession();
-  const [suspensionsArea, peopleArea, sharesArea] = [h("div"), h("div"), h("div")];
+  const [peopleArea, sharesArea] = [h("div"), h("div")];
   const drawShares = async () => {
     /** @type {[{items: Share[]}, import("../api-types.js").ApiKey[]]} */
     const [{ items }, keys] = await Promise.all([getJson("/auth/shares", signal), fetchVisibleKeys(signal)]);
@@ -43,9 +42,8 @@ export async function show(main, _, signal) {
   replaceContent(
     main,
     pageHeading(title, [busyButton(() => openShareDialog(), { class: "primary" }, icon("person"), t`Share a folder`)]),
-    h("div", { class: "shares" }, suspensionsArea, peopleArea, sharesArea),
+    h("div", { class: "shares" }, peopleArea, sharesArea),
   );
-  showSuspensions(signal, suspensionsArea);
   addEventListener(SHARING_CHANGED_EVENT, draw, { signal });
   await draw();
 }

@@ -63,7 +63,7 @@ async function start() {
   await startWorker();
   await getJson("/console/session");
   // These pages manage keys, which the page's server does not forward.
-  for (const page of ["sharing", "devices", "approve", "settings", "keys"]) delete PAGES[page];
+  for (const page of ["sharing", "devices", "approve", "settings", "keys", "attention"]) delete PAGES[page];
   await import("/console/js/main.js");
   await whenDrawn("#pages a");
   requireElement("#pages").prepend(h("a", { href: "/" }, icon("back"), h("span", null, t`Folders`)));
