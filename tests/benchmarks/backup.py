@@ -2,10 +2,13 @@
 
 The files are random, so they do not compress. A client saves a small file twenty times a second
 throughout. Processor time includes the start of the command. Bytes are those passed to ``write``.
+
+`./scripts/bench backup-runs` measures later runs, with 10,000 and 100,000 files of 1 KiB.
 """
 
 import asyncio
 import os
+import resource
 import shutil
 import subprocess
 import sys
@@ -17,6 +20,7 @@ from typing import Final, NamedTuple
 
 from tests.benchmarks import measuring
 from tests.benchmarks.deltas import put
+from tests.benchmarks.growth import seed
 from tests.benchmarks.measuring import Figures, NodeProcess, WrongError
 
 _FILE_BYTES: Final = 50_000
@@ -77,6 +81,34 @@ def bench_backup(folder: Path, figures: Figures) -> None:
     report("slowest save during a backup", first.slowest_save_s, "s", idle.slowest_save_s + 0.2)
 
 
+def bench_backup_runs(folder: Path, figures: Figures) -> None:
+    """Measure the checks of a later run, whose cost depends on the number of files."""
+    data, backup = folder / "backed-up", folder / "backup-runs"
+    paths = (backup, "-D", data)
+    for count in (measuring.scaled(10_000), measuring.scaled(100_000)):
+        seed(data, "wide", count)
+        with NodeProcess(data) as node:
+            first_s = _processor_s("backup", "init", *paths, "--same-disk", "--manual")
+            unchanged_s, changed_s = [], []
+            for number in range(figures.wanted.rounds):
+                unchanged_s.append(_processor_s("backup", "run", *paths))
+                put(node, "/other/saved", str(number).encode())
+                changed_s.append(_processor_s("backup", "run", *paths))
+        shutil.rmtree(data)
+        shutil.rmtree(backup)
+        figures.add(f"{count} files: first backup, CPU", first_s, "s", "", met=True)
+        figures.add(f"{count} files: no change, CPU", median(unchanged_s), "s", "", met=True)
+        figures.add(f"{count} files: one change, CPU", median(changed_s), "s", "", met=True)
+
+
+def _processor_s(*words: str | Path) -> float:
+    """Run an aeorsync command, and return its processor time."""
+    before = resource.getrusage(resource.RUSAGE_CHILDREN)
+    subprocess.run([*_AEORSYNC, *words], capture_output=True, check=True)
+    after = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
+
+
 def _add_files(node: NodeProcess, directory: str, count: int) -> float:
     """Upload new files, and return their size in MB."""
     bodies = {f"/files/{directory}/{n}.bin": os.urandom(_FILE_BYTES) for n in range(count)}
@@ -109,4 +141,4 @@ def _measure(node: NodeProcess, *command: str | Path) -> Cost:
     )
 
 
-BACKUP_WORKS = {"backup": bench_backup}
+BACKUP_WORKS = {"backup": bench_backup, "backup-runs": bench_backup_runs}
