@@ -32,7 +32,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from aeorsync.api import blobs, commits, events
+from aeorsync.api import blobs, commits, device_reports, events
 from aeorsync.api.accounts import (
     device_revocation,
     devices,
@@ -52,7 +52,6 @@ from aeorsync.api.cluster import (
     addresses,
     certificates,
     cycles,
-    device_reports,
     diverged,
     joining,
     members,

@@ -10,8 +10,8 @@ from starlette.responses import Response
 from aeorsync.adapters.nextcloud.calls import as_dav_call, is_sync_client
 from aeorsync.adapters.nextcloud.desktop_records import hold_ended_shares
 from aeorsync.adapters.nextcloud.desktop_recovery import protect_refused_file, reject_deleted_file
-from aeorsync.api.cluster.device_reports import add_report
 from aeorsync.api.dav.resources import parse_address, parse_dav_path
+from aeorsync.api.device_reports import add_report
 from aeorsync.api.web.endpoint import Call, Handler
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.errors import AeorError, BusyError, ReadOnlyError, UnavailableError

@@ -13,7 +13,10 @@ Every report of an administrator's device asks for these entries, so each check 
 A command with ``-D`` is for the server's shell. Any other runs anywhere, and has POSIX quoting.
 """
 
+from dataclasses import dataclass, field
 from typing import Final
+
+from msgspec.structs import replace
 
 from aeorsync.api.attention.damaged_files import DamagedFiles
 from aeorsync.api.cluster.peers import describe_peers
@@ -30,9 +33,21 @@ _CERTIFICATE_WARNING_MS: Final = 14 * DAY_MS
 _MAX_NAMED_FILES: Final = 5
 
 
+@dataclass(slots=True)
+class PeerEntries:
+    """Each peer's own entries, as of the last exchange of device reports with it."""
+
+    by_node_id: dict[int, list[AttentionItem]] = field(default_factory=dict)
+
+
 async def list_for_administrator(node: Node) -> list[AttentionItem]:
-    """Return all entries in the table."""
-    return [*await list_own_entries(node), *await _lost_nodes(node), *_nodes_with_old_key(node)]
+    """Return all entries in the table, and those that connected peers have sent."""
+    return [
+        *await list_own_entries(node),
+        *await _entries_of_peers(node),
+        *await _lost_nodes(node),
+        *_nodes_with_old_key(node),
+    ]
 
 
 async def list_own_entries(node: Node) -> list[AttentionItem]:
@@ -41,6 +56,24 @@ async def list_own_entries(node: Node) -> list[AttentionItem]:
     disk = await blocking.run(_full_disk, node)
     backup = await blocking.run(node.backups.find_trouble) if node.backups else None
     return [entry for entry in (damage, disk, backup, _expiring_certificate(node)) if entry]
+
+
+async def _entries_of_peers(node: Node) -> list[AttentionItem]:
+    received = node.feature_state(PeerEntries).by_node_id
+    # A peer that is not connected cannot say that its trouble has ended.
+    connected = (peer for peer in node.member.peers() if peer.state == "active")
+    troubled = [peer for peer in connected if received.get(peer.node_id)]
+    if not troubled:
+        return []
+    return [
+        replace(
+            entry,
+            id=f"{entry.id}:{peer.node_id}",
+            text=f"On the node {peer.display_name}: {entry.text}",
+        )
+        for peer in await describe_peers(node, troubled)
+        for entry in received[peer.node_id]
+    ]
 
 
 def _lost_packs(node: Node) -> AttentionItem | None:

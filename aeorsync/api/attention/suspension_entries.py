@@ -1,6 +1,5 @@
 """Turns the suspensions that a caller can resume into entries of the attention list."""
 
-import shlex
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -10,6 +9,7 @@ from aeorsync.core.hashing import short_hash
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
+from aeorsync.runtime.command_lines import quote_posix
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.suspensions import SuspensionItem, explain
 
@@ -31,7 +31,7 @@ def _to_entry(item: SuspensionItem) -> AttentionItem:
         id=f"suspended:{item.id}:{short_hash(item.path, _PATH_HASH_DIGITS)}",
         kind="suspension",
         text=explain(item.holder, item.label, item.path, item.reason),
-        command=shlex.join(["aeorsync", "keys", "resume", str(item.id), item.path]),
+        command=f"aeorsync keys resume {item.id} {quote_posix(item.path)}",
     )
 
 

@@ -1,9 +1,7 @@
 """Tracks whether a node's backup is current. It never reads the backup's disk, which may hang."""
 
-import re
 from collections import deque
 from pathlib import Path
-from typing import Final
 
 import msgspec
 
@@ -12,8 +10,6 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.storage.backup.state import BackupState, read_state
 from aeorsync.wire.attention import NO_BACKUP_ADVICE, AttentionItem
-
-_RECOMMENDED_COMMAND: Final = re.compile(r" aeorsync (backup|verify)\b")
 
 
 class BackupStatus(msgspec.Struct, frozen=True):
@@ -93,7 +89,7 @@ class BackupMonitor:
 
 def _failure(error: str, run_command: str) -> AttentionItem:
     text = f"The last backup failed: {error}"
-    if _RECOMMENDED_COMMAND.search(error):
+    if " -D " in error:  # it ends with a complete command of its own
         return AttentionItem(id="backup-failed", kind="backup", text=text)
     text = f"{text.removesuffix('.')}. When that is fixed, run on the server:"
     return AttentionItem(id="backup-failed", kind="backup", text=text, command=run_command)

@@ -1,7 +1,7 @@
 """The latest report about each folder of each sync client (`wire.device_reports`).
 
 Reports are held in memory and never committed. Nodes exchange them directly
-(`api.cluster.device_reports`). A copy is saved as a local record, so that the last contact
+(`api.device_reports`). A copy is saved as a local record, so that the last contact
 survives a restart:
 
     a folder is new, or starts or stops needing attention    at most once a minute

@@ -7,7 +7,7 @@ from typing import Any, cast
 import msgspec
 import pytest
 
-from aeorsync.api.cluster.device_reports import PeerExchange
+from aeorsync.api.device_reports import PeerExchange
 from aeorsync.api.state import device_reports
 from aeorsync.errors import AeorError, NotFoundError, UnavailableError
 from aeorsync.remote.peer import PeerClient

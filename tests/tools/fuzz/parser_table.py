@@ -24,10 +24,10 @@ from aeorsync.adapters.dnsplane import records as dns_records
 from aeorsync.adapters.nextcloud.photos import parse_search
 from aeorsync.api import events
 from aeorsync.api.cluster import peers
-from aeorsync.api.cluster.device_reports import parse_exchange_reply
 from aeorsync.api.commits import CommitChunks
 from aeorsync.api.commits import _parse_header as parse_commit
 from aeorsync.api.dav import preconditions, properties, proppatch, resources, xml_documents
+from aeorsync.api.device_reports import parse_exchange_reply
 from aeorsync.api.files import change_groups
 from aeorsync.api.files.listing import parse_glob
 from aeorsync.api.request import credentials, positions
@@ -1646,7 +1646,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
                 | {"has_more": False, "will_push": True}
             )
         ],
-        ("api.cluster.device_reports:parse_exchange_reply",),
+        ("api.device_reports:parse_exchange_reply",),
         JSON,
     ),
     Parser(

@@ -1,0 +1,185 @@
+"""The attention list tells the right people what to do, for as long as the trouble lasts."""
+
+import shlex
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from aeorsync.api.attention import damaged_files, node_entries, suspension_entries
+from aeorsync.api.state.backups import BackupMonitor
+from aeorsync.cluster.peers.records import PeerState, SyncStatus
+from aeorsync.storage.backup.state import BackupState, write_state
+from aeorsync.wire.attention import AttentionItem
+from aeorsync.wire.public_address import PublicAddressStatus
+from tests.api.report_requests import report_body
+from tests.storage.stores import flip_bit, pack_files
+from tests.support.api.bindings import READ, Holder, delete, move, put
+from tests.support.api.nodes import NodeClient, Start
+from tests.support.api.people import sign_in
+from tests.support.clock import FakeClock
+
+DAY_MS = 86_400_000
+CONTENT = "the only copy of a tax return"
+
+
+def attention(call: NodeClient, token: str | None = None) -> list[dict[str, Any]]:
+    """Return the list, which the reply to a report must have too."""
+    items = call.json("GET", "/attention", token=token)["items"]
+    reply = call.json("POST", "/devices/reports", json={"report": report_body()}, token=token)
+    assert reply["attention"] == items
+    return list(items)
+
+
+def damage_file(call: NodeClient, folder: Path, path: str) -> None:
+    put(call, path, text=CONTENT)
+    assert attention(call) == []
+    (pack,) = (pack for pack in pack_files(folder) if CONTENT.encode() in pack.read_bytes())
+    flip_bit(pack, pack.read_bytes().index(CONTENT.encode()))
+    assert call("GET", f"/files{path}").status_code == 500
+
+
+def set_peer(call: NodeClient, monkeypatch: pytest.MonkeyPatch, **changes: Any) -> None:
+    fields = {"state": "disconnected", "since": call.here.node.wall.now_ms()} | changes
+    peer = PeerState(
+        node_id=2,
+        address="http://attic",
+        label="attic",
+        last_sync_at=None,
+        sync_status=SyncStatus(),
+        sync_paths=None,
+        reason=None,
+        **fields,
+    )
+    monkeypatch.setattr(call.here.node.member, "peers", lambda: [peer])
+
+
+def test_only_administrators_learn_about_the_node(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    administrator, member = sign_in(call, "Ada", is_admin=True), sign_in(call, "Bo")
+    limited_key = call.here.key(("/notes{,/**}", "crudl---"))
+    monkeypatch.setattr(node_entries, "disk_used_fraction", lambda _: 0.957)
+    (entry,) = attention(call, administrator.key)
+    assert "95 % full" in entry["text"]
+    assert attention(call, member.key) == attention(call, limited_key) == []
+    monkeypatch.setattr(node_entries, "disk_used_fraction", lambda _: 0.9)
+    assert attention(call, administrator.key) == []
+
+
+@pytest.mark.parametrize("fix", ["upload", "replace", "delete"])
+def test_a_damaged_file_is_listed_until_it_is_fixed(
+    start: Start, tmp_path: Path, fix: str
+) -> None:
+    call = start(tmp_path / "node")
+    damage_file(call, tmp_path / "node", "/tax.txt")
+    assert "/tax.txt" in attention(call)[0]["text"]
+    move(call, "/tax.txt", "/moved.txt")
+    assert "/moved.txt" in attention(call)[0]["text"]
+    if fix == "delete":
+        delete(call, "/moved.txt")
+    else:
+        put(call, "/moved.txt", text=CONTENT if fix == "upload" else "newer")
+    assert attention(call) == []
+
+
+def test_reports_read_neither_all_files_nor_all_shares_again(
+    start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call = start(tmp_path / "node")
+    damage_file(call, tmp_path / "node", "/tax.txt")
+    before = attention(call)
+    too_slow = Mock(side_effect=AssertionError)
+    monkeypatch.setattr(damaged_files, "find_unreadable_files", too_slow)
+    monkeypatch.setattr(suspension_entries, "find_suspensions", too_slow)
+    put(call, "/other.txt")
+    reply = call.json("POST", "/devices/reports", json={"report": report_body()})
+    assert reply["attention"] == before
+
+
+def test_a_suspended_share_is_listed_for_its_maker_until_it_is_resumed(call: NodeClient) -> None:
+    put(call, "/a b/old.txt")
+    member = sign_in(call, "Bo")
+    call.json("POST", "/auth/shares", json={"person": "Bo", "path": "/a b"})
+    assert attention(call) == []
+    delete(call, "/a b")
+    put(call, "/a b/new.txt")
+    (entry,) = attention(call)
+    assert entry["text"].startswith("The share of /a b with Bo is suspended")
+    assert attention(call, member.key) == []
+    *command, share_id, path = shlex.split(entry["command"])
+    assert command == ["aeorsync", "keys", "resume"]
+    call.json("POST", "/auth/suspensions/resume", json={"id": share_id, "path": path})
+    assert attention(call) == []
+
+
+def test_a_long_list_ends_with_the_number_of_the_rest(call: NodeClient) -> None:
+    paths = [f"/all/{number}" for number in range(52)]
+    put(call, *paths)
+    for some in (paths[:26], paths[26:]):
+        Holder(call, dict.fromkeys(some, READ), some)
+    delete(call, "/all")
+    put(call, *paths)
+    entries = attention(call)
+    assert len({entry["id"] for entry in entries}) == 50
+    assert entries[-1]["text"].startswith("3 more")
+
+
+def test_a_node_is_lost_after_a_day_offline(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    set_peer(call, monkeypatch, presence="failed")
+    assert attention(call) == []
+    long_ago = call.here.node.wall.now_ms() - DAY_MS - 1
+    set_peer(call, monkeypatch, presence="failed", since=long_ago)
+    assert "attic has been offline" in attention(call)[0]["text"]
+    set_peer(call, monkeypatch, presence="failed", since=long_ago, enabled=False)
+    assert attention(call) == []
+
+
+def test_trouble_of_a_peer_is_listed_while_it_is_connected(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    entry = AttentionItem(id="disk-full", kind="disk", text="Full.")
+    call.here.node.feature_state(node_entries.PeerEntries).by_node_id[2] = [entry]
+    set_peer(call, monkeypatch, state="active")
+    assert attention(call)[0]["text"] == "On the node attic: Full."
+    set_peer(call, monkeypatch)
+    assert attention(call) == []
+
+
+@pytest.mark.parametrize(
+    ("days_left", "reason", "words"),
+    [(15, "No.", None), (3, None, None), (3, "No.", "expires within"), (-1, "No.", "has expired")],
+)
+def test_a_certificate_is_listed_if_it_ends_soon_and_cannot_be_renewed(
+    start: Start, tmp_path: Path, days_left: int, reason: str | None, words: str | None
+) -> None:
+    clock = FakeClock(1_800_000_000_000)
+    expires_at = clock.now_ms() + days_left * DAY_MS
+    status = PublicAddressStatus(state="active", name="n", expires_at=expires_at, reason=reason)
+    call = start(tmp_path / "node", wall=clock, public_address=SimpleNamespace(status=status))
+    assert [words in entry["text"] for entry in attention(call)] == ([True] if words else [])
+
+
+@pytest.mark.parametrize(
+    ("changes", "entry_id", "command"),
+    [
+        ({"error": "usb is gone"}, "backup-failed", "aeorsync backup run usb -D"),
+        ({"good_ms": 1}, "backup-old", "aeorsync backup run usb -D"),
+        ({"disk_risk": "is in memory"}, "backup-unsafe", "aeorsync backup init usb -D"),
+    ],
+)
+def test_a_backup_is_listed_until_it_is_good(
+    start: Start, tmp_path: Path, changes: dict[str, Any], entry_id: str, command: str
+) -> None:
+    clock = FakeClock(1_800_000_000_000)
+    call = start(tmp_path / "node", wall=clock, backups=BackupMonitor(tmp_path, clock))
+    assert attention(call) == []
+    write_state(tmp_path, BackupState("usb", **{"good_ms": clock.now_ms()} | changes))
+    (entry,) = attention(call)
+    assert (entry["id"], entry["command"]) == (entry_id, f"{command} {tmp_path}")
+    write_state(tmp_path, BackupState("usb", good_ms=clock.now_ms()))
+    assert attention(call) == []
