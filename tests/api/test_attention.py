@@ -11,6 +11,7 @@ import pytest
 from aeorsync.api.attention import damaged_files, node_entries, suspension_entries
 from aeorsync.api.state.backups import BackupMonitor
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.storage.backup.state import BackupState, write_state
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.public_address import PublicAddressStatus
@@ -130,12 +131,12 @@ def test_a_long_list_ends_with_the_number_of_the_rest(call: NodeClient) -> None:
 def test_a_node_is_lost_after_a_day_offline(
     call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    set_peer(call, monkeypatch, presence="failed")
+    set_peer(call, monkeypatch, presence=Presence.FAILED)
     assert attention(call) == []
     long_ago = call.here.node.wall.now_ms() - DAY_MS - 1
-    set_peer(call, monkeypatch, presence="failed", since=long_ago)
+    set_peer(call, monkeypatch, presence=Presence.FAILED, since=long_ago)
     assert "attic has been offline" in attention(call)[0]["text"]
-    set_peer(call, monkeypatch, presence="failed", since=long_ago, enabled=False)
+    set_peer(call, monkeypatch, presence=Presence.FAILED, since=long_ago, enabled=False)
     assert attention(call) == []
 
 

@@ -23,6 +23,7 @@ from aeorsync.api.cluster.peers import describe_peers
 from aeorsync.api.state.data_disk import describe_full_disk, disk_used_fraction
 from aeorsync.api.state.node import Node
 from aeorsync.core.plurals import format_count
+from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.times import DAY_MS
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
@@ -130,8 +131,8 @@ def _expiring_certificate(node: Node) -> AttentionItem | None:
 
 async def _lost_nodes(node: Node) -> list[AttentionItem]:
     offline_before = node.wall.now_ms() - LONG_OFFLINE_MS
-    failed = (peer for peer in node.member.peers() if peer.enabled and peer.presence == "failed")
-    lost = [peer for peer in failed if peer.since < offline_before]
+    failed = (peer for peer in node.member.peers() if peer.presence is Presence.FAILED)
+    lost = [peer for peer in failed if peer.enabled and peer.since < offline_before]
     if not lost:
         return []
     member_ids = await node.member.roster.current_ids()
