@@ -12,7 +12,7 @@ from aeorsync.errors import CorruptError
 from aeorsync.runtime.sqlite_uri import sqlite_uri
 from aeorsync.runtime.system import files, volumes
 from aeorsync.storage.data_folder import DataFolder
-from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
 from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.database import SCHEMA_VERSION, sql_id_batches
 from aeorsync.storage.store.movable import MovableStoreState
@@ -134,6 +134,10 @@ class FolderReader(EmbeddedRecords):
             raise CorruptError(f"{self.folder} is damaged or needs another version of aeorsync")
         self._head, self._kept = head, -1 if kept is None else kept
         snapshot = self.metadata()
+        for name in LOST_CHUNKS.all(self):
+            # The record of a loss can outlast the arrival of a new copy.
+            if self._locate_chunk(bytes.fromhex(name)):
+                del snapshot.notes[LOST_CHUNKS.at(name).key]
         self.rows("COMMIT")
         return snapshot
 

@@ -156,6 +156,17 @@ def test_content_stays_after_the_node_has_lost_and_forgotten_it(data: Path, back
     assert read_files(backup) == OLD | NEW
 
 
+def test_a_node_is_sound_once_lost_content_is_uploaded_again(data: Path, backup: Path) -> None:
+    flip_bit(pack_files(data)[0], 1000)
+    with opened(data) as node:
+        node.store.quarantine([chunk_id(OLD["/old"])])
+    assert copy_folder(data, backup).is_damaged
+    write_files(data, OLD)
+    assert not copy_folder(data, backup).is_damaged
+    assert not back_up(data, backup.with_name("second")).is_damaged
+    assert read_files(backup) == OLD | NEW
+
+
 def test_a_purge_erases_even_a_small_file(data: Path, backup: Path) -> None:
     copy_folder(data, backup)
     with opened(write_files(data, {"/new": b"x"})) as node:
