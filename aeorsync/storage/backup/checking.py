@@ -34,7 +34,8 @@ def repair_database(backup: EmbeddedStore, destination: Path) -> None:
             _rebuild_tables(database)
         damaged = find_damaged_nodes(database)
     if damaged:
-        # Only the name may be wrong. Otherwise the new row is garbage, which the run removes.
+        # Store each body under its real hash, which repairs a damaged name. A damaged body
+        # becomes an unused row, which the run removes.
         backup.put_nodes({node_id(body): body for body in damaged.values()})
         backup.sweep(damaged, (), ANY_AGE)
 
@@ -63,15 +64,16 @@ def check_old_chunks(
     if state.position == (0, 0):
         state = CheckRound(state.finished_ms, now_ms)
     sizes = backup.sizes()
-    minimum = min(_MIN_SHARE_CHUNKS, sizes.chunks * _MIN_SHARE_BYTES // max(sizes.chunk_bytes, 1))
-    due = sizes.chunks * min(now_ms - previous.at_ms, _ROUND_MS) // _ROUND_MS
-    share = max(minimum, due) + 1
+    chunks_in_min_bytes = sizes.chunks * _MIN_SHARE_BYTES // max(sizes.chunk_bytes, 1)
+    min_chunks = min(_MIN_SHARE_CHUNKS, chunks_in_min_bytes)
+    due_chunks = sizes.chunks * min(now_ms - previous.at_ms, _ROUND_MS) // _ROUND_MS
+    share = max(min_chunks, due_chunks) + 1  # round up, so that every run advances
     damaged = _find_damaged_chunks(reader, backup, state.position, share, progress)
     if not replace_chunks(reader, backup, damaged):
         return None
     last_rows = reader.rows("SELECT pack, at FROM unchecked WHERE rowid = ?", (share,))
-    if not last_rows:
-        return CheckRound(state.began_ms)
+    if not last_rows:  # less than a share was left, so the round is over
+        return CheckRound(finished_ms=state.began_ms)
     ((pack, offset),) = last_rows
     return CheckRound(state.finished_ms, state.began_ms, (pack, offset + 1))
 
@@ -101,10 +103,19 @@ def replace_chunks(
 def check_new_chunks(
     reader: FolderReader, backup: EmbeddedStore, start: tuple[int, int], progress: Progress
 ) -> None:
-    """Verify the chunks from ``start`` on. Bad ones leave the index, to be copied again."""
-    if damaged := _find_damaged_chunks(reader, backup, start, -1, progress):
-        backup.sweep((), damaged, ANY_AGE)
-        raise CorruptError("its disk did not return the data that was written")
+    """Verify the chunks from ``start`` on. Bad ones leave the index, to be copied again.
+
+    Compaction moves old chunks there too, and the source may have lost some of those. Such a
+    chunk stays if it is merely unreadable, because the error may be temporary.
+    """
+    damaged = _find_damaged_chunks(reader, backup, start, -1, progress)
+    if not damaged:
+        return
+    query = "SELECT 1 FROM main.chunks WHERE id = ?"
+    replaceable = {name for name in damaged if reader.rows(query, (name,))}
+    backup.sweep((), replaceable, ANY_AGE)
+    replace_chunks(reader, backup, damaged - replaceable)
+    raise CorruptError("its disk did not return the data that was written")
 
 
 def drop_cached_packs(destination: Path) -> None:

@@ -102,7 +102,7 @@ def _copy_database(folder: Path, scratch: Path) -> dict[str, tuple[int, int]]:
 
 
 def _erase_secrets(copy: Path) -> None:
-    """Erase the node's keys from a copied database, which a killed command leaves behind."""
+    """Erase the node's keys from the copy, because a killed command leaves that behind."""
     # The store reports a database that is too damaged for this.
     with suppress(sqlite3.Error), closing(sqlite3.connect(copy, isolation_level=None)) as database:
         database.execute("PRAGMA secure_delete = ON")

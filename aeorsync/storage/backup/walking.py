@@ -64,6 +64,7 @@ class BackupWalk:
             for root in self._required_roots(key, entry):
                 self._walk_tree(root)
         self._look_up_chunks()
+        # The source's index calls these obsolete. If the new trees need one, it is wrong.
         old_nodes = self._source.batches("name, NULL FROM old_nodes", 10_000)
         if any(self._visited_nodes.intersection(names) for names in old_nodes):
             self.is_complete = False
@@ -84,7 +85,8 @@ class BackupWalk:
         spaces = COMPLETE_TREES.space, DAMAGED_TREES.space
         if any((space, root.hex()) in self._snapshot.notes for space in spaces):
             return True
-        # A purge on another node gives even this node's snapshots a new root.
+        # This node's own snapshots are required, unless a purge on another node gave one a new
+        # root that has not arrived.
         return is_own and not self._backup.missing_nodes([root])
 
     def _walk_tree(self, root: bytes) -> bool:

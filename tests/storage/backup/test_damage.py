@@ -17,10 +17,11 @@ from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import StartupError
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import mark_backup
+from aeorsync.storage.backup.destination import ORIGIN, mark_backup, open_backup
 from aeorsync.storage.backup.inspection import inspect_backup
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.snapshots.snapshots import _save, commit, make_fork, make_snapshot
+from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.backups import back_up, collect, opened, read_files, write_files
@@ -236,6 +237,22 @@ def test_a_disk_that_fails_to_read_for_one_run_keeps_every_file(
     assert failure.value.exit_code == 20
     assert read_files(backup) == OLD | NEW
     assert is_updated(data, backup)
+
+
+def test_a_read_error_never_drops_a_chunk_that_only_the_backup_has(
+    template: Path, tmp_path: Path
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(data) as node:
+        collect(node, OLD["/note-007"])
+    with closing(open_backup(backup)) as store:  # as after a compaction, old chunks look new
+        origin = ORIGIN.read(store)
+        origin.checked = (0, 0)
+        ORIGIN.write(store, origin)
+    with patch.object(EmbeddedStore, "peek", return_value=[]), pytest.raises(StartupError):
+        copy_folder(data, backup)
+    is_updated(data, backup)
+    assert read_files(backup) == OLD | NEW
 
 
 def test_force_does_not_replace_a_whole_tree_with_a_damaged_one(
