@@ -8,11 +8,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.api.attention import damaged_files, node_entries, suspension_entries
+from aeorsync.api.attention import node_entries, suspension_entries
+from aeorsync.api.state import damaged_files
 from aeorsync.api.state.backups import BackupMonitor
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
 from aeorsync.core.replication.failure_detector import Presence
+from aeorsync.errors import CorruptError
 from aeorsync.storage.backup.state import BackupState, write_state
+from aeorsync.storage.content import files as content_files
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.public_address import PublicAddressStatus
 from tests.api.report_requests import report_body
@@ -98,6 +101,29 @@ def test_reports_read_neither_all_files_nor_all_shares_again(
     put(call, "/other.txt")
     reply = call.json("POST", "/devices/reports", json={"report": report_body()})
     assert reply["attention"] == before
+
+
+def test_a_damaged_database_is_listed_and_not_walked_for_each_report(
+    start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call = start(tmp_path / "node")
+    damage_file(call, tmp_path / "node", "/tax.txt")
+    walk = Mock(side_effect=CorruptError("a tree node is damaged"))
+    monkeypatch.setattr(damaged_files, "find_unreadable_files", walk)
+    assert [entry["id"] for entry in attention(call)] == ["database-damaged"]
+    assert walk.call_count == 1
+
+
+def test_a_file_that_stays_damaged_for_weeks_is_still_listed_after_a_restart(
+    start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call = start(tmp_path / "node")
+    damage_file(call, tmp_path / "node", "/tax.txt")
+    before = attention(call)
+    with monkeypatch.context() as patches:
+        patches.setattr(content_files, "LOST_RETENTION_MS", -1)  # the week is over
+        assert call.json("GET", "/attention")["items"] == before
+    assert damaged_files.DamagedFiles().list_paths(call.here.node.repository, 0) == ["/tax.txt"]
 
 
 def test_a_suspended_share_is_listed_for_its_maker_until_it_is_resumed(call: NodeClient) -> None:

@@ -2,6 +2,7 @@
 
 id                     listed while                                           sent to peers
 packs-lost             the node lacks packs that it was started without       yes
+database-damaged       a check since the node started met a damaged record    yes
 files-damaged          a current file needs a chunk that was found damaged    yes
 disk-full              the data folder's disk is over 90% full, or read-only  yes
 backup-…               see `api.state.backups`                                yes
@@ -18,8 +19,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.api.attention.damaged_files import DamagedFiles
 from aeorsync.api.cluster.peers import describe_peers
+from aeorsync.api.state.damaged_files import DamagedFiles
 from aeorsync.api.state.data_disk import describe_full_disk, disk_used_fraction
 from aeorsync.api.state.node import Node
 from aeorsync.core.plurals import format_count
@@ -32,6 +33,7 @@ from aeorsync.wire.rotation import explain_old_key
 
 _CERTIFICATE_WARNING_MS: Final = 14 * DAY_MS
 _MAX_NAMED_FILES: Final = 5
+_MAX_ENTRIES_PER_PEER: Final = 5
 
 
 @dataclass(slots=True)
@@ -53,7 +55,7 @@ async def list_for_administrator(node: Node) -> list[AttentionItem]:
 
 async def list_own_entries(node: Node) -> list[AttentionItem]:
     """Return the entries about this node itself."""
-    damage = _lost_packs(node) or await blocking.run(_damaged_files, node)
+    damage = _lost_packs(node) or await blocking.run(_damaged_data, node)
     disk = await blocking.run(_full_disk, node)
     backup = await blocking.run(node.backups.find_trouble) if node.backups else None
     return [entry for entry in (damage, disk, backup, _expiring_certificate(node)) if entry]
@@ -73,7 +75,7 @@ async def _entries_of_peers(node: Node) -> list[AttentionItem]:
             text=f"On the node {peer.display_name}: {entry.text}",
         )
         for peer in await describe_peers(node, troubled)
-        for entry in received[peer.node_id]
+        for entry in received[peer.node_id][:_MAX_ENTRIES_PER_PEER]
     ]
 
 
@@ -84,8 +86,16 @@ def _lost_packs(node: Node) -> AttentionItem | None:
     return AttentionItem(id="packs-lost", kind="damage", text=text)
 
 
-def _damaged_files(node: Node) -> AttentionItem | None:
-    paths = node.feature_state(DamagedFiles).list_paths(node.repository, node.wall.monotonic())
+def _damaged_data(node: Node) -> AttentionItem | None:
+    damage = node.feature_state(DamagedFiles)
+    paths = damage.list_paths(node.repository, node.wall.monotonic())
+    if damage.is_database_damaged:
+        text = (
+            "The node's database is damaged, so some files may be unreadable. Check its disk. "
+            "Then stop the node, and run this command on the server:"
+        )
+        command = command_line("verify", "-D", node.folder or "DATA")
+        return AttentionItem(id="database-damaged", kind="damage", text=text, command=command)
     if not paths:
         return None
     names = ", ".join(paths[:_MAX_NAMED_FILES])

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from aeorsync.api.state.damaged_files import DamagedFiles
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import TaskControl, TaskRunner
 from aeorsync.api.web.json_body import convert_json
@@ -141,6 +142,7 @@ async def verify_and_repair(node: Node, control: TaskControl) -> dict[str, Any]:
     found = await blocking.run(
         scrub, node.repository, control.report_progress, control.raise_if_cancelled
     )
+    node.feature_state(DamagedFiles).is_database_damaged = found.damaged_nodes > 0
     lost = found.damaged_chunks
     if lost:
         control.report_progress("fetching", 0, len(lost))

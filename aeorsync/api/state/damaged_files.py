@@ -1,6 +1,6 @@
-"""Finds the current files that need a lost chunk.
+"""Knows which current files need a lost chunk, and whether the database is damaged.
 
-Only a walk of the tree can tell which files those are. A node without lost chunks never walks.
+Only a walk of the tree can find those files. A node without lost chunks never walks.
 Otherwise it walks again only for one of these reasons:
 
 reason                                      because
@@ -11,7 +11,6 @@ the tree has changed, and the walk is old   a damaged file may have been restore
 
 import sys
 import threading
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -34,35 +33,53 @@ class _Walk:
 
 
 class DamagedFiles:
-    """Remembers the last walk. Blocking and thread-safe."""
+    """Remembers the last walk. Blocking and thread-safe.
+
+    Attributes:
+        is_database_damaged: Whether a walk or the last check of the node met a damaged tree node.
+    """
 
     def __init__(self) -> None:
+        self.is_database_damaged = False
         self._lock = threading.Lock()
         self._walk = _Walk()
         self._paths: list[str] = []
 
     def list_paths(self, repository: Repository, now_s: float) -> list[str]:
         """Return the damaged files. During another caller's walk, return the previous result."""
+        if self.is_database_damaged:  # a walk would fail again
+            return self._paths
         if self._lock.acquire(blocking=False):
             try:
-                with suppress(CorruptError, UnavailableError):  # keep what is known
-                    self._paths = self._find_paths(repository, now_s)
+                self._paths = self._find_paths(repository, now_s)
+            except CorruptError:
+                self.is_database_damaged = True
+            except (UnavailableError, OSError):
+                pass  # keep what is known
             finally:
                 self._lock.release()
         return self._paths
 
     def _find_paths(self, repository: Repository, now_s: float) -> list[str]:
-        lost = set(repository.lost_chunks.list_to_fetch(sys.maxsize))
-        if self._walk.missing_by_path:  # the store forgets a lost chunk after a week
-            lost |= repository.missing_chunks(set().union(*self._walk.missing_by_path.values()))
+        recorded = set(repository.lost_chunks.list_to_fetch(sys.maxsize))
+        lost = recorded | self._find_needed_chunks(repository)
         if not lost:
             self._walk = _Walk()
-        elif self._is_walk_due(repository, lost, now_s):
+            return []
+        if self._is_walk_due(repository, lost, now_s):
             seq = repository.head.seq
             files = find_unreadable_files(repository)
-            self._walk = _Walk(seq, now_s, lost, files, _read_entries(repository, files))
             lost.update(*files.values())
+            self._walk = _Walk(seq, now_s, lost, files, _read_entries(repository, files))
+        # The store forgets a lost chunk after a week. A restart must not hide a needed one.
+        if forgotten := self._find_needed_chunks(repository) - recorded:
+            repository.store.quarantine(forgotten)
         return sorted(path for path, chunks in self._walk.missing_by_path.items() if chunks & lost)
+
+    def _find_needed_chunks(self, repository: Repository) -> set[bytes]:
+        """Return the chunks that the damaged files of the last walk still lack."""
+        chunks = set[bytes]().union(*self._walk.missing_by_path.values())
+        return repository.missing_chunks(chunks) if chunks else set()
 
     def _is_walk_due(self, repository: Repository, lost: set[bytes], now_s: float) -> bool:
         walk = self._walk
