@@ -40,3 +40,13 @@ def collect(repository: Repository, *contents: bytes) -> None:
 def back_up(source: Path, destination: Path) -> Origin:
     mark_backup(source, destination)
     return copy_folder(source, destination)
+
+
+def ruin_page(folder: Path, text: bytes) -> None:
+    """Overwrite each page of the database that contains a text, as a bad sector does."""
+    path, size = folder / "meta.sqlite3", 8192
+    content = path.read_bytes()
+    assert text in content[size:]
+    pages = [content[start : start + size] for start in range(size, len(content), size)]
+    ruined = [bytes(size) if text in page else page for page in pages]
+    path.write_bytes(content[:size] + b"".join(ruined))

@@ -1,6 +1,7 @@
 """Implements ``backup init`` and ``backup run``."""
 
 from contextlib import closing, suppress
+from copy import copy
 from pathlib import Path
 
 from aeorsync.cli.admin.maintenance_work import find_data_folder, show_progress
@@ -12,7 +13,14 @@ from aeorsync.errors import StartupError
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.storage.backup.activation import startable_database
 from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import explain_errors, mark_backup, read_origin, refusal
+from aeorsync.storage.backup.destination import (
+    Origin,
+    explain_errors,
+    mark_backup,
+    name_damaged_database,
+    read_origin,
+    refusal,
+)
 from aeorsync.storage.backup.disks import find_disk_risk
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.backup.state import BackupState, read_state, write_state
@@ -34,7 +42,10 @@ def init(
             print_warning(f"other users can read your files and signing key in {destination}")
         if not folder.has_key:
             print_warning("the backup lacks the node's identity file; keep a copy of that file")
-        with closing(FolderReader(folder.path)) as reader:
+        with (
+            name_damaged_database(folder.path, "Stop the node and run aeorsync verify"),
+            closing(FolderReader(folder.path)) as reader,
+        ):
             if reader.list_records("links"):  # peer connections
                 print_warning("the backup lacks any content that only other nodes store")
         _back_up(
@@ -67,40 +78,17 @@ def _back_up(  # one parameter per flag
         with show_progress(as_json=as_json) as progress:
             origin = copy_folder(data, destination, progress, force=force)
     except StartupError as error:
-        state = read_state(data)
-        is_resuming = is_automatic and not (state and state.is_automatic)
-        if is_resuming and _is_backup_of(data, destination):
-            # The refusal may recommend `backup run --force`, which keeps this setting.
-            state = BackupState(str(destination), is_automatic=True)
-        if state and _is_about(state, destination) and error.exit_code != Exit.DATA_LOCKED:
-            state.error = error.message
-            write_state(data, state)
+        _record_failure(data, destination, error, is_automatic=is_automatic)
         raise
     recorded = read_state(data)
-    state = (
-        recorded
-        if recorded and _is_about(recorded, destination)
-        else BackupState(str(destination))
-    )
+    state = _state_after_copy(recorded, destination, origin)
     if is_automatic is not None:
-        state.is_automatic, state.allows_any_disk = is_automatic, same_disk
+        state.is_automatic = is_automatic
+        state.allows_any_disk = same_disk
     # The warning of an automatic run has no reader, so the node's attention list shows it.
     is_disk_checked = state.is_automatic and not state.allows_any_disk
     state.disk_risk = find_disk_risk(data, destination) if is_disk_checked else None
-    if origin.is_damaged:
-        state.error = (
-            f"the node is damaged. Its intact data was copied to {destination}, and no content "
-            "was removed there, so the backup may have good copies of the damaged files. To list "
-            "them, stop the node and run aeorsync verify"
-        )
-    else:
-        state.good_ms, state.error = origin.at_ms, None
-        state.checked_ms = origin.check_round.finished_ms
-    # An extra copy by hand neither ends the automatic backup nor hides its failures.
-    if state.is_automatic or not (recorded and recorded.is_automatic):
-        write_state(data, state)
-        if recorded and recorded.is_automatic and recorded is not state:
-            print_warning(f"The backup in {recorded.destination} is no longer updated.")
+    _save_state(data, state, recorded)
     if is_automatic is None and recorded is None:
         command = command_line("backup", "init", destination, "-D", data)
         print_warning(f"Automatic backups are off. To turn them on, run: {command}")
@@ -110,6 +98,50 @@ def _back_up(  # one parameter per flag
         print_json({"destination": state.destination, "good_ms": state.good_ms})
     else:
         print_text(f"The backup in {destination} is up to date.")
+
+
+def _record_failure(
+    data: Path, destination: Path, error: StartupError, *, is_automatic: bool | None
+) -> None:
+    """Record why a copy failed, if it went to the node's recorded backup or is resuming one."""
+    if error.exit_code == Exit.DATA_LOCKED:  # another run is at work, and records its own result
+        return
+    state = read_state(data)
+    was_automatic = state is not None and state.is_automatic
+    if is_automatic and not was_automatic and _is_backup_of(data, destination):
+        # The refusal may recommend `backup run --force`, which keeps this setting.
+        state = BackupState(str(destination), is_automatic=True)
+    if state and _is_about(state, destination):
+        state.error = error.message
+        write_state(data, state)
+
+
+def _state_after_copy(
+    recorded: BackupState | None, destination: Path, origin: Origin
+) -> BackupState:
+    state = BackupState(str(destination))
+    if recorded and _is_about(recorded, destination):
+        state = copy(recorded)
+    if origin.is_damaged:
+        state.error = (
+            f"the node is damaged. Its intact data was copied to {destination}, and no content "
+            "was removed there, so the backup may have good copies of the damaged files. To list "
+            "them, stop the node and run aeorsync verify"
+        )
+    else:
+        state.error = None
+        state.good_ms = origin.at_ms
+        state.checked_ms = origin.check_round.finished_ms
+    return state
+
+
+def _save_state(data: Path, state: BackupState, recorded: BackupState | None) -> None:
+    """Save the state. An extra copy by hand neither ends automatic backups nor hides failures."""
+    if recorded is None or not recorded.is_automatic or recorded.destination == state.destination:
+        write_state(data, state)
+    elif state.is_automatic:
+        write_state(data, state)
+        print_warning(f"The backup in {recorded.destination} is no longer updated.")
 
 
 def _is_backup_of(data: Path, destination: Path) -> bool:

@@ -23,14 +23,17 @@ from aeorsync.cli.output.text import aligned_lines, print_json, print_lines, pri
 from aeorsync.cli.printing import print_remark, print_text
 from aeorsync.config.settings import Exit, load
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.paths import SYSTEM
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
 from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import escape_unprintable, redact
 from aeorsync.storage.backup.destination import read_origin
 from aeorsync.storage.backup.inspection import inspect_backup
+from aeorsync.storage.backup.state import read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.collector import CollectionResult, GarbageCollector
 from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
@@ -73,6 +76,8 @@ def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
         print_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
     else:
         _print_verify_result(found, repair=repair, is_backup=is_backup)
+        if not is_backup:
+            _recommend_backup(folder.path, found)
     if found.count:
         raise typer.Exit(Exit.DAMAGED)
 
@@ -279,6 +284,21 @@ def _print_verify_result(found: VerificationResult, *, repair: bool, is_backup: 
         print_text(
             "--repair fixes what it can locally and lets the node fetch the rest from its peers."
         )
+
+
+def _recommend_backup(data: Path, result: VerificationResult) -> None:
+    """Say how to get a damaged file from the node's backup, if it has one."""
+    state = read_state(data)
+    paths = [
+        finding.path
+        for finding in result.findings
+        if finding.kind == "file" and finding.tree == CURRENT
+        if finding.path and not finding.path.startswith(SYSTEM)
+    ]
+    if state and paths:
+        command = command_line("backup", "get", state.destination, paths[0], "-o", "recovered/")
+        print_text("The backup may have good copies, which you can upload again. For the first:")
+        print_text(f"  {command}")
 
 
 def _tree_label(finding: Finding) -> Text:

@@ -4,9 +4,10 @@ Both copy first, then retire the old folder, and then activate the copy. Nothing
 running a command again resumes it.
 """
 
+import sqlite3
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from aeorsync.cli.admin.maintenance_work import show_progress
 from aeorsync.cli.devices.data_location import reject_whole_disk, switch_data_link
@@ -19,10 +20,11 @@ from aeorsync.config.settings import Exit, load
 from aeorsync.config.target import stored_key
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
-from aeorsync.errors import CorruptError, StartupError
+from aeorsync.errors import CorruptError, DiskFullError, StartupError
 from aeorsync.runtime import command_lines, log
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import make_folders, sync_folder, write_atomically
+from aeorsync.runtime.system import user
 from aeorsync.storage import rotation_files
 from aeorsync.storage.backup.activation import (
     SERVICE_URL,
@@ -33,18 +35,35 @@ from aeorsync.storage.backup.activation import (
     startable_database,
 )
 from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import explain_errors, read_origin, refusal
+from aeorsync.storage.backup.destination import Origin, explain_errors, read_origin, refusal
 from aeorsync.storage.backup.disks import DiskRisk, find_disk_risk
+from aeorsync.storage.backup.salvaging import Salvage, salvage_backup
 from aeorsync.storage.backup.state import STATE_FILE, read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
+from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.lock import FolderLock, LockedError
 
 _MAX_LISTED: Final = 100
+
+
+class _RestorePlan(NamedTuple):
+    """The folders that a restore uses and replaces."""
+
+    backup: Path
+    new: Path
+    originals: set[Path]  # the folders from which the backed-up node can still start
+    is_occupied: bool  # whether `new` has a node's data, which is set aside
+    is_default: bool  # whether `new` becomes the default location, which the service uses
+
+    @property
+    def staged(self) -> Path:
+        """The folder that receives the copy."""
+        return Path(f"{self.new}.restoring") if self.is_occupied else self.new
 
 
 def restore(
@@ -53,69 +72,135 @@ def restore(
     """Restore a node, sign its administrator in, and start its service."""
     new, default = _find_folders(data)
     with explain_errors(new):
-        origin = read_origin(backup)
-        originals = {
-            folder
-            for folder in (Path(origin.path).resolve(), default, new)
-            if startable_database(folder) == origin.database
-        }
-        # The service and the default location are never taken from another node.
-        is_own = (
-            default in {new, *originals}
-            or is_retired_for(default, new)
-            or (has_service and not startable_database(default))
-        )
-        is_occupied = (new / "packs").exists() and not DataFolder(new).is_backup
-        staged = Path(f"{new}.restoring") if is_occupied else new
-        if is_own:
-            reject_whole_disk(new)
-        with ExitStack() as locks:
-            for path in originals | {new} if is_occupied else originals:
+        with salvage_backup(backup) as salvage, ExitStack() as locks:
+            origin = read_origin(backup, salvage.database)
+            plan = _plan_restore(backup, new, default, origin, has_service=has_service)
+            _check_plan(plan, salvage)
+            for path in plan.originals | {new} if plan.is_occupied else plan.originals:
                 locks.callback(_lock(path).release)
-            print_warning(
-                f"This backup is from {format_time(origin.at_ms)}. Former passwords, and any "
-                "access that was withdrawn since then, will work again. The original node must "
-                "never run again: if it is on another machine or disk, remove its service. Repeat "
-                "later purges and conversions to private folders before other computers sync."
-            )
-            for path in originals:
-                print_warning(
-                    f"This replaces the node in {path}, which can then no longer start. Its newer "
-                    "changes are not copied. To only test the backup, run aeorsync verify with "
-                    "the backup as -D."
-                )
-            consequence = ", and disable the original node" if originals else ""
-            confirm(f"Restore it into {new}{consequence}?", assume_yes=yes)
-            if is_own:
-                make_folders(app_directory("XDG_DATA_HOME").parent)
-            if new != backup:
-                # The service's user may have another ID here than the owner of the backup.
-                prepare_target(backup, staged, owned_like=new if is_occupied else new.parent)
-            is_intact = _verify(backup) if new == backup else _copy(backup, staged)
-            if originals and not is_intact:  # they may still have the missing content
+            _confirm_restore(plan, origin, assume_yes=yes)
+            is_intact = _stage(plan, salvage)
+            if plan.originals and not is_intact:  # they may still have the missing content
                 confirm("The backup is damaged. Replace the original node anyway?", assume_yes=yes)
-            for path in originals:
+            for path in plan.originals:
                 retire(path, new)
-        if is_occupied:
-            _set_aside(new)
-            staged.rename(new)
-            sync_folder(new.parent)
-        activate(new, is_restored=True)
-        if is_own:
-            _make_default(new)
-        url = _recover_access(DataFolder(new), may_log_in=is_own)
+        _install(plan)
+        url = _recover_access(DataFolder(new), may_log_in=plan.is_default)
+        _report_owner(new)
     destination = "DEST" if new == backup else command_lines.quote(str(backup))
     print_warning(f"To resume automatic backups, run: aeorsync backup init {destination}")
-    is_started = bool(url and is_own and has_service and start_service(url))
+    is_started = bool(url and plan.is_default and has_service and start_service(url))
     _report(backup, new, is_started=is_started, as_json=as_json and is_intact)
     if not is_intact:
         text = "the node was restored, but the backup is damaged. See the warnings above"
         raise StartupError(text, Exit.DAMAGED)
 
 
-def move(data: str | None, new: Path, *, as_json: bool) -> None:
+def _plan_restore(
+    backup: Path, new: Path, default: Path, origin: Origin, *, has_service: bool
+) -> _RestorePlan:
+    candidates = Path(origin.path).resolve(), default, new
+    originals = {path for path in candidates if startable_database(path) == origin.database}
+    is_occupied = (new / "packs").exists() and not DataFolder(new).is_backup
+    # The service and the default location are never taken from another node.
+    is_default = (
+        default in {new, *originals}
+        or is_retired_for(default, new)
+        or (has_service and not startable_database(default))
+    )
+    return _RestorePlan(backup, new, originals, is_occupied, is_default)
+
+
+def _check_plan(plan: _RestorePlan, salvage: Salvage) -> None:
+    if plan.is_default:
+        reject_whole_disk(plan.new)
+    if plan.new == plan.backup and salvage.database:
+        text = (
+            f"the database in {plan.backup} is damaged; nothing was changed. To save everything "
+            "that is readable, restore it into another folder"
+        )
+        raise StartupError(text, Exit.DAMAGED)
+
+
+def _confirm_restore(plan: _RestorePlan, origin: Origin, *, assume_yes: bool) -> None:
+    print_warning(
+        f"This backup is from {format_time(origin.at_ms)}. Former passwords, and any "
+        "access that was withdrawn since then, will work again. The original node must "
+        "never run again: if it is on another machine or disk, remove its service. Repeat "
+        "later purges and conversions to private folders before other computers sync."
+    )
+    for path in plan.originals:
+        print_warning(
+            f"This replaces the node in {path}, which can then no longer start. Its newer "
+            "changes are not copied. To only test the backup, run aeorsync verify with "
+            "the backup as -D."
+        )
+    consequence = ", and disable the original node" if plan.originals else ""
+    confirm(f"Restore it into {plan.new}{consequence}?", assume_yes=assume_yes)
+
+
+def _stage(plan: _RestorePlan, salvage: Salvage) -> bool:
+    """Copy the backup unless it becomes the node itself, and return whether nothing is lost."""
+    if plan.is_default:
+        make_folders(app_directory("XDG_DATA_HOME").parent)
+    if plan.new == plan.backup:
+        return _verify(plan.backup)
+    # The service's user may have another ID here than the owner of the backup.
+    owned_like = plan.new if plan.is_occupied else plan.new.parent
+    prepare_target(plan.backup, plan.staged, owned_like=owned_like)
+    try:
+        is_intact = _copy(plan.backup, plan.staged, salvage.database)
+    except StartupError as error:
+        if not (plan.is_occupied and isinstance(error.__cause__, DiskFullError)):
+            raise
+        text = (
+            f"{error.message}. A restore keeps the old folder {plan.new}, so the disk needs room "
+            "for both. Move that folder to another disk, or restore to another disk with -D"
+        )
+        raise StartupError(text, error.exit_code) from error
+    _report_salvage(plan.backup, salvage)
+    return is_intact and not salvage.lost_records
+
+
+def _report_salvage(backup: Path, salvage: Salvage) -> None:
+    if salvage.database:
+        print_warning(f"The database in {backup} is damaged. Make your next backup elsewhere.")
+    for description in salvage.lost_records[:_MAX_LISTED]:
+        print_escaped_warning(f"Damaged: {description}")
+    if salvage.lost_records:
+        print_warning(
+            "The lost records may have withdrawn access, which would now work again. Check the "
+            "node's peers, devices and keys, and repeat removals, key replacements and purges."
+        )
+
+
+def _install(plan: _RestorePlan) -> None:
+    """Put the finished copy in its place, and let a node start from it."""
+    if plan.is_occupied:
+        _set_aside(plan.new)
+        plan.staged.rename(plan.new)
+        sync_folder(plan.new.parent)
+    activate(plan.new, is_restored=True)
+    if plan.is_default:
+        _make_default(plan.new)
+
+
+def _report_owner(folder: Path) -> None:
+    """Tell root whom the data belongs to, since a service may run as another user."""
+    if user.current_id() != 0:
+        return
+    user_id = folder.stat().st_uid
+    owner = user.name_of(user_id) or "a user without a name"
+    print_notice(
+        f"The data belongs to {owner} (ID {user_id}). If the node runs as another user, make "
+        f"that user the owner of {folder} and everything in it."
+    )
+
+
+def move(data: str | None, target: Path, *, as_json: bool) -> None:
     """Move a node. Its service is stopped only while the last changes are copied."""
     old, default = _find_folders(data)
+    new = _resolve_target(target)
     with explain_errors(new), ExitStack() as on_failure:
         is_retired = is_retired_for(old, new)
         if not is_retired:
@@ -127,6 +212,8 @@ def move(data: str | None, new: Path, *, as_json: bool) -> None:
                 raise refusal(f"{old} has an unfinished cluster join", "Start the node once")
             reject_whole_disk(new)
             _check_disk(old, new)
+            if DataFolder(new).is_new and (new / "moved").is_file():  # the node moves back
+                _set_aside(new)
             if not prepare_target(old, new):
                 print_warning(f"other users can read your files and signing key in {new}")
             try:
@@ -158,6 +245,15 @@ def _find_folders(data: str | None) -> tuple[Path, Path]:
     return load({"data": data}, default_data=default).data.resolve(), default.resolve()
 
 
+def _resolve_target(target: Path) -> Path:
+    """Return the real path for a move. If it is the default location's link, go beside it."""
+    link = app_directory("XDG_DATA_HOME")
+    place = link.parent.resolve() / link.name
+    if target.parent.resolve() / target.name == place and link.resolve() != place:
+        return Path(f"{place}.data")
+    return target.resolve()
+
+
 def _check_disk(old: Path, new: Path) -> None:
     """Refuse to move a node into memory, and warn about a disk that may be the wrong one."""
     risk = find_disk_risk(old, new)
@@ -183,10 +279,10 @@ def _lock(folder: Path) -> FolderLock:
         raise StartupError(text, Exit.DATA_LOCKED) from error
 
 
-def _copy(source: Path, target: Path) -> bool:
+def _copy(source: Path, target: Path, salvaged: sqlite3.Connection | None = None) -> bool:
     """Copy what the target lacks, and return whether all content was intact."""
     with show_progress(as_json=False) as progress:
-        origin = copy_folder(source, target, progress, force=True)
+        origin = copy_folder(source, target, progress, force=True, salvaged=salvaged)
     # A backup inherits a node's damage flags, although it may still have all the content.
     is_intact = not origin.is_damaged or _verify(target)
     if is_intact and origin.unreadable_chunks and DataFolder(source).is_backup:
@@ -266,7 +362,7 @@ def _recover_access(folder: DataFolder, *, may_log_in: bool) -> str | None:
                     "Damaged account records were removed. Add any missing person, device, share "
                     "or link again. If a password no longer works, its person needs a new code."
                 )
-            names = {user.user_id: user.username for user in accounts.users.all()}
+            names = {person.user_id: person.username for person in accounts.users.all()}
             print_notice(f"Check this access. People: {', '.join(names.values()) or 'none'}")
             usable = [key for key in accounts.all() if key.is_usable(repository.now_ms())]
             for key in usable:
@@ -280,14 +376,25 @@ def _recover_access(folder: DataFolder, *, may_log_in: bool) -> str | None:
                 "a peer repairs them, restore another backup, or set up a new node. Intact files "
                 "can still be downloaded by name with aeorsync get."
             )
-        if not is_signed_in:
-            text, record = new_root_key(repository.now_ms(), "restore")
-            accounts.save(record).result()
-            write_atomically(folder.root_key_path, text.encode())
-            print_notice(f"A new root key is in {folder.root_key_path}")
-            if url and may_log_in:
-                store_login(url, folder)
+        if not is_signed_in and _add_root_key(folder, repository) and url and may_log_in:
+            store_login(url, folder)
     return url
+
+
+def _add_root_key(folder: DataFolder, repository: Repository) -> bool:
+    """Make a new root key, and return whether it could be stored."""
+    text, record = new_root_key(repository.now_ms(), "restore")
+    try:
+        Accounts(repository).save(record).result()
+    except CorruptError:
+        print_warning(
+            "No new root key can be stored, because the part of the tree that lists the keys is "
+            "lost. Unless a peer repairs it, restore another backup."
+        )
+        return False
+    write_atomically(folder.root_key_path, text.encode())
+    print_notice(f"A new root key is in {folder.root_key_path}")
+    return True
 
 
 def _report(source: Path, new: Path, *, is_started: bool, as_json: bool) -> None:

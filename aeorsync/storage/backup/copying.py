@@ -21,7 +21,7 @@ from typing import Final
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import decode_node
-from aeorsync.errors import BusyError, CorruptError, StartupError
+from aeorsync.errors import BusyError, CorruptError, DiskFullError, StartupError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress, ignore_progress
@@ -34,14 +34,17 @@ from aeorsync.storage.backup.destination import (
     CheckRound,
     Origin,
     explain_errors,
+    name_damaged_database,
     open_backup,
     refusal,
+    require_backup,
 )
 from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_corruption
 from aeorsync.storage.backup.walking import BackupWalk
 from aeorsync.storage.data_folder import DATA_DAMAGED, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
 from aeorsync.storage.store.base import LOST_CHUNKS, PACKS_MISSING_SINCE, last_seq_of_epoch
+from aeorsync.storage.store.disk_space import DiskUsage
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import (
     BACKUP_GUARD,
@@ -54,20 +57,28 @@ from aeorsync.storage.store.tables import END
 
 _ATTEMPTS: Final = 10
 _MIN_REFUSED_LOSS: Final = 10_000_000
+_MIN_FREE_BYTES: Final = 128 << 10
 _PEER_STATES: Final = "foreign.sqlite3"
 
 
 def copy_folder(
-    source: Path, destination: Path, progress: Progress = ignore_progress, *, force: bool = False
+    source: Path,
+    destination: Path,
+    progress: Progress = ignore_progress,
+    *,
+    force: bool = False,
+    salvaged: sqlite3.Connection | None = None,
 ) -> Origin:
     """Copy a data folder or a backup into a marked folder, or raise `StartupError`.
 
-    ``force`` accepts a source that is older or much emptier than the destination.
+    ``force`` accepts a source that is older or much emptier than the destination. ``salvaged``
+    replaces the source's database (see `storage.backup.salvaging`).
     """
     with (
         explain_errors(destination),
-        closing(FolderReader(source)) as reader,
-        closing(open_backup(destination)) as target,
+        name_damaged_database(source, "Stop the node and run aeorsync verify"),
+        closing(FolderReader(source, salvaged)) as reader,
+        closing(_open_destination(destination)) as target,
         closing(sqlite3.connect("")) as peer_states,
     ):
         reject_moved_store(reader)
@@ -76,19 +87,24 @@ def copy_folder(
             with closing(connect_read_only(source / _PEER_STATES)) as original:
                 original.backup(peer_states)
         previous = _prepare_backup(target, destination)
-        try:
-            origin = _update(reader, target, destination, previous, progress, force=force)
-        except sqlite3.DatabaseError as error:
-            if not is_corruption(error):
-                raise
-            raise CorruptError(f"the database in {source} is damaged") from error
-        if has_peer_states:
-            with closing(sqlite3.connect(destination / _PEER_STATES)) as copy:
-                peer_states.backup(copy)
-        if not origin.is_damaged:
-            progress("removing old data", 0, 0)
-            _remove_old_data(reader, target, origin)
+        origin = _update(reader, target, destination, previous, progress, force=force)
+        with name_damaged_database(destination, "Make a backup in a new folder"):
+            if has_peer_states:
+                with closing(sqlite3.connect(destination / _PEER_STATES)) as copy:
+                    peer_states.backup(copy)
+            if not origin.is_damaged:
+                progress("removing old data", 0, 0)
+                _remove_old_data(reader, target, origin)
         return origin
+
+
+def _open_destination(destination: Path) -> EmbeddedStore:
+    require_backup(destination)
+    # SQLite maps a sparse file into memory. If blocks are smaller than memory pages, a full disk
+    # then kills the process with SIGBUS.
+    if DiskUsage.for_folder(destination).free < _MIN_FREE_BYTES:
+        raise DiskFullError("its disk is full")
+    return open_backup(destination)
 
 
 def _prepare_backup(target: EmbeddedStore, destination: Path) -> Origin | None:
@@ -119,48 +135,64 @@ def _update(
 ) -> Origin:
     """Check the source's database, and run steps 2 to 7."""
     is_source_intact = reader.check_database()
-    if previous is None:
-        MOVING_FROM.write(target, str(reader.folder))
-    elif previous.database != DATABASE_ID.read(reader):
-        raise refusal(f"{destination} is the backup of another node", "Choose another folder")
-    reader.rows("ATTACH ? AS backup", [sqlite_uri(destination / "meta.sqlite3", "ro")])
-    now_ms, is_readable = SystemClock().now_ms(), True
+    _attach_backup(reader, target, destination, previous)
+    now_ms = SystemClock().now_ms()
+    is_backup_readable = True
     for _ in range(_ATTEMPTS):
         secrets = _read_secret_files(reader, target)
         snapshot, origin = _take_snapshot(reader)
         origin.is_damaged |= not is_source_intact
-        origin.check_round = CheckRound(now_ms)  # a first run reads everything back
-        if previous and not force:
-            _refuse_older_or_emptier(reader, target, destination, snapshot, origin, previous)
-        if previous:
+        if previous is None:
+            origin.check_round = CheckRound(now_ms)  # a first run reads everything back
+        else:
+            if not force:
+                _refuse_older_or_emptier(reader, target, destination, snapshot, origin, previous)
             checking.drop_cached_packs(destination)
             next_round = checking.check_old_chunks(reader, target, previous, now_ms, progress)
-            is_readable = next_round is not None
+            is_backup_readable = next_round is not None
             origin.check_round = next_round or previous.check_round
-        is_complete = _copy_chunks(reader, target, origin, progress)
+        has_all_chunks = _copy_chunks(reader, target, origin, progress)
         # A new key must not be stored with the records from before its rotation.
-        if is_complete and secrets == _read_secret_files(reader, target):
+        if has_all_chunks and secrets == _read_secret_files(reader, target):
             break
     else:
         raise BusyError("the node kept removing data that was being copied")
+
     checking.drop_cached_packs(destination)
     checking.check_new_chunks(reader, target, previous.checked if previous else (0, 0), progress)
-    for bodies in reader.batches("rowid, body FROM new_nodes", 500):
-        # The source's names may be damaged. The walk notices a damaged body as a missing node.
-        target.put_nodes({node_id(body): body for body in filter(_is_node, bodies.values())})
+    _copy_nodes(reader, target)
     if not _is_already_walked(reader, target, snapshot, previous):
         walk = _walk(reader, target, snapshot, origin, progress)
         if previous:
             _refuse_gap(reader, destination, walk)
         origin.is_damaged |= not walk.is_complete
     reader.rows("DETACH backup")
+
     if previous and force:
         previous.spared.clear()
-    snapshot.notes.update({SECRET_FILES.at(name).key: secret for name, secret in secrets.items()})
+    for name, secret in secrets.items():
+        snapshot.notes[SECRET_FILES.at(name).key] = secret
     _commit(reader, target, snapshot, origin, previous)
-    if not is_readable:
+    if not is_backup_readable:
         raise _unreadable_backup_error(destination)
     return origin
+
+
+def _attach_backup(
+    reader: FolderReader, target: EmbeddedStore, destination: Path, previous: Origin | None
+) -> None:
+    """Let the reader compare with the backup, which must be new or belong to the same node."""
+    if previous is None:
+        MOVING_FROM.write(target, str(reader.folder))
+    elif previous.database != DATABASE_ID.read(reader):
+        raise refusal(f"{destination} is the backup of another node", "Choose another folder")
+    reader.rows("ATTACH ? AS backup", [sqlite_uri(destination / "meta.sqlite3", "ro")])
+
+
+def _copy_nodes(reader: FolderReader, target: EmbeddedStore) -> None:
+    for bodies in reader.batches("rowid, body FROM new_nodes", 500):
+        # The source's names may be damaged. The walk notices a damaged body as a missing node.
+        target.put_nodes({node_id(body): body for body in filter(_is_node, bodies.values())})
 
 
 def _refuse_older_or_emptier(

@@ -9,12 +9,18 @@ from typing import Final
 
 import msgspec
 
-from aeorsync.errors import AeorError, StartupError
+from aeorsync.errors import AeorError, CorruptError, StartupError
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import FileDescriptor
-from aeorsync.storage.backup.reader import FolderReader
-from aeorsync.storage.data_folder import BACKUP_MARKER, DATA_LOCKED, DATA_UNUSABLE, DataFolder
+from aeorsync.storage.backup.reader import FolderReader, is_corruption
+from aeorsync.storage.data_folder import (
+    BACKUP_MARKER,
+    DATA_DAMAGED,
+    DATA_LOCKED,
+    DATA_UNUSABLE,
+    DataFolder,
+)
 from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.local_records import RAW, LocalRecord, LocalRecordMap, as_json
@@ -84,6 +90,19 @@ def explain_errors(destination: Path) -> Iterator[None]:
         ) from error
 
 
+@contextmanager
+def name_damaged_database(folder: Path, advice: str) -> Iterator[None]:
+    """Convert damage that SQLite finds to a `StartupError` that says whose database it is."""
+    try:
+        yield
+    except (CorruptError, sqlite3.DatabaseError) as error:
+        cause = error.__cause__ if isinstance(error, CorruptError) else error
+        if not (isinstance(cause, sqlite3.Error) and is_corruption(cause)):
+            raise
+        text = f"the database in {folder} is damaged. {advice}"
+        raise StartupError(text, DATA_DAMAGED) from error
+
+
 def mark_backup(source: Path, destination: Path, *, owned_like: Path | None = None) -> bool:
     """Prepare a new or empty folder for a copy, and return whether only its owner can read it.
 
@@ -121,13 +140,17 @@ def open_backup(folder: Path) -> EmbeddedStore:
     require_backup(folder)
     if DataFolder(folder).is_new and any(folder.glob("packs/*")):
         raise refusal(f"the database of {folder} is gone", "Make a backup in a new folder")
-    return EmbeddedStore(folder, first_head(new_node_id()))
+    with name_damaged_database(folder, "Make a backup in a new folder"):
+        return EmbeddedStore(folder, first_head(new_node_id()))
 
 
-def read_origin(folder: Path) -> Origin:
+def read_origin(folder: Path, salvaged: sqlite3.Connection | None = None) -> Origin:
     """Return the origin of a complete backup. Needs no write access."""
     require_backup(folder)
-    with closing(FolderReader(folder)) as reader:
+    with (
+        name_damaged_database(folder, "Make a backup in a new folder"),
+        closing(FolderReader(folder, salvaged)) as reader,
+    ):
         if origin := ORIGIN.read(reader):
             return origin
     raise refusal(f"the first backup to {folder} was not finished", "Use another backup")

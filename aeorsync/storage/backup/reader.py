@@ -82,13 +82,15 @@ def find_damaged_nodes(database: sqlite3.Connection) -> dict[bytes, bytes]:
 class FolderReader(EmbeddedRecords):
     """Reads local records and chunks. Raises `sqlite3.Error` and `OSError` unconverted."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, salvaged: sqlite3.Connection | None = None) -> None:
+        """Open a folder. ``salvaged`` replaces its database, and is closed by the caller."""
         if DataFolder(folder).is_new:
             DataFolder(folder).check_initialized()  # explains why there is no database
         require_own_log(folder / "meta.sqlite3")
         self.folder = folder
         self._is_sound = True
-        self._connection = connect_read_only(folder / "meta.sqlite3")
+        self._is_salvaged = salvaged is not None
+        self._connection = salvaged or connect_read_only(folder / "meta.sqlite3")
         self._database = self  # type: ignore[assignment]  # reading records only needs `rows`
 
     def rows(self, query: str, values: Sequence[object] = ()) -> list[Any]:
@@ -97,13 +99,16 @@ class FolderReader(EmbeddedRecords):
 
     def close(self) -> None:
         """Close the database."""
-        self._connection.close()
+        if not self._is_salvaged:
+            self._connection.close()
 
     def check_database(self) -> bool:
         """Return whether the tables, indexes and tree nodes are intact.
 
         Raises `CorruptError` if local records may be missing, which a copy could not notice.
         """
+        if self._is_salvaged:
+            return False
         self._is_sound = is_sound(self._connection)
         if not (self._is_sound or is_sound(self._connection, "notes")):
             raise CorruptError(f"the database in {self.folder} is damaged")

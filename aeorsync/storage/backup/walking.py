@@ -4,22 +4,26 @@ Tree nodes and manifest pieces are read and checked against their ids. Data chun
 up, because `storage.backup.checking` reads them. Three kinds of content may be absent:
 
 - the content of deleted files and replaced versions, which garbage collection removes
-- the content of files on a node that leaves some of them to other nodes
+- the content of files in folders that limit their copies, and of all files while the node still
+  has to fetch some from its peers
 - the trees of snapshots and forks that another node has made, and that were never complete here
 """
 
+from contextlib import suppress
 from typing import Final
 
 from aeorsync.core.chunks.manifest import check_piece, check_references
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import from_key
+from aeorsync.core.policies import PolicyTable
 from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
 from aeorsync.core.versions import decode_entry
-from aeorsync.errors import CorruptError
+from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
-from aeorsync.storage.records.placement import PARTIAL_CONTENT_KEYS
+from aeorsync.storage.records.placement import COMPLETE_DIGEST_KEY, MISSING_CONTENT_KEY
+from aeorsync.storage.records.policies import POLICIES, build_table, parse_policy
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MovableStoreState
 from aeorsync.storage.tree.snapshot_records import (
@@ -30,7 +34,7 @@ from aeorsync.storage.tree.snapshot_records import (
     is_record_key,
     read_record,
 )
-from aeorsync.storage.tree.views import is_system_key, verify_node_bytes
+from aeorsync.storage.tree.views import NodeCache, View, is_system_key, verify_node_bytes
 
 _CHUNKS_PER_LOOKUP: Final = 2000
 
@@ -45,7 +49,10 @@ class BackupWalk:
         self._backup = backup
         self._snapshot = snapshot
         self._files = FileReader(NonQuarantiningSource(backup))
-        self._may_lack_content = any(key in snapshot.notes for key in PARTIAL_CONTENT_KEYS)
+        has_skipped_content = COMPLETE_DIGEST_KEY in snapshot.notes
+        self._policies = self._read_policies() if has_skipped_content else PolicyTable()
+        is_limit_lifted = has_skipped_content and not self._policies.has_partial_replication
+        self._is_catching_up = is_limit_lifted or MISSING_CONTENT_KEY in snapshot.notes
         self._visited_nodes = {EMPTY_ROOT}
         self._visited_pieces: set[bytes] = set()
         self._needed_chunks: set[bytes] = set()
@@ -68,6 +75,28 @@ class BackupWalk:
         old_nodes = self._source.batches("name, NULL FROM old_nodes", 10_000)
         if any(self._visited_nodes.intersection(names) for names in old_nodes):
             self.is_complete = False
+
+    def _read_policies(self) -> PolicyTable:
+        """Return the policies at the new head. If any is unreadable, there are none."""
+        view = View(self._snapshot.head, NodeCache(self._backup), release=lambda _: None)
+        with suppress(AeorError):  # the walk reports the damage
+            records = [
+                b"".join(self._files.read(child.visible.winner.content))
+                for child in view.children(POLICIES, system=True)
+                if child.visible
+            ]
+            return build_table(view, [parse_policy(record) for record in records])
+        return PolicyTable()
+
+    def _may_lack_content(self, key: bytes) -> bool:
+        """Whether the node may have left the content at a key to other nodes."""
+        if not (self._is_catching_up or self._policies.has_partial_replication):
+            return False
+        owner_key = history_owner_key(key)
+        if is_system_key(owner_key):
+            return False
+        policy = self._policies.effective_policy(from_key(owner_key))
+        return self._is_catching_up or policy.is_partially_replicated
 
     def _required_roots(self, key: bytes, entry: bytes) -> list[bytes]:
         """Return the roots of a snapshot or fork, except those that may not have arrived."""
@@ -112,7 +141,7 @@ class BackupWalk:
     def _visit_entry(self, key: bytes, entry: bytes) -> None:
         if is_system_key(key) and is_record_key(key):
             self._records.append((key, entry))
-        elif self._may_lack_content and not is_system_key(history_owner_key(key)):
+        elif self._may_lack_content(key):
             return
         for version in decode_entry(entry).versions:
             if not version.deleted:

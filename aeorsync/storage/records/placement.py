@@ -36,8 +36,8 @@ PlacementRule: TypeAlias = tuple[int | None, tuple[str, ...]]
 """A folder's number of copies (None for all nodes) and its zones (empty for any zone)."""
 EVERYWHERE: Final[PlacementRule] = (None, ())
 """The rule under which all nodes store the files."""
-PARTIAL_CONTENT_KEYS: Final = (_MISSING_CONTENT.key, _COMPLETE_DIGEST.key)
-"""A node that has one of these records may lack content that other nodes store."""
+MISSING_CONTENT_KEY: Final = _MISSING_CONTENT.key
+COMPLETE_DIGEST_KEY: Final = _COMPLETE_DIGEST.key
 
 
 class PlacementGroup(NamedTuple):

@@ -142,7 +142,7 @@ class Policies:
                     "changed. Set the policy on another node, or remove it first"
                 )
             new = replace(old or Policy(folder=stated), **values)
-            check_writer_policies(_build_table(draft.view, [*table.configured.values(), new]))
+            check_writer_policies(build_table(draft.view, [*table.configured.values(), new]))
             self._put(draft, new)
             return new
 
@@ -192,7 +192,7 @@ class Policies:
             with suppress(BadRequestError):  # not every name can have a policy
                 there = policies.get(target) or Policy(folder=parse_folder(target))
                 copy = replace(policy, **msgspec.to_builtins(there))
-                check_writer_policies(_build_table(draft.view, [*policies.values(), copy]))
+                check_writer_policies(build_table(draft.view, [*policies.values(), copy]))
                 policies[target] = copy
         for folder in sorted(before.keys() - policies.keys()):
             delete_record(draft, _policy_record_path(folder))
@@ -237,14 +237,15 @@ class Policies:
                 found[record] = policy
         self._last, self.unreadable = found, tuple(unreadable)
         with self._repository.view() as view:
-            return _build_table(view, found.values())
+            return build_table(view, found.values())
 
     def _read(self, visible: VisibleVersions) -> Policy | None:
         """Return the policy in a record; None if it cannot be read."""
         return read_record(self._repository, visible.winner.content, parse_policy)
 
 
-def _build_table(view: View, policies: Collection[Policy]) -> PolicyTable:
+def build_table(view: View, policies: Collection[Policy]) -> PolicyTable:
+    """Return the table of some policies, given the private folders in a view."""
     folders = {policy.folder for policy in policies} - {ROOT}
     private = (
         one

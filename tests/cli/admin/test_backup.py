@@ -1,18 +1,20 @@
 """``backup init`` and ``backup run`` refuse unsafe places and record true results."""
 
 import json
+import shlex
 import sqlite3
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
 import pytest
+import typer
 
-from aeorsync.cli.admin import backup
+from aeorsync.cli.admin import backup, maintenance_work
 from aeorsync.core.internal_files import classify_folder
 from aeorsync.errors import StartupError
 from tests.storage.stores import flip_bit, pack_files
-from tests.support.backups import write_files
+from tests.support.backups import ruin_page, write_files
 
 
 @pytest.fixture
@@ -98,3 +100,35 @@ def test_a_file_system_without_mmap_is_not_called_a_failing_disk(
     monkeypatch.setattr("aeorsync.storage.store.database.Database._initialize_schema", failing)
     with pytest.raises(StartupError, match=r"mmap.*cache\.files=partial"):
         backup.init(data.with_name("pool"), same_disk=True)
+
+
+@pytest.mark.parametrize("side", ["data", "usb"])
+def test_a_malformed_database_is_named(data: Path, side: str) -> None:
+    backup.init(usb := data.with_name("usb"), same_disk=True)
+    ruin_page(data.with_name(side), b"headcurrent")
+    with pytest.raises(StartupError, match=f"database in {data.with_name(side)} is damaged"):
+        backup.run(usb)
+
+
+def test_verify_recommends_the_backups_copy_of_a_damaged_file(
+    data: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    backup.init(usb := data.with_name("my usb"), same_disk=True)
+    pack = pack_files(data)[-1]
+    flip_bit(pack, pack.read_bytes().index(b"first"))
+    with pytest.raises(typer.Exit):
+        maintenance_work.verify(str(data), repair=False, as_json=False)
+    words = shlex.split(capsys.readouterr().out.rpartition("aeorsync ")[2])
+    assert words == ["backup", "get", str(usb), "/a", "-o", "recovered/"]
+
+
+@pytest.mark.parametrize("repair", [False, True])
+def test_verify_does_not_recommend_starting_a_backup(
+    data: Path, capsys: pytest.CaptureFixture[str], *, repair: bool
+) -> None:
+    backup.init(usb := data.with_name("usb"), same_disk=True, manual=True)
+    pack = pack_files(usb)[-1]
+    flip_bit(pack, pack.read_bytes().index(b"first"))
+    with pytest.raises(typer.Exit):
+        maintenance_work.verify(str(usb), repair=repair, as_json=False)
+    assert "Start the node" not in capsys.readouterr().out

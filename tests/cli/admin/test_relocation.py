@@ -2,6 +2,7 @@
 
 import json
 import os
+import sqlite3
 from contextlib import closing, suppress
 from functools import partial
 from unittest.mock import Mock
@@ -21,15 +22,17 @@ from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
+from aeorsync.storage.records.revocations import REVOKED_UNTIL
 from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.startup_checks import COPY_MARK
 from tests.storage.stores import flip_bit, lose_chunks, pack_files
 from tests.support import mounts
-from tests.support.backups import back_up, read_files, write_files
+from tests.support.backups import back_up, read_files, ruin_page, write_files
 from tests.support.nodes import NodeProcess
 from tests.support.seeded import seeded_bytes, seeded_uuid
 
 URL = "http://localhost:7000"
+NOTES = {f"/note-{number:03}": b"text %d" % number for number in range(300)}
 restore = partial(relocation.restore, yes=True, has_service=False, as_json=False)
 move = partial(relocation.move, as_json=False)
 
@@ -43,6 +46,18 @@ def restore_damaged(backup):
     with pytest.raises(StartupError, match="restored, but") as raised:
         restore(backup, None)
     assert raised.value.exit_code == 20
+
+
+def read_warnings(capsys):
+    return " ".join(capsys.readouterr().err.split())
+
+
+def change_record(folder, space, change):
+    """Change the values of local records, but not their checksums."""
+    with closing(sqlite3.connect(folder / "meta.sqlite3")) as database, database:
+        database.create_function("change", 1, change)
+        query = "UPDATE notes SET value = change(value) WHERE space = ?"
+        assert database.execute(query, (space,)).rowcount
 
 
 def startable(root):
@@ -271,7 +286,7 @@ def test_backups_resume_as_requested_after_restoring_an_older_generation(
 
 
 @pytest.mark.parametrize("has_started", [False, True])
-def test_root_restores_for_the_user_of_the_service_on_this_machine(tmp_path, has_started):
+def test_root_restores_for_the_user_of_the_service_on_this_machine(tmp_path, capsys, has_started):
     if os.geteuid():
         pytest.skip("only root can change owners")
     os.chown(tmp_path / "usb", 990, 990)
@@ -280,6 +295,7 @@ def test_root_restores_for_the_user_of_the_service_on_this_machine(tmp_path, has
     os.chown(write_files(new, {"/a": b"a"}) if has_started else state, 991, 991)
     restore(tmp_path / "usb", str(new))
     assert {path.stat().st_uid for path in (new, *new.rglob("*"))} == {991}
+    assert "(ID 991). If the node runs as another user" in read_warnings(capsys)
 
 
 def test_a_move_and_a_run_warn_about_a_shared_disk(data, tmp_path, capsys):
@@ -301,3 +317,86 @@ def test_neither_a_node_nor_its_backup_goes_into_memory(data, tmp_path):
         with pytest.raises(StartupError, match="is in memory"):
             backup_work.init(str(data), memory / "b", same_disk=False, manual=False, as_json=False)
         assert not any(memory.iterdir())
+
+
+@pytest.mark.parametrize("former", ["first", "aeorsync"])
+def test_a_node_can_move_back(data, tmp_path, former):
+    write_files(data, {"/a": b"a"})
+    move(None, tmp_path / "first")
+    move(None, tmp_path / "second")
+    write_files(data, {"/b": b"b"})
+    move(None, tmp_path / former)
+    assert startable(tmp_path) == {"first" if former == "first" else "aeorsync.data"}
+    assert read_files(data) == {"/a": b"a", "/b": b"b"}
+
+
+def test_a_restore_that_does_not_fit_mentions_the_kept_folder(data, tmp_path, monkeypatch):
+    back_up(write_files(data, {"/a": b"a"}), tmp_path / "usb")
+    monkeypatch.setattr("aeorsync.storage.store.disk_space.DiskSpace.available_bytes", lambda _: 0)
+    with pytest.raises(StartupError, match=f"not enough space.*keeps the old folder {data}"):
+        restore(tmp_path / "usb", None)
+    assert startable(tmp_path) == {"aeorsync"}
+
+
+@pytest.mark.parametrize("space", ["head", "backup", "backup files", "database"])
+def test_a_restore_corrects_a_flipped_bit_in_a_local_record(data, tmp_path, space):
+    key = (data / "signing.key").read_bytes()
+    back_up(write_files(data, {"/a": b"a"}), tmp_path / "usb")
+    change_record(tmp_path / "usb", space, lambda value: value[:-1] + bytes([value[-1] ^ 4]))
+    restore(tmp_path / "usb", None)
+    assert read_files(data) == {"/a": b"a"}
+    assert (data / "signing.key").read_bytes() == key
+
+
+def test_a_restore_names_a_lost_record_and_warns_about_access(data, tmp_path, capsys):
+    with opened(write_files(data, {"/a": b"a"})) as repository:
+        REVOKED_UNTIL.write(repository, 12345)
+    back_up(data, tmp_path / "usb")
+    change_record(tmp_path / "usb", "members", lambda _: b"ruined")
+    with pytest.raises(StartupError, match="another folder"):
+        restore(tmp_path / "usb", str(tmp_path / "usb"))
+    restore_damaged(tmp_path / "usb")
+    warnings = read_warnings(capsys)
+    assert "revoked until" in warnings
+    assert "may have withdrawn access" in warnings
+    assert read_files(data) == {"/a": b"a"}
+
+
+def test_a_backup_without_its_head_replaces_nothing(tmp_path):
+    change_record(tmp_path / "usb", "head", lambda _: b"ruined")
+    with pytest.raises(StartupError, match=r"usb is damaged.*another backup") as raised:
+        restore(tmp_path / "usb", None)
+    assert raised.value.exit_code == 20
+    assert startable(tmp_path) == {"aeorsync"}
+
+
+def test_a_restore_returns_the_files_around_a_malformed_page(data, tmp_path, capsys):
+    back_up(write_files(data, NOTES), tmp_path / "usb")
+    ruin_page(tmp_path / "usb", b"note-050")
+    damaged = (tmp_path / "usb/meta.sqlite3").read_bytes()
+    restore_damaged(tmp_path / "usb")
+    assert "Damaged: " in read_warnings(capsys)
+    assert (tmp_path / "usb/meta.sqlite3").read_bytes() == damaged
+    with opened(data) as repository:
+        result = verify(repository)
+    assert 100 < result.files < 300
+    assert {finding.kind for finding in result.findings} == {"node"}
+
+
+def test_a_restore_finds_the_chunks_of_a_malformed_page_in_the_packs(data, tmp_path):
+    back_up(write_files(data, NOTES), tmp_path / "usb")
+    with closing(sqlite3.connect(tmp_path / "usb/meta.sqlite3")) as database:
+        ((page,),) = database.execute("SELECT rootpage FROM sqlite_schema WHERE name = 'chunks'")
+    with (tmp_path / "usb/meta.sqlite3").open("r+b") as file:
+        file.seek((page - 1) * 8192)
+        file.write(bytes(8192))
+    restore(tmp_path / "usb", None)
+    assert read_files(data) == NOTES
+
+
+def test_a_restore_says_so_if_it_cannot_store_a_root_key(data, tmp_path, capsys):
+    back_up(write_files(data, {"/a": b"a"}), tmp_path / "usb")
+    with closing(sqlite3.connect(tmp_path / "usb/meta.sqlite3")) as database, database:
+        database.execute("DELETE FROM nodes")
+    restore_damaged(tmp_path / "usb")
+    assert "No new root key" in read_warnings(capsys)

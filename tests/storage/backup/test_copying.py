@@ -267,3 +267,17 @@ def test_a_later_backup_does_not_write_unchanged_records_again(data: Path, backu
     before = written_bytes()
     copy_folder(data, backup)
     assert written_bytes() - before < 1_000_000
+
+
+@pytest.mark.starts_process
+def test_a_nearly_full_disk_is_refused_before_the_database_is_opened(
+    data: Path, tmp_path: Path
+) -> None:
+    # On a disk with 1 KiB blocks, SQLite would be killed by SIGBUS.
+    with tmpfs(tmp_path / "disk", "64m") as disk:
+        back_up(data, disk / "usb")
+        (disk / "spare").write_bytes(bytes(30_000))
+        fill_disk(disk / "filler")
+        (disk / "spare").unlink()
+        with pytest.raises(StartupError, match="usb failed: its disk is full"):
+            copy_folder(data, disk / "usb")

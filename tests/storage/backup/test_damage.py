@@ -158,6 +158,19 @@ def test_content_that_is_left_to_other_nodes_is_not_damage(template: Path, tmp_p
     assert is_updated(data, backup)
 
 
+@pytest.mark.parametrize(("path", "is_excused"), [("/limited/a", True), ("/note-007", False)])
+def test_only_a_folder_that_limits_its_copies_may_lack_content(
+    template: Path, tmp_path: Path, path: str, *, is_excused: bool
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    contents = OLD | {"/limited/a": b"limited"}
+    with opened(write_files(data, {"/limited/a": b"limited"})) as node:
+        node.policies.update(TreePath("/limited"), {"copies": 2}).result()
+        node.placement.record_complete(*node.placement.begin_scan())
+        collect(node, contents[path])
+    assert is_updated(data, backup) == is_excused
+
+
 def test_a_run_without_changes_does_not_walk_again(template: Path, tmp_path: Path) -> None:
     data, backup = copy_template(template, tmp_path / "copy")
     copy_folder(data, backup)
