@@ -245,6 +245,9 @@ def run_with_client(
 
         processes.add_signal_handler(Signal.INTERRUPT, interrupt)
         if isinstance(node, InProcessNode):
+            for signal in (Signal.TERMINATE, Signal.RELOAD):  # the caller removes temporary files
+                if not processes.is_signal_ignored(signal):
+                    processes.add_signal_handler(signal, interrupt)
             async with (
                 node.open_connection(node.url) as connection,
                 AsyncClient(node.url, connection=connection, patience_s=0) as client,

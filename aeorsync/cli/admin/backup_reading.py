@@ -1,8 +1,7 @@
 """Points ``aeorsync ls`` and ``get`` at a backup instead of a server."""
 
 import logging
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -12,10 +11,14 @@ import typer
 from aeorsync.cli.file_client import InProcessNode
 from aeorsync.cli.printing import print_warning
 from aeorsync.cli.server_options import RequestOptions
+from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.remote.backup_transport import NO_CONTENT
 from aeorsync.runtime import log
+from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.server.backup_api import serve_backup
 from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup
+from aeorsync.storage.maintenance.verify import describe_range
 
 
 @dataclass(frozen=True, repr=False, eq=False, kw_only=True)
@@ -29,14 +32,34 @@ class _BackupOptions(RequestOptions):
         return InProcessNode("http://localhost:0", None, open_connection=serve)
 
 
-@contextmanager
-def reading(folder: Path, *, as_json: bool) -> Iterator[RequestOptions]:
-    """Return the options with which a file command reads a backup."""
+def read_backup(
+    folder: Path, command: Callable[..., None], *, as_json: bool, may_repeat: bool = True
+) -> None:
+    """Run a file command on a backup. The command receives its options as ``caller``.
+
+    If damaged tree nodes stop the command, it runs again without the entries in them.
+    """
     log.set_up("pretty", level=logging.CRITICAL)  # the command itself reports each failure
-    with inspect_backup(folder) as backup:
-        try:
-            yield _BackupOptions(as_json=as_json, backup=backup)
-        except (CommandError, typer.Exit):
-            if backup.has_changed():
-                print_warning("The backup was updated meanwhile. Run the command again.")
+    try:
+        with inspect_backup(folder) as backup:
+            _run_command(command, backup, as_json=as_json)
+    except CommandError as error:
+        if not may_repeat or error.is_reported or NO_CONTENT not in error.message:
             raise
+        with inspect_backup(folder, salvage=True) as backup:
+            if not backup.gaps:
+                raise
+            for gap in backup.gaps:
+                paths = escape_unprintable(describe_range(gap))
+                print_warning(f"The backup's list of files is damaged. Skipped: {paths}")
+            _run_command(command, backup, as_json=as_json)
+        raise typer.Exit(Exit.FAILED) from error
+
+
+def _run_command(command: Callable[..., None], backup: OpenedBackup, *, as_json: bool) -> None:
+    try:
+        command(caller=_BackupOptions(as_json=as_json, backup=backup))
+    except (CommandError, typer.Exit):
+        if backup.has_changed():
+            print_warning("The backup was updated meanwhile. Run the command again.")
+        raise

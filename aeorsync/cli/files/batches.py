@@ -27,6 +27,7 @@ from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, UnavailableError
 from aeorsync.folder.context import PassContext, PassStats, RemainingWork
 from aeorsync.folder.disk.root import DiskError, RootGoneError, SafeRoot
+from aeorsync.folder.download.pull import MISSING_TEXT
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Downloaded, Event, Progress, Uploaded
 from aeorsync.folder.model.local import parent
@@ -43,6 +44,7 @@ Planner: TypeAlias = Callable[[Collection[str] | None], Plan]
 """Returns the plan for the given paths, or for all with None."""
 MAX_ATTEMPTS_PER_FILE: Final = 5
 """How often files may change during the transfer before the command gives up on them."""
+MISSING_ON_SERVER: Final = "some of its content is missing on the server"
 _RETRY_DELAY_S: Final = 0.05
 IN_MEMORY_DATABASE: Final = Path(":memory:")
 """SQLite's name for a temporary database, for a ledger that is not needed later."""
@@ -86,6 +88,7 @@ class BatchTransfer:
         scope: RemoteScope,
         report: TransferReport,
         progress: ProgressBar,
+        missing_content_text: str = MISSING_ON_SERVER,
     ) -> None:
         """Prepare for one call of `execute_plan`; the caller closes ``root``."""
         self._client = client
@@ -93,6 +96,7 @@ class BatchTransfer:
         self._scope = scope
         self._report = report
         self._progress = progress
+        self._missing_content_text = missing_content_text
         self._clock = SystemClock()
         self._folders: set[str] = set()
         self._bytes_done = self._steps = 0
@@ -121,6 +125,9 @@ class BatchTransfer:
                 await transfers.close()
                 await blocking.run(self._delete_partial_files, ledger)
         problems = {problem.path: problem.message for problem in stats.problems.values()}
+        for problem in stats.problems.values():
+            if problem.message == MISSING_TEXT:  # only a synced folder retries
+                problems[problem.path] = self._missing_content_text
         problems |= dict.fromkeys(
             left, "it keeps changing; try again when it is no longer being written"
         )

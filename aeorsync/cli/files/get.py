@@ -14,6 +14,7 @@ from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.file_client import InProcessNode, ServerPath
 from aeorsync.cli.files.batches import (
+    MISSING_ON_SERVER,
     BatchTransfer,
     is_local_folder,
     list_remote_folder,
@@ -49,13 +50,14 @@ from aeorsync.client.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.model import Entry
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import is_system
-from aeorsync.errors import BadRequestError, BusyError, ConflictError
+from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.pull import pull
 from aeorsync.folder.model.entry_state import to_remote_state
 from aeorsync.folder.model.local import name, parent
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import Plan
+from aeorsync.remote.backup_transport import NO_CONTENT
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
@@ -105,7 +107,7 @@ def get(  # one parameter per flag
     report = TransferReport()
     with progress_bar(is_quiet=is_quiet) as shown:
         is_backup = isinstance(paths[0].node, InProcessNode)
-        run = _Downloader(state, report, shown, force=force, skips_system=is_backup)
+        run = _Downloader(state, report, shown, force=force, is_backup=is_backup)
         run_on_paths(
             paths, lambda client: run.download_all(client, paths, output, at), PrivateCheck.MARKER
         )
@@ -126,13 +128,13 @@ class _Downloader:
         shown: ProgressBar,
         *,
         force: bool,
-        skips_system: bool = False,
+        is_backup: bool = False,
     ) -> None:
         self._source = state
         self._report = report
         self._progress = shown
         self._force = force
-        self._skips_system = skips_system
+        self._is_backup = is_backup
 
     async def download_all(
         self,
@@ -226,7 +228,7 @@ class _Downloader:
         """Fetch the contents of a folder, or what they were ``earlier``, into a local folder."""
         path = path if earlier else await self._resolve_real_path(client, path)
         found, scope = await self._list_folder(client, path), RemoteScope.from_path(path)
-        if self._skips_system and path == "/":
+        if self._is_backup and path == "/":
             found = {key: state for key, state in found.items() if not is_system(f"/{key}")}
         sources = {}
         if earlier is not None:
@@ -251,7 +253,8 @@ class _Downloader:
                 )
                 return found
 
-            batch = BatchTransfer(client, root, scope, self._report, self._progress)
+            missing_text = NO_CONTENT if self._is_backup else MISSING_ON_SERVER
+            batch = BatchTransfer(client, root, scope, self._report, self._progress, missing_text)
             await batch.execute_plan(partial(pull, clock=SystemClock()), make_plan)
             jobs: list[TransferJob] = []
             for inside in target_folder.separate_downloads:
@@ -295,11 +298,16 @@ class _Downloader:
     async def _list_folder(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder on the server."""
         if self._source.snapshot is None and self._source.fork is None:
-            return await list_remote_folder(client, RemoteScope.from_path(path))
+            try:
+                return await list_remote_folder(client, RemoteScope.from_path(path))
+            except CorruptError:
+                # One file's damaged list of chunks fails this listing, but not the slower walk.
+                if not self._is_backup:
+                    raise
         return await self._walk_remote_folder(client, path)
 
     async def _walk_remote_folder(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
-        """Return the contents of a folder in a snapshot or fork, where chunks are not listed."""
+        """Return the contents of a folder without chunks, which snapshots and forks omit."""
         scope, state = RemoteScope.from_path(path), self._source
         found = {}
         async for entry in client.walk(path, snapshot=state.snapshot, fork=state.fork):

@@ -7,22 +7,26 @@ An update of the backup can meanwhile remove chunks that the copy still lists. T
 to be lost, but are never mistaken for other content, since a chunk is named by its hash.
 """
 
+import errno
 import filecmp
 import shutil
 import sqlite3
 from collections.abc import Callable, Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
+from tempfile import TemporaryDirectory, gettempdir
 from typing import Final, NamedTuple
 
+from aeorsync.core.tree.check import TreePosition
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.destination import ORIGIN, SECRET_FILES, refusal, require_backup
+from aeorsync.storage.backup.salvage import salvage_trees
 from aeorsync.storage.data_folder import DATA_LOCKED, DATA_UNUSABLE
 from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.repository import Repository
+from aeorsync.storage.store.base import ChunkRange
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.packs import BorrowedPacks
 from aeorsync.storage.store.startup_checks import require_own_log
@@ -38,6 +42,7 @@ class OpenedBackup(NamedTuple):
     repository: Repository  # changes to it are discarded
     scratch: Path  # a private folder that is removed afterward
     has_changed: Callable[[], bool]  # whether an update has written to the backup since
+    gaps: list[TreePosition]  # the damaged tree nodes that were left out
 
 
 class _InspectedStore(EmbeddedStore):
@@ -47,6 +52,11 @@ class _InspectedStore(EmbeddedStore):
         super().__init__(scratch, first_head(new_node_id()))
         self._packs = BorrowedPacks(scratch / "packs", backup / "packs", *self._packs.indexed)
 
+    def ranges(self, ids: Collection[bytes]) -> dict[bytes, ChunkRange]:
+        """Return none, because one unreadable range would break off a response of many chunks."""
+        del ids
+        return {}
+
     def _reconcile_packs(self) -> None:
         """Keep the index, although the temporary folder has none of its packs."""
 
@@ -55,8 +65,11 @@ class _InspectedStore(EmbeddedStore):
 
 
 @contextmanager
-def inspect_backup(folder: Path) -> Iterator[OpenedBackup]:
-    """Open a complete backup for reading, or raise `StartupError`."""
+def inspect_backup(folder: Path, *, salvage: bool = False) -> Iterator[OpenedBackup]:
+    """Open a complete backup for reading, or raise `StartupError`.
+
+    With ``salvage``, the entries in damaged tree nodes appear not to exist.
+    """
     with ExitStack() as stack:
         try:
             require_backup(folder)
@@ -69,6 +82,7 @@ def inspect_backup(folder: Path) -> Iterator[OpenedBackup]:
                 if ORIGIN.read(store) is None:
                     reason = f"the first backup to {folder} was not finished"
                     raise refusal(reason, "Use another backup")
+                gaps = salvage_trees(store) if salvage else []
                 repository = stack.enter_context(closing(Repository(store, SystemClock())))
                 undo.pop_all()
         except StartupError:
@@ -76,8 +90,13 @@ def inspect_backup(folder: Path) -> Iterator[OpenedBackup]:
         except (AeorError, OSError) as error:
             # The store's advice after the semicolon assumes a node's own folder.
             reason = str(error).partition("; ")[0]
+            if getattr(error, "errno", None) in {errno.ENOSPC, errno.EDQUOT}:
+                reason = (
+                    f"the temporary folder {gettempdir()} is full. Free some space there, or set "
+                    "TMPDIR to another folder"
+                )
             raise StartupError(f"{folder} cannot be read: {reason}", DATA_UNUSABLE) from error
-        yield OpenedBackup(repository, scratch, lambda: _read_stamps(folder) != stamps)
+        yield OpenedBackup(repository, scratch, lambda: _read_stamps(folder) != stamps, gaps)
 
 
 def _copy_database(folder: Path, scratch: Path) -> dict[str, tuple[int, int]]:

@@ -1,13 +1,22 @@
 """``backup ls``, ``backup get`` and ``verify`` read a backup and leave it as it is."""
 
+import errno
+import os
 import random
+import re
+import sqlite3
 import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
+from tempfile import gettempdir
+from unittest.mock import patch
 
 import pytest
 
+from aeorsync.core.merge import visible_versions
+from aeorsync.core.paths import TreePath
+from aeorsync.errors import StartupError
 from aeorsync.storage.backup.destination import open_backup
 from aeorsync.storage.backup.inspection import inspect_backup
 from tests.support.backups import back_up, write_files
@@ -64,11 +73,73 @@ def test_a_damaged_file_is_named_and_the_rest_is_fetched(
     fetching = run("backup", "get", usb, "/", "-o", usb.with_name("out"))
     assert fetching.returncode != 0
     assert path in fetching.stderr
+    assert "server" not in fetching.stderr
     assert not fetching.stdout
     fetched = read_tree(usb.with_name("out"))
     assert path not in fetched
     assert all(fetched[other] == CONTENTS[other] for other in CONTENTS.keys() - {path})
     assert read_tree(usb) == before
+
+
+def test_a_truncated_pack_costs_only_the_files_at_its_end(usb: Path) -> None:
+    back_up(write_files(usb.with_name("data"), {"/last": LARGE[:2000]}), usb)
+    pack = max(usb.glob("packs/*.pack"))
+    os.truncate(pack, pack.stat().st_size - 50)
+    fetching = run("backup", "get", usb, "/", "-o", usb.with_name("out"))
+    assert fetching.returncode == 1
+    assert "/last: it is damaged" in fetching.stderr
+    assert read_tree(usb.with_name("out")) == CONTENTS
+
+
+def test_a_damaged_tree_node_costs_only_the_files_that_it_lists(tmp_path: Path) -> None:
+    notes = {f"/note-{number:03}": b"%d" % number for number in range(150)}
+    usb = tmp_path / "usb"
+    back_up(write_files(tmp_path / "data", notes), usb)
+    with closing(sqlite3.connect(usb / "meta.sqlite3")) as database, database:
+        query = "SELECT body FROM nodes WHERE instr(body, ?)"
+        ((leaf,),) = database.execute(query, (b"note-100",))
+        database.execute("UPDATE nodes SET body = ? WHERE body = ?", (leaf[:-1], leaf))
+    lost = {path for path in notes if path[1:].encode() in leaf}
+    before = read_tree(usb)
+    fetching = run("backup", "get", usb, "/", "-o", tmp_path / "out")
+    assert fetching.returncode == 1
+    assert f"to {max(lost)}" in fetching.stderr
+    assert read_tree(tmp_path / "out") == {path: notes[path] for path in notes.keys() - lost}
+    assert run("backup", "get", usb, "/note-000", "-o", tmp_path / "first").returncode == 0
+    assert read_tree(usb) == before
+
+
+def test_a_damaged_list_of_chunks_costs_only_its_file(usb: Path) -> None:
+    with inspect_backup(usb) as backup, backup.repository.view() as view:
+        content = visible_versions(view.live_entry(TreePath("/docs/large"))).winner.content
+    assert content.depth
+    with closing(sqlite3.connect(usb / "meta.sqlite3")) as database, database:
+        database.execute("UPDATE chunks SET at = at + 1 WHERE id = ?", (content.refs[:32],))
+    fetching = run("backup", "get", usb, "/", "-o", usb.with_name("out"))
+    assert fetching.returncode == 1
+    assert "/docs/large: " in fetching.stderr
+    assert read_tree(usb.with_name("out")) == {"/a": b"first", "/docs/b": b"second file"}
+
+
+def test_a_missing_file_gets_a_hint_about_earlier_times(usb: Path) -> None:
+    assert "--at" in run("backup", "get", usb, "/gone", "-o", usb.with_name("out")).stderr
+
+
+def test_a_full_temporary_folder_is_named(usb: Path) -> None:
+    full = OSError(errno.ENOSPC, "No space left on device")
+    with (
+        patch("shutil.copyfileobj", side_effect=full),
+        pytest.raises(StartupError, match=f"temporary folder {re.escape(gettempdir())} is full"),
+        inspect_backup(usb),
+    ):
+        pass
+
+
+def test_a_repair_reports_a_truncated_database_as_damage(usb: Path) -> None:
+    os.truncate(usb / "meta.sqlite3", 5000)
+    repairing = run("verify", "--repair", "-D", usb)
+    assert "damaged" in repairing.stderr
+    assert "bug" not in repairing.stderr
 
 
 def test_verify_advises_to_update_a_damaged_backup(usb: Path) -> None:
