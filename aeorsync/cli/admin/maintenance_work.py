@@ -298,7 +298,7 @@ def _recommend_backup(data: Path, result: VerificationResult) -> None:
     if state and paths:
         command = command_line("backup", "get", state.destination, paths[0], "-o", "recovered/")
         print_text("The backup may have good copies, which you can upload again. For the first:")
-        print_text(f"  {command}")
+        print_text(f"  {escape_unprintable(command)}")
 
 
 def _tree_label(finding: Finding) -> Text:

@@ -89,6 +89,12 @@ def restore(
         _report_owner(new)
     destination = "DEST" if new == backup else command_lines.quote(str(backup))
     print_warning(f"To resume automatic backups, run: aeorsync backup init {destination}")
+    if salvage.is_key_lost:
+        text = (
+            f"the data was restored to {new}, but the node cannot start without its signing key, "
+            "which the backup has lost. Put a copy of signing.key there, or import the key"
+        )
+        raise StartupError(text, Exit.DAMAGED)
     is_started = bool(url and plan.is_default and has_service and start_service(url))
     _report(backup, new, is_started=is_started, as_json=as_json and is_intact)
     if not is_intact:
@@ -114,12 +120,16 @@ def _plan_restore(
 def _check_plan(plan: _RestorePlan, salvage: Salvage) -> None:
     if plan.is_default:
         reject_whole_disk(plan.new)
+    # In place, the node would run on the damaged database: the saved rows only go into a copy.
     if plan.new == plan.backup and salvage.database:
         text = (
             f"the database in {plan.backup} is damaged; nothing was changed. To save everything "
             "that is readable, restore it into another folder"
         )
-        raise StartupError(text, Exit.DAMAGED)
+        raise StartupError(text, Exit.DATA_UNUSABLE)
+    if salvage.is_key_lost and any(DataFolder(path).has_key for path in plan.originals):
+        reason = f"the database in {plan.backup} is damaged, and has lost the node's signing key"
+        raise refusal(reason, "Keep the original node, or use another backup")
 
 
 def _confirm_restore(plan: _RestorePlan, origin: Origin, *, assume_yes: bool) -> None:
@@ -151,6 +161,8 @@ def _stage(plan: _RestorePlan, salvage: Salvage) -> bool:
     try:
         is_intact = _copy(plan.backup, plan.staged, salvage.database)
     except StartupError as error:
+        if error.exit_code == Exit.DAMAGED:  # for a restore, that code means that it finished
+            raise StartupError(error.message, Exit.DATA_UNUSABLE) from error
         if not (plan.is_occupied and isinstance(error.__cause__, DiskFullError)):
             raise
         text = (
@@ -200,7 +212,7 @@ def _report_owner(folder: Path) -> None:
 def move(data: str | None, target: Path, *, as_json: bool) -> None:
     """Move a node. Its service is stopped only while the last changes are copied."""
     old, default = _find_folders(data)
-    new = _resolve_target(target)
+    new = _resolve_default_target(target) if old == default else target.resolve()
     with explain_errors(new), ExitStack() as on_failure:
         is_retired = is_retired_for(old, new)
         if not is_retired:
@@ -212,7 +224,7 @@ def move(data: str | None, target: Path, *, as_json: bool) -> None:
                 raise refusal(f"{old} has an unfinished cluster join", "Start the node once")
             reject_whole_disk(new)
             _check_disk(old, new)
-            if DataFolder(new).is_new and (new / "moved").is_file():  # the node moves back
+            if _is_abandoned(new, old):  # the node moves back
                 _set_aside(new)
             if not prepare_target(old, new):
                 print_warning(f"other users can read your files and signing key in {new}")
@@ -245,13 +257,26 @@ def _find_folders(data: str | None) -> tuple[Path, Path]:
     return load({"data": data}, default_data=default).data.resolve(), default.resolve()
 
 
-def _resolve_target(target: Path) -> Path:
-    """Return the real path for a move. If it is the default location's link, go beside it."""
+def _resolve_default_target(target: Path) -> Path:
+    """Return the real path to which the default node moves.
+
+    The default location stays a link, because replacing a link with a folder is not atomic. If it
+    is the target, the data goes beside it.
+    """
     link = app_directory("XDG_DATA_HOME")
     place = link.parent.resolve() / link.name
     if target.parent.resolve() / target.name == place and link.resolve() != place:
         return Path(f"{place}.data")
     return target.resolve()
+
+
+def _is_abandoned(folder: Path, node: Path) -> bool:
+    """Whether a folder was retired, and contains neither the node nor its backup."""
+    is_retired = DataFolder(folder).is_new and (folder / "meta.sqlite3.moved").is_file()
+    if not is_retired or node.is_relative_to(folder):
+        return False
+    state = read_state(node)
+    return state is None or not Path(state.destination).resolve().is_relative_to(folder)
 
 
 def _check_disk(old: Path, new: Path) -> None:

@@ -41,7 +41,7 @@ from aeorsync.storage.backup.destination import (
 )
 from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_corruption
 from aeorsync.storage.backup.walking import BackupWalk
-from aeorsync.storage.data_folder import DATA_DAMAGED, DataFolder
+from aeorsync.storage.data_folder import DATA_DAMAGED, DATA_UNUSABLE, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
 from aeorsync.storage.store.base import LOST_CHUNKS, PACKS_MISSING_SINCE, last_seq_of_epoch
 from aeorsync.storage.store.disk_space import DiskUsage
@@ -114,13 +114,13 @@ def _prepare_backup(target: EmbeddedStore, destination: Path) -> Origin | None:
         checking.repair_database(target, destination)
         previous = ORIGIN.read(target)
     except CorruptError as error:
-        raise StartupError(text, DATA_DAMAGED) from error
+        raise StartupError(text, DATA_UNUSABLE) from error
     except sqlite3.DatabaseError as error:
         if not is_corruption(error):
             raise
-        raise StartupError(text, DATA_DAMAGED) from error
+        raise StartupError(text, DATA_UNUSABLE) from error
     if previous is None and target.head().seq:
-        raise StartupError(text, DATA_DAMAGED)
+        raise StartupError(text, DATA_UNUSABLE)
     return previous
 
 

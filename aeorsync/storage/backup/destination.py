@@ -16,7 +16,6 @@ from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.storage.backup.reader import FolderReader, is_corruption
 from aeorsync.storage.data_folder import (
     BACKUP_MARKER,
-    DATA_DAMAGED,
     DATA_LOCKED,
     DATA_UNUSABLE,
     DataFolder,
@@ -100,7 +99,7 @@ def name_damaged_database(folder: Path, advice: str) -> Iterator[None]:
         if not (isinstance(cause, sqlite3.Error) and is_corruption(cause)):
             raise
         text = f"the database in {folder} is damaged. {advice}"
-        raise StartupError(text, DATA_DAMAGED) from error
+        raise StartupError(text, DATA_UNUSABLE) from error
 
 
 def mark_backup(source: Path, destination: Path, *, owned_like: Path | None = None) -> bool:

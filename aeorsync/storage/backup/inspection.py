@@ -22,7 +22,7 @@ from aeorsync.errors import AeorError, StartupError
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.destination import ORIGIN, SECRET_FILES, refusal, require_backup
-from aeorsync.storage.backup.salvage import salvage_trees
+from aeorsync.storage.backup.tree_gaps import salvage_trees
 from aeorsync.storage.data_folder import DATA_LOCKED, DATA_UNUSABLE
 from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.repository import Repository

@@ -20,9 +20,9 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final, NamedTuple
 
 from aeorsync.errors import StartupError
-from aeorsync.storage.backup.destination import ORIGIN, require_backup
+from aeorsync.storage.backup.destination import ORIGIN, SECRET_FILES, require_backup
 from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_corruption, is_sound
-from aeorsync.storage.data_folder import DATA_DAMAGED, DataFolder
+from aeorsync.storage.data_folder import DATA_UNUSABLE, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
 from aeorsync.storage.store.packs import BorrowedPacks
 from aeorsync.storage.store.startup_checks import require_own_log
@@ -41,6 +41,7 @@ class Salvage(NamedTuple):
 
     database: sqlite3.Connection | None  # None if the backup's own database is intact
     lost_records: list[str]  # descriptions of the local records that could not be saved
+    is_key_lost: bool  # whether the signing key may have been among them
 
 
 @contextmanager
@@ -62,7 +63,12 @@ def salvage_backup(folder: Path) -> Iterator[Salvage]:
             if not is_corruption(error):
                 raise
             raise _unusable_error(folder) from error
-        yield Salvage(None if is_intact else saved, lost_records)
+        is_key_lost = bool(lost_records) and not _has_signing_key(folder, saved)
+        yield Salvage(None if is_intact else saved, lost_records, is_key_lost)
+
+
+def _has_signing_key(folder: Path, saved: sqlite3.Connection) -> bool:
+    return SECRET_FILES.at("signing.key").read(FolderReader(folder, saved)) is not None
 
 
 def _unusable_error(folder: Path) -> StartupError:
@@ -70,7 +76,7 @@ def _unusable_error(folder: Path) -> StartupError:
         f"the database in {folder} is damaged in a part that every restore needs; nothing was "
         "changed. Use another backup"
     )
-    return StartupError(text, DATA_DAMAGED)
+    return StartupError(text, DATA_UNUSABLE)
 
 
 def _is_intact(database: sqlite3.Connection) -> bool:
@@ -108,6 +114,7 @@ def _save_tables(
 
 def _save_nodes(original: sqlite3.Connection, saved: sqlite3.Connection) -> None:
     indexed = _scan(original, "SELECT number FROM nodes ORDER BY name")  # reads only the index
+    # Search from both ends of the table, and from each row that the index still names.
     starts = [0, 1 << 62, *(number for (number,) in indexed)]
     rows = _read_table(
         original, "nodes", "number", "CAST(name AS BLOB), CAST(body AS BLOB)", starts
@@ -179,7 +186,7 @@ def _correct_record(record: bytes, checksum: int | None) -> bytes | None:
 
 
 def _complete_records(folder: Path, saved: sqlite3.Connection) -> None:
-    """Require the records without which there is no node, and replace those that follow."""
+    """Require the head and the origin, and derive the database id and retained seq from them."""
     reader = FolderReader(folder, saved)
     head, origin = HEAD.read(reader), ORIGIN.read(reader)
     if head is None or origin is None:

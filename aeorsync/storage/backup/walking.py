@@ -15,9 +15,9 @@ from typing import Final
 from aeorsync.core.chunks.manifest import check_piece, check_references
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import from_key
-from aeorsync.core.policies import PolicyTable
+from aeorsync.core.policies import Policy, PolicyTable
 from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
-from aeorsync.core.versions import decode_entry
+from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
@@ -49,10 +49,13 @@ class BackupWalk:
         self._backup = backup
         self._snapshot = snapshot
         self._files = FileReader(NonQuarantiningSource(backup))
-        has_skipped_content = COMPLETE_DIGEST_KEY in snapshot.notes
-        self._policies = self._read_policies() if has_skipped_content else PolicyTable()
-        is_limit_lifted = has_skipped_content and not self._policies.has_partial_replication
-        self._is_catching_up = is_limit_lifted or MISSING_CONTENT_KEY in snapshot.notes
+        self._policies = PolicyTable()
+        self._is_catching_up = MISSING_CONTENT_KEY in snapshot.notes
+        if digest := snapshot.notes.get(COMPLETE_DIGEST_KEY):  # the node has skipped content
+            self._policies, are_all_readable = self._read_policies()
+            is_limit_lifted = are_all_readable and not self._policies.has_partial_replication
+            has_placement_changed = digest.startswith(b"not ")
+            self._is_catching_up |= is_limit_lifted or has_placement_changed
         self._visited_nodes = {EMPTY_ROOT}
         self._visited_pieces: set[bytes] = set()
         self._needed_chunks: set[bytes] = set()
@@ -76,17 +79,24 @@ class BackupWalk:
         if any(self._visited_nodes.intersection(names) for names in old_nodes):
             self.is_complete = False
 
-    def _read_policies(self) -> PolicyTable:
-        """Return the policies at the new head. If any is unreadable, there are none."""
+    def _read_policies(self) -> tuple[PolicyTable, bool]:
+        """Return the readable policies at the new head, and whether those are all of them."""
         view = View(self._snapshot.head, NodeCache(self._backup), release=lambda _: None)
         with suppress(AeorError):  # the walk reports the damage
             records = [
-                b"".join(self._files.read(child.visible.winner.content))
+                self._read_policy(child.visible.winner.content)
                 for child in view.children(POLICIES, system=True)
                 if child.visible
             ]
-            return build_table(view, [parse_policy(record) for record in records])
-        return PolicyTable()
+            policies = [policy for policy in records if policy is not None]
+            return build_table(view, policies), len(policies) == len(records)
+        return PolicyTable(), False
+
+    def _read_policy(self, content: Content) -> Policy | None:
+        try:
+            return parse_policy(b"".join(self._files.read(content)))
+        except AeorError:
+            return None
 
     def _may_lack_content(self, key: bytes) -> bool:
         """Whether the node may have left the content at a key to other nodes."""

@@ -37,7 +37,12 @@ PlacementRule: TypeAlias = tuple[int | None, tuple[str, ...]]
 EVERYWHERE: Final[PlacementRule] = (None, ())
 """The rule under which all nodes store the files."""
 MISSING_CONTENT_KEY: Final = _MISSING_CONTENT.key
+"""The key of the local record that exists while this node still has to fetch content."""
 COMPLETE_DIGEST_KEY: Final = _COMPLETE_DIGEST.key
+"""The key of the stored `Placement.complete_digest`.
+
+Its value starts with "not " from a change of placement until the node has caught up.
+"""
 
 
 class PlacementGroup(NamedTuple):

@@ -106,8 +106,10 @@ def test_a_file_system_without_mmap_is_not_called_a_failing_disk(
 def test_a_malformed_database_is_named(data: Path, side: str) -> None:
     backup.init(usb := data.with_name("usb"), same_disk=True)
     ruin_page(data.with_name(side), b"headcurrent")
-    with pytest.raises(StartupError, match=f"database in {data.with_name(side)} is damaged"):
+    message = f"database in {data.with_name(side)} is damaged"
+    with pytest.raises(StartupError, match=message) as raised:
         backup.run(usb)
+    assert raised.value.exit_code == 5
 
 
 def test_verify_recommends_the_backups_copy_of_a_damaged_file(
@@ -120,6 +122,18 @@ def test_verify_recommends_the_backups_copy_of_a_damaged_file(
         maintenance_work.verify(str(data), repair=False, as_json=False)
     words = shlex.split(capsys.readouterr().out.rpartition("aeorsync ")[2])
     assert words == ["backup", "get", str(usb), "/a", "-o", "recovered/"]
+
+
+def test_the_recommended_command_escapes_the_name_of_a_damaged_file(
+    data: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    write_files(data, {"/b\u202e": b"reversed"})
+    backup.init(data.with_name("usb"), same_disk=True)
+    pack = pack_files(data)[-1]
+    flip_bit(pack, pack.read_bytes().index(b"reversed"))
+    with pytest.raises(typer.Exit):
+        maintenance_work.verify(str(data), repair=False, as_json=False)
+    assert "\u202e" not in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("repair", [False, True])

@@ -330,6 +330,30 @@ def test_a_node_can_move_back(data, tmp_path, former):
     assert read_files(data) == {"/a": b"a", "/b": b"b"}
 
 
+@pytest.mark.parametrize("content", ["node", "backup", "other files"])
+def test_moving_back_never_renames_a_folder_that_is_in_use(data, tmp_path, content):
+    first = tmp_path / "first"
+    move(None, first)
+    move(None, tmp_path / "second")
+    if content == "node":
+        move(None, first / "data")
+    elif content == "backup":
+        backup_work.init(str(data), first / "usb", same_disk=True, manual=False, as_json=False)
+    else:
+        (first / "meta.sqlite3.moved").unlink()
+    with pytest.raises(StartupError, match="contains other files"):
+        move(None, first)
+    assert not list(tmp_path.glob("first.old-*"))
+
+
+def test_another_node_cannot_move_to_the_default_location(data, tmp_path):
+    move(None, tmp_path / "first")
+    other = write_files(tmp_path / "other", {})
+    with pytest.raises(StartupError, match="contains other files"):
+        move(str(other), data)
+    assert startable(tmp_path) == {"first", "other"}
+
+
 def test_a_restore_that_does_not_fit_mentions_the_kept_folder(data, tmp_path, monkeypatch):
     back_up(write_files(data, {"/a": b"a"}), tmp_path / "usb")
     monkeypatch.setattr("aeorsync.storage.store.disk_space.DiskSpace.available_bytes", lambda _: 0)
@@ -353,8 +377,9 @@ def test_a_restore_names_a_lost_record_and_warns_about_access(data, tmp_path, ca
         REVOKED_UNTIL.write(repository, 12345)
     back_up(data, tmp_path / "usb")
     change_record(tmp_path / "usb", "members", lambda _: b"ruined")
-    with pytest.raises(StartupError, match="another folder"):
+    with pytest.raises(StartupError, match="another folder") as raised:
         restore(tmp_path / "usb", str(tmp_path / "usb"))
+    assert raised.value.exit_code == 5
     restore_damaged(tmp_path / "usb")
     warnings = read_warnings(capsys)
     assert "revoked until" in warnings
@@ -366,8 +391,25 @@ def test_a_backup_without_its_head_replaces_nothing(tmp_path):
     change_record(tmp_path / "usb", "head", lambda _: b"ruined")
     with pytest.raises(StartupError, match=r"usb is damaged.*another backup") as raised:
         restore(tmp_path / "usb", None)
-    assert raised.value.exit_code == 20
+    assert raised.value.exit_code == 5
     assert startable(tmp_path) == {"aeorsync"}
+
+
+def test_a_backup_without_its_signing_key_does_not_replace_the_original(tmp_path):
+    change_record(tmp_path / "usb", "backup files", lambda _: b"ruined")
+    with pytest.raises(StartupError, match="signing key; nothing was changed") as raised:
+        restore(tmp_path / "usb", None)
+    assert raised.value.exit_code == 5
+    assert startable(tmp_path) == {"aeorsync"}
+
+
+def test_a_node_that_is_restored_without_its_key_is_not_started(data, tmp_path, monkeypatch):
+    monkeypatch.setattr(relocation, "start_service", Mock(side_effect=AssertionError))
+    change_record(tmp_path / "usb", "backup files", lambda _: b"ruined")
+    data.rename(tmp_path / "lost")
+    with pytest.raises(StartupError, match="cannot start without its signing key") as raised:
+        restore(tmp_path / "usb", None, has_service=True)
+    assert raised.value.exit_code == 20
 
 
 def test_a_restore_returns_the_files_around_a_malformed_page(data, tmp_path, capsys):

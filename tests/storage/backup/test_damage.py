@@ -14,7 +14,7 @@ from aeorsync.cluster.placement.confirmations import HISTORY_FETCHED_FOR
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.errors import StartupError
+from aeorsync.errors import BadRequestError, StartupError
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import ORIGIN, mark_backup, open_backup
@@ -169,6 +169,30 @@ def test_only_a_folder_that_limits_its_copies_may_lack_content(
         node.placement.record_complete(*node.placement.begin_scan())
         collect(node, contents[path])
     assert is_updated(data, backup) == is_excused
+
+
+def test_content_may_be_missing_after_one_of_two_limits_is_lifted(
+    template: Path, tmp_path: Path
+) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(write_files(data, {"/lifted/a": b"elsewhere"})) as node:
+        for folder in ("/limited", "/lifted"):
+            node.policies.update(TreePath(folder), {"copies": 2}).result()
+        node.placement.record_complete(*node.placement.begin_scan())
+        collect(node, b"elsewhere")
+        node.policies.update(TreePath("/lifted"), {"copies": None}).result()
+        node.placement.begin_scan()
+    assert is_updated(data, backup)
+
+
+def test_an_unreadable_policy_excuses_no_content(template: Path, tmp_path: Path) -> None:
+    data, backup = copy_template(template, tmp_path / "copy")
+    with opened(data) as node:
+        node.policies.update(TreePath("/limited"), {"copies": 2}).result()
+        node.placement.record_complete(*node.placement.begin_scan())
+        collect(node, OLD["/note-007"])
+    with patch("aeorsync.storage.backup.walking.parse_policy", side_effect=BadRequestError("")):
+        assert not is_updated(data, backup)
 
 
 def test_a_run_without_changes_does_not_walk_again(template: Path, tmp_path: Path) -> None:
