@@ -73,6 +73,16 @@ def test_only_administrators_learn_about_the_node(
     assert attention(call, administrator.key) == []
 
 
+def test_an_administrator_who_syncs_a_home_learns_about_the_node(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    administrator = sign_in(call, "Ada", is_admin=True)
+    monkeypatch.setattr(node_entries, "disk_used_fraction", lambda _: 0.957)
+    request = {"json": {"report": report_body()}, "headers": {"Aeorsync-Home": "1"}}
+    reply = call.json("POST", "/devices/reports", token=administrator.key, **request)
+    assert [entry["id"] for entry in reply["attention"]] == ["disk-full"]
+
+
 @pytest.mark.parametrize("fix", ["upload", "replace", "delete"])
 def test_a_damaged_file_is_listed_until_it_is_fixed(
     start: Start, tmp_path: Path, fix: str
@@ -161,9 +171,20 @@ def test_a_node_is_lost_after_a_day_offline(
     assert attention(call) == []
     long_ago = call.here.node.wall.now_ms() - DAY_MS - 1
     set_peer(call, monkeypatch, presence=Presence.FAILED, since=long_ago)
-    assert "attic has been offline" in attention(call)[0]["text"]
+    assert "attic is offline" in attention(call)[0]["text"]
     set_peer(call, monkeypatch, presence=Presence.FAILED, since=long_ago, enabled=False)
     assert attention(call) == []
+
+
+def test_a_lost_node_is_listed_even_if_this_node_restarts_every_day(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    now_ms = call.here.node.wall.now_ms()
+    last_week = {"presence": Presence.FAILED, "behind_since": now_ms - 7 * DAY_MS}
+    set_peer(call, monkeypatch, **last_week)
+    assert attention(call) == []  # the peer may be starting too
+    set_peer(call, monkeypatch, **last_week, since=now_ms - DAY_MS // 12)
+    assert "attic is offline" in attention(call)[0]["text"]
 
 
 def test_trouble_of_a_peer_is_listed_while_it_is_connected(

@@ -6,11 +6,13 @@ those that its peers have reported   administrators
 suspensions (`suspension_entries`)   whoever can resume them
 """
 
+from dataclasses import replace
 from typing import Final
 
 from aeorsync.api.attention import node_entries
 from aeorsync.api.attention.suspension_entries import RecentSuspensions, list_suspension_entries
 from aeorsync.api.request import permissions
+from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, json_response
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
@@ -25,20 +27,30 @@ routes = Routes()
 async def show_attention(call: Call) -> Json[AttentionReply]:
     """List what needs the caller's attention, and what to do about it."""
     permissions.require_login(call)
-    suspensions = await blocking.run(list_suspension_entries, call.node, call.caller)
-    return json_response(AttentionReply(items=await _complete_list(call, suspensions)))
+    caller = _whole_caller(call.caller)
+    suspensions = await blocking.run(list_suspension_entries, call.node, caller)
+    items = await _complete_list(call.node, caller, suspensions)
+    return json_response(AttentionReply(items=items))
 
 
 async def list_for_report(call: Call) -> list[AttentionItem]:
     """Return the list for the reply to a device's report, without reading all shares again."""
-    recent = call.node.feature_state(RecentSuspensions)
-    return await _complete_list(call, await recent.entries(call.node, call.caller))
+    caller = _whole_caller(call.caller)
+    suspensions = await call.node.feature_state(RecentSuspensions).entries(call.node, caller)
+    return await _complete_list(call.node, caller, suspensions)
 
 
-async def _complete_list(call: Call, suspensions: list[AttentionItem]) -> list[AttentionItem]:
+def _whole_caller(caller: Caller) -> Caller:
+    """Return an administrator with all rights, even if the request comes from a synced home."""
+    return replace(caller, access=caller.access_outside_home or caller.access)
+
+
+async def _complete_list(
+    node: Node, caller: Caller, suspensions: list[AttentionItem]
+) -> list[AttentionItem]:
     entries = suspensions
-    if call.caller.is_root:
-        entries = [*await node_entries.list_for_administrator(call.node), *suspensions]
+    if caller.is_root:
+        entries = [*await node_entries.list_for_administrator(node), *suspensions]
     if len(entries) <= _MAX_ENTRIES:
         return entries
     shown = entries[: _MAX_ENTRIES - 1]

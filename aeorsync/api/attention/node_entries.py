@@ -7,7 +7,7 @@ files-damaged          a current file needs a chunk that was found damaged    ye
 disk-full              the data folder's disk is over 90% full, or read-only  yes
 backup-…               see `api.state.backups`                                yes
 certificate-expiring   the renewal fails, and under 14 days are left          yes
-node-lost:ID           a peer has been offline for a day, and is not paused   no
+node-lost:ID           an offline, unpaused peer has not synced for a day     no
 old-key:ID             a member has not confirmed the new signing key         no
 
 Every report of an administrator's device asks for these entries, so each check must be cheap.
@@ -23,15 +23,18 @@ from aeorsync.api.cluster.peers import describe_peers
 from aeorsync.api.state.damaged_files import DamagedFiles
 from aeorsync.api.state.data_disk import describe_full_disk, disk_used_fraction
 from aeorsync.api.state.node import Node
+from aeorsync.cluster.peers.records import PeerState
 from aeorsync.core.plurals import format_count
 from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.core.times import DAY_MS
+from aeorsync.core.times import DAY_MS, HOUR_MS
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.attention import LONG_OFFLINE_MS, AttentionItem
 from aeorsync.wire.rotation import explain_old_key
 
 _CERTIFICATE_WARNING_MS: Final = 14 * DAY_MS
+_MIN_OFFLINE_MS: Final = HOUR_MS
+"""After a power failure, a peer may merely be starting later than this node."""
 _MAX_NAMED_FILES: Final = 5
 _MAX_ENTRIES_PER_PEER: Final = 5
 
@@ -140,9 +143,8 @@ def _expiring_certificate(node: Node) -> AttentionItem | None:
 
 
 async def _lost_nodes(node: Node) -> list[AttentionItem]:
-    offline_before = node.wall.now_ms() - LONG_OFFLINE_MS
-    failed = (peer for peer in node.member.peers() if peer.presence is Presence.FAILED)
-    lost = [peer for peer in failed if peer.enabled and peer.since < offline_before]
+    now_ms = node.wall.now_ms()
+    lost = [peer for peer in node.member.peers() if _seems_lost(peer, now_ms)]
     if not lost:
         return []
     member_ids = await node.member.roster.current_ids()
@@ -150,14 +152,23 @@ async def _lost_nodes(node: Node) -> list[AttentionItem]:
     for peer in await describe_peers(node, lost):
         group = "cluster" if peer.node_id in member_ids else "peers"
         text = (
-            f"The node {peer.display_name} has been offline for over a day. Start it, or check "
-            "its network. If it is lost for good, remove it:"
+            f"The node {peer.display_name} is offline, and has not synced for over a day. Start "
+            "it, or check its network. If it is lost for good, remove it:"
         )
         command = command_line(group, "remove", str(peer.node_id))
         entries.append(
             AttentionItem(id=f"node-lost:{peer.node_id}", kind="node", text=text, command=command)
         )
     return entries
+
+
+def _seems_lost(peer: PeerState, now_ms: int) -> bool:
+    if not peer.enabled or peer.presence is not Presence.FAILED:
+        return False
+    if now_ms - peer.since < _MIN_OFFLINE_MS:
+        return False
+    # Unlike ``since``, the time of the last sync survives a restart of this node.
+    return now_ms - min(peer.since, peer.behind_since or now_ms) > LONG_OFFLINE_MS
 
 
 def _nodes_with_old_key(node: Node) -> list[AttentionItem]:
