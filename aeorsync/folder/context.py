@@ -376,6 +376,7 @@ class PassContext(msgspec.Struct):
         )
 
     def _has_private_store(self, directory: str) -> bool:
+        """Whether a conversion has begun. Its marker is written only after these deletions."""
         ignore_file = f"{directory}{SUFFIX}/{IGNORE_FILE}"
         return bool(self.ledger.pending_at(ignore_file) or self.ledger.synced_state(ignore_file))
 

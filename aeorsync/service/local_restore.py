@@ -25,7 +25,7 @@ from aeorsync.core.paths import TreePath, parse
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import BusyError, FolderMismatchError
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.ledger import pause
+from aeorsync.folder.ledger import pause, withheld_paths
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
@@ -387,7 +387,7 @@ class LocalFolder:
             *local.path_and_ancestors(self._restored_path)
         }
         # Unlike these, work that is withheld after a move differs from the restored state.
-        once_ignored = ledger.journal.withheld.all().keys() - ledger.journal.left_behind.all()
+        once_ignored = withheld_paths.find_once_ignored(ledger)
         return {
             self._scope.absolute(one.path): one
             for one in problems

@@ -59,5 +59,5 @@ def forget_unused_paths(context: PassContext) -> None:
         paths = journal.deselected.all().keys()
         if unused := paths - ledger.items.at(paths).keys():
             with ledger.transaction():
-                unsent.withhold_directories(context, unused)
+                unsent.withhold_deselected(context, unused)
                 journal.deselected.remove(unused)

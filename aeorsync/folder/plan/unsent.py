@@ -1,15 +1,21 @@
-"""Withholds the local files that a move on the server would otherwise expose. Blocking.
+"""Withholds the work that cannot wait with its item (rule *no new readers unasked*). Blocking.
 
-    the files                                      would be exposed because
-    ---------                                      ------------------------
-    ignored ones in a directory that is renamed    their rule names the old path
-    unsent ones in a directory that cannot follow  a shared directory has taken its name
-    unsent ones in a new directory                 the server has a shared one of that name
-    unsent ones in a deselected directory          it has moved into a shared directory
-    unsent ones at the path of a private folder    nothing stops them once that folder is gone
-    unsent ones in a directory that is purged      it may be a private folder at another path now
+There is one mechanism, `withhold_work`. Its callers differ only in how they learn of the danger:
 
-`plan.withheld` reports them, and the user releases them.
+    the place of the work             the sign                               caller
+    ---------------------             --------                               ------
+    a shared directory has its name   the item's location, after a move      `moves.stranded`
+                                      a new directory on both sides          `stages.verify`
+                                      other identities, after a fresh start  `stages.former_state`
+    it is, or may be, private now     the marker of a private folder         `stages.planning`
+                                      the item's location says "purged"      `moves.stranded`
+                                      the trash, after a fresh start         `plan.stale_copies`
+
+A private folder needs three signs. Its marker is gone once the folder is renamed, deleted or
+hidden. Only a ledger that knows the item can ask for its location, and a new one asks the trash.
+
+No scan shows the work in deselected directories and ignored files, so these are withheld whole.
+`ledger.withheld_paths` keeps the records, and `plan.withheld` reports and releases them.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -18,7 +24,7 @@ from contextlib import suppress
 from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names, temp_names
-from aeorsync.folder.disk.directory_ids import UNKNOWN
+from aeorsync.folder.ledger import withheld_paths
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChanges
 from aeorsync.folder.model.remote import is_folder
@@ -45,46 +51,46 @@ def find_ignored(context: PassContext, selection: PathFilter, directory: str) ->
                     waiting.append(path)
 
 
-def withhold(context: PassContext, paths: Iterable[str]) -> set[str]:
-    """Withhold paths durably, and return those that were not withheld before."""
-    withheld = context.ledger.journal.withheld
-    added = {path for path in paths if path not in withheld}
-    withheld.update(dict.fromkeys(added, UNKNOWN))
-    return added
+def withhold_work(
+    context: PassContext,
+    changes: LocalChanges,
+    directories: Collection[str],
+    items: Collection[str] = (),
+) -> set[str]:
+    """Withhold the unsent work below ``directories`` and at ``items``. Return its outermost paths.
+
+    The empty path stands for the whole folder. Conflict copies are not work, since the server
+    has their versions.
+    """
+    if not (directories or items):
+        return set()
+    places = frozenset(directories)
+    work = {
+        path
+        for path, change in changes.items()
+        if change.fingerprint is not None
+        and change.copy is None
+        and (path in items or not places.isdisjoint(local.ancestors_and_root(path)))
+    }
+    outermost = {path for path in work if local.parent(path) not in work}
+    if outermost:
+        with context.ledger.transaction():
+            context.ledger.forget(work)  # only files without a synced state are withheld
+            withheld_paths.add_left_behind(context.ledger, outermost)
+    return outermost
 
 
-def withhold_directories(context: PassContext, paths: Iterable[str]) -> None:
-    """Withhold deselected directories whose paths may have got other readers by a move."""
-    with context.ledger.transaction():
-        added = withhold(context, filter(context.root.exists, paths))
-        context.ledger.journal.left_behind.update(dict.fromkeys(added, True))
+def withhold_deselected(context: PassContext, paths: Iterable[str]) -> None:
+    """Withhold what is left on the disk of directories that may have got other readers."""
+    withheld_paths.add_left_behind(context.ledger, filter(context.root.exists, paths))
 
 
 def release_unexposed(context: PassContext, selection: PathFilter, paths: Iterable[str]) -> None:
     """End the withholding of paths that are still ignored, or that did not move after all."""
-    context.ledger.journal.withheld.remove(
+    unexposed = (
         path
         for path in paths
         if (fingerprint := context.root.fingerprint(path)) is None
         or selection.ignores(path, is_folder=is_folder(fingerprint))
     )
-
-
-def withhold_left_behind(
-    context: PassContext, changes: LocalChanges, directories: Collection[str]
-) -> set[str]:
-    """Withhold the unsent work in directories that shared ones have replaced, and return it."""
-    unsent = {
-        path
-        for path, change in (changes.items() if directories else ())
-        if change.fingerprint is not None
-        and change.copy is None
-        and any(up in directories for up in local.ancestors_and_root(path))
-    }
-    outermost = {path for path in unsent if local.parent(path) not in unsent}
-    if outermost:
-        with context.ledger.transaction():
-            context.ledger.forget(unsent)  # only files without a synced state are withheld
-            added = withhold(context, outermost)
-            context.ledger.journal.left_behind.update(dict.fromkeys(added, True))
-    return outermost
+    withheld_paths.remove(context.ledger, unexposed)

@@ -26,6 +26,7 @@ from msgspec.structs import replace
 from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
+from aeorsync.folder.ledger import withheld_paths
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.model import local, waits
@@ -146,13 +147,13 @@ class WithheldFinder:
                 ]
             )
         }
-        with self._context.ledger.transaction():
-            self._journal.withheld.update({path: recorded[path] for path in added})
+        ledger = self._context.ledger
+        with ledger.transaction():
+            withheld_paths.add_once_ignored(ledger, {path: recorded[path] for path in added})
             if is_full and "" not in self._unread:
                 self._accept_current_rules(accepted)
                 obsolete = self._find_obsolete_records(recorded, {*withheld.values()})
-                self._journal.withheld.remove(obsolete)
-                self._journal.left_behind.remove(obsolete)
+                withheld_paths.remove(ledger, obsolete)
         return withheld
 
     def _no_longer_ignored(self, accepted: IgnoreFileTexts, *, is_full: bool) -> set[str]:
@@ -274,8 +275,7 @@ def release_withheld(ledger: Ledger, path: str) -> list[str]:
     with ledger.transaction():
         ledger.detect_external_writes()  # a client may be running
         paths = [one for one in ledger.journal.withheld.all() if local.is_inside(one, path)]
-        ledger.journal.withheld.remove(paths)
-        ledger.journal.left_behind.remove(paths)
+        withheld_paths.remove(ledger, paths)
         for moved, move in ledger.journal.exposing_moves.all().items():
             if local.is_inside(moved, path):
                 ledger.journal.exposing_moves.update({moved: replace(move, is_released=True)})

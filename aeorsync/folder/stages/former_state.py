@@ -105,7 +105,7 @@ class FormerStates:
             existing = {stored_directory_id(synced) for _, synced in self._ledger.synced_below()}
             existing.update(new_ids.values())
             renamed = [path for path in replaced if former[path] in existing]
-            unsent.withhold_left_behind(self._context, self.local_changes, renamed)
+            unsent.withhold_work(self._context, self.local_changes, renamed)
 
     def _withhold_predecessors(self) -> None:
         """Withhold what is left of deselected directories that the server has replaced."""
@@ -115,7 +115,7 @@ class FormerStates:
             for path, (_, reported) in self._ledger.items.at(former).items()
             if reported and reported != former[path]
         }
-        unsent.withhold_left_behind(self._context, self.local_changes, replaced)
+        unsent.withhold_work(self._context, self.local_changes, replaced)
 
     async def _apply_renewal(self, server: "PrivateServer", *, writes: bool) -> None:
         # Imported here, because they load the ciphers.

@@ -1,0 +1,50 @@
+"""The only writer of `Journal.withheld` and `Journal.left_behind`. Blocking.
+
+A record covers everything at and below its path that has no synced state. It has two causes:
+
+    cause                                              found by         is `left_behind`
+    -----                                              --------         ----------------
+    the path was ignored, and its rule has gone        `plan.withheld`  no
+    its place on the server may have other readers     `plan.unsent`    yes
+
+The first cause stays, even if the second one applies later.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Final
+
+from aeorsync.folder.ledger.ledger import Ledger
+
+_UNKNOWN_PARENT_ID: Final = 0
+
+
+def add_once_ignored(ledger: Ledger, parent_ids: Mapping[str, int]) -> None:
+    """Withhold paths, each with its directory's ID, by which the record follows a local rename."""
+    ledger.journal.withheld.update(parent_ids)
+
+
+def add_missing(ledger: Ledger, paths: Iterable[str]) -> set[str]:
+    """Withhold paths durably, and return those that were not withheld before."""
+    records = ledger.journal.withheld
+    added = {path for path in paths if path not in records}
+    records.update(dict.fromkeys(added, _UNKNOWN_PARENT_ID))
+    return added
+
+
+def add_left_behind(ledger: Ledger, paths: Iterable[str]) -> None:
+    """Withhold paths whose place on the server may have other readers now."""
+    with ledger.transaction():
+        added = add_missing(ledger, paths)
+        ledger.journal.left_behind.update(dict.fromkeys(added, True))
+
+
+def remove(ledger: Ledger, paths: Iterable[str]) -> None:
+    """Stop withholding paths."""
+    ended = list(paths)
+    ledger.journal.withheld.remove(ended)
+    ledger.journal.left_behind.remove(ended)
+
+
+def find_once_ignored(ledger: Ledger) -> set[str]:
+    """Return the paths that are withheld because they used to be ignored."""
+    return ledger.journal.withheld.all().keys() - ledger.journal.left_behind.all()
