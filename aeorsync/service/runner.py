@@ -332,6 +332,7 @@ class FolderRunner:
             while True:
                 sync = self._create_sync(root, ledger, client, private, options)
                 sync.folder_lock = self._folder_lock
+                sync.login_id = self._status.status_record.login_id
                 try:
                     return await self._run_passes(sync, client)
                 except MassDeletionError as error:

@@ -46,6 +46,27 @@ def stored_directory_id(synced: SyncedState | None) -> int:
     return synced.mtime_ns if synced is not None and synced.is_folder else UNKNOWN
 
 
+def read_prefix(root: SafeRoot) -> int:
+    """Return the upper bits of all IDs in a folder."""
+    with root.open_directory() as top:
+        return _id_prefix(root, top.handle)
+
+
+def with_prefix(directory_id: int, prefix: int) -> int:
+    """Return the ID that a directory has after a move to the folder with this prefix."""
+    if directory_id == UNKNOWN:
+        return UNKNOWN
+    return prefix << _DIRECTORY_ID_BITS | directory_id % (1 << _DIRECTORY_ID_BITS)
+
+
+def find_by_ids(root: SafeRoot, ledger: Ledger, ids: Iterable[int]) -> set[str]:
+    """Return the synced directories with any of these IDs, whatever their prefixes are."""
+    prefix = read_prefix(root)
+    text = "SELECT path, name FROM entries JOIN folders ON id = folder WHERE kind = ? AND mtime"
+    wanted = (with_prefix(directory_id, prefix) for directory_id in ids if directory_id != UNKNOWN)
+    return {local.join(*row) for row in ledger.select_among(text, wanted, int(Kind.DIRECTORY))}
+
+
 def add_directory_ids(
     root: SafeRoot, ledger: Ledger, states: Mapping[str, SyncedState | None]
 ) -> Iterable[tuple[str, SyncedState]]:
@@ -72,8 +93,7 @@ def store_ids(ledger: Ledger, ids: Mapping[str, int]) -> None:
 
 def store_missing_ids(root: SafeRoot, ledger: Ledger) -> None:
     """Store the ids that a released client did not, or that a restore made useless."""
-    with root.open_directory() as top:
-        prefix = _id_prefix(root, top.handle)
+    prefix = read_prefix(root)
     rows = ledger.select(
         "SELECT path, name FROM entries JOIN folders ON id = folder"
         " WHERE kind = ? AND mtime >> ? != ?",

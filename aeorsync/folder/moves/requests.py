@@ -175,7 +175,7 @@ async def send_rename(
     """
     absolute = context.scope.absolute
     try:
-        if parents := await blocking.run(_new_restricted_parents, context, target, vacated):
+        if parents := await blocking.run(new_restricted_parents, context, target, vacated):
             await context.server.commit(CommitRequest(folders=parents))
         await context.server.move_item(absolute(source), created, absolute(target))
     except REFUSALS:
@@ -226,7 +226,7 @@ def _outermost_renames(moved: LocalMoves, attempted: Container[tuple[str, str]])
     }
 
 
-def _new_restricted_parents(
+def new_restricted_parents(
     context: PassContext, target: str, vacated: Collection[str]
 ) -> list[CommitFolder]:
     """Return the new directories above a path that the server would create too permissively."""
