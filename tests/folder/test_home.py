@@ -1,5 +1,6 @@
 """A home syncs a person's own folder and the shares, and never harms a share's owner."""
 
+import os
 import sqlite3
 import zlib
 from contextlib import closing
@@ -14,7 +15,7 @@ from aeorsync.errors import ConflictError, UnavailableError
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Side
-from aeorsync.folder.model.options import Options
+from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.holds import MassDeletionError, release_deletions
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
@@ -33,6 +34,7 @@ from tests.support.nodes import NodeProcess
 HOME = Options(home=True)
 SHARED = "Shared with me"
 TRIP = ["Trip/a", "Trip/b", "Trip/d/c"]
+MINUTE_MS = 60_000
 DAY_MS = 86_400_000
 
 
@@ -130,20 +132,20 @@ def test_a_member_who_syncs_everything_cannot_remove_a_share(ada: Person, bo: Pe
     assert_settled(ada)
 
 
-def age_deletions(who: Person, days: float) -> None:
+def age_deletions(who: Person, age_ms: int) -> None:
     with Ledger(who.ledger) as ledger:
         records = ledger.journal.share_deletions
-        records.update({path: ms - int(days * DAY_MS) for path, ms in records.all().items()})
+        records.update({path: ms - age_ms for path, ms in records.all().items()})
 
 
-@pytest.mark.parametrize(("days", "kept"), [(0.9, TRIP), (2, ["Trip/a", "Trip/b"])])
+@pytest.mark.parametrize(("minutes", "kept"), [(4, TRIP), (30, ["Trip/a", "Trip/b"])])
 def test_a_slow_removal_is_held_and_then_undone(
-    ada: Person, bo: Person, trip: str, days: float, kept: list[str]
+    ada: Person, bo: Person, trip: str, minutes: int, kept: list[str]
 ) -> None:
-    for name, pause in (("d", days), ("a", 0.9)):
+    for name, pause in (("d", minutes), ("a", 4)):
         bo.delete(f"{trip}/{name}")
         assert bo.sync().problems == ()
-        age_deletions(bo, pause)
+        age_deletions(bo, pause * MINUTE_MS)
     bo.delete(f"{trip}/b")
     with pytest.raises(MassDeletionError, match="most of a shared folder"):
         bo.sync()
@@ -163,7 +165,7 @@ def test_deleting_most_of_a_share_over_weeks_needs_a_release(
     bo.sync()
     bo.delete(*paths[:8])
     bo.sync()
-    age_deletions(bo, 20)
+    age_deletions(bo, 20 * DAY_MS)
     bo.delete(*paths[8:])
     with pytest.raises(MassDeletionError):
         bo.sync()
@@ -173,6 +175,130 @@ def test_deleting_most_of_a_share_over_weeks_needs_a_release(
     bo.delete(trip)
     bo.sync()
     assert synced_files(ada) == TRIP
+
+
+def test_removing_a_share_restores_only_what_the_removal_deleted_and_names_it(
+    ada: Person, bo: Person, trip: str
+) -> None:
+    bo.create_files(f"{trip}/mistake", f"{trip}/payslip")
+    bo.sync()
+    bo.delete(f"{trip}/mistake")
+    bo.sync()
+    age_deletions(bo, 60 * MINUTE_MS)
+    bo.move(f"{trip}/payslip", "own/payslip")
+    bo.delete(f"{trip}/a")
+    bo.sync()
+    bo.delete(trip)
+    bo.sync()
+    assert notes(bo) == [f"{trip}/a", trip]
+    assert synced_files(ada) == TRIP
+
+
+def test_a_removal_is_undone_although_the_next_sync_comes_much_later(
+    ada: Person, bo: Person, trip: str
+) -> None:
+    bo.delete(f"{trip}/a")
+    bo.sync()
+    bo.delete(trip)
+    age_deletions(bo, DAY_MS)
+    parent = (bo.path / trip).parent
+    removed_s = parent.stat().st_mtime - DAY_MS / 1000
+    os.utime(parent, (removed_s, removed_s))
+    bo.sync()
+    assert synced_files(ada) == TRIP
+
+
+def test_the_last_files_may_be_moved_out_of_a_share(ada: Person, bo: Person, trip: str) -> None:
+    for name in ("a", "b", "d/c"):
+        bo.move(f"{trip}/{name}", f"own/{name[-1]}")
+    assert synced_files(bo) == ["own/a", "own/b", "own/c", "own/x"]
+    assert synced_files(ada) == []
+
+
+def test_a_share_is_not_emptied_unasked_after_it_was_copied(
+    ada: Person, bo: Person, trip: str
+) -> None:
+    for name in ("a", "b", "d/c"):
+        bo.write(f"own/{name}", f"Trip/{name}")
+    bo.sync()
+    bo.delete(f"{trip}/a", f"{trip}/b", f"{trip}/d")
+    with pytest.raises(MassDeletionError, match="most of a shared folder"):
+        bo.sync()
+    assert synced_files(ada) == TRIP
+
+
+@pytest.fixture
+def photos(ada: Person, bo: Person) -> list[str]:
+    """Share 24 photos with Bo, and return their paths in Ada's folder."""
+    paths = [f"Photos/{year}/{number}" for year in (1, 2) for number in range(12)]
+    ada.create_files(*paths)
+    ada.sync()
+    share(ada, "Photos", bo)
+    return paths
+
+
+@pytest.mark.usefixtures("photos")
+@pytest.mark.parametrize("is_slow", [False, True])
+@pytest.mark.parametrize("side", Side)
+def test_shared_files_do_not_hide_the_loss_of_the_own_ones(
+    bo: Person, side: Side, *, is_slow: bool
+) -> None:
+    own = [f"School/{number}" for number in range(14)]
+    bo.create_files(*own)
+    bo.sync()
+    for position, path in enumerate(own):
+        if is_slow and position == 7:
+            bo.sync()
+        if side is Side.REMOTE:
+            bo.delete(path)
+        else:
+            bo.root_request("DELETE", f"/files{bo.remote}/{path}")
+    with pytest.raises(MassDeletionError, match="50% for the files of one owner"):
+        bo.sync()
+
+
+def test_small_deletions_of_several_owners_add_up(bo: Person, trip: str) -> None:
+    own = [f"School/{number}" for number in range(9)]
+    bo.create_files(*own)
+    bo.sync()
+    bo.delete(f"{trip}/a", f"{trip}/b")
+    bo.sync()
+    bo.delete(*own)
+    with pytest.raises(MassDeletionError, match="limit of 50%, so"):
+        bo.sync()
+
+
+@pytest.mark.parametrize("is_by_directory", [False, True])
+def test_a_recipient_follows_what_the_owner_moves_out_of_a_share(
+    ada: Person, bo: Person, photos: list[str], *, is_by_directory: bool
+) -> None:
+    bo.sync()
+    (ada.path / "Archive").mkdir()
+    for number, path in enumerate(["Photos/1", "Photos/2"] if is_by_directory else photos):
+        ada.move(path, f"Archive/{number}")
+    ada.sync()
+    assert synced_files(bo) == ["own/x"]
+    assert len(synced_files(ada)) == len(photos) + len(TRIP)
+
+
+@pytest.mark.parametrize("fate", ["deleted", "encrypted", "moved, but the limit is strict"])
+def test_a_recipient_keeps_files_that_may_be_lost_after_they_left_a_share(
+    ada: Person, bo: Person, photos: list[str], fate: str
+) -> None:
+    bo.sync()
+    (ada.path / "Archive").mkdir()
+    for number, path in enumerate(photos):
+        ada.move(path, f"Archive/{number}")
+        if fate == "encrypted":
+            ada.write(f"Archive/{number}", f"ciphertext {number}")
+    ada.sync()
+    if fate == "deleted":
+        ada.delete("Archive")
+        ada.sync()
+    limit = DeleteLimit.parse("40%" if "strict" in fate else "50%")
+    with pytest.raises(MassDeletionError):
+        bo.sync(Options(home=True, max_delete=limit))
+    assert len(bo.texts) == len(photos) + 1
 
 
 async def test_a_watched_home_follows_roles_and_renames_and_undoes_a_slow_removal(

@@ -24,7 +24,8 @@ Paths on which it has no permission at all are reported as hidden, which means t
 invisible rather than deleted.
 
 For the mass-deletion guard of synced folders, the node also reports which deletions were confirmed
-(`storage.commit.confirmations`) and when they were made, and accepts later confirmations.
+(`storage.commit.confirmations`) and when they were made, and accepts later confirmations. It
+reports which deletions were moves too, but never where to (rule *a move is not a deletion*).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -70,6 +71,7 @@ from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_de
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.snapshots.history import discarded_versions, earlier_versions
+from aeorsync.storage.tree import items, move_records
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.sync import (
@@ -130,9 +132,11 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     diverged = await blocking.run(_diverged_paths, node, (*stands, *past))
     older = await blocking.run(_superseded_paths, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
-    confirmed = await blocking.run(_confirmed_deletions, node, ended, access) if ended else []
+    confirmed, moved = (
+        await blocking.run(_explain_deletions, node, ended, access) if ended else ([], [])
+    )
     return json_response(
-        VersionStatusReply(stands, past, pending, hidden, diverged, older, confirmed)
+        VersionStatusReply(stands, past, pending, hidden, diverged, older, confirmed, moved)
     )
 
 
@@ -186,13 +190,31 @@ def _find_deletions(
                     yield text, to_key(path), version
 
 
-def _confirmed_deletions(
+def _explain_deletions(
     node: Node, versions: Mapping[str, ClientVersion], access: rules.Access
-) -> list[str]:
-    """Return the paths whose versions were deleted with a confirmation."""
+) -> tuple[list[str], list[str]]:
+    """Return the paths whose versions were deleted with a confirmation, and the moved ones."""
+    confirmed, moved = set[str](), set[str]()
     with node.repository.view() as view:
-        records, found = ConfirmationReader(view), _find_deletions(node, view, versions, access)
-        return sorted({text for text, key, one in found if records.is_confirmed(key, one.dot)})
+        records = ConfirmationReader(view)
+        for text, key, deletion in _find_deletions(node, view, versions, access):
+            if records.is_confirmed(key, deletion.dot):
+                confirmed.add(text)
+            if _is_moved_intact(view, items.Reference(paths.parse(text), deletion.created)):
+                moved.add(text)
+    return sorted(confirmed), sorted(moved)
+
+
+def _is_moved_intact(view: View, file: items.Reference) -> bool:
+    """Whether a file was moved, and has been neither deleted nor overwritten since."""
+    record = items.forwarding_record(view, file)
+    if record is None:
+        return False
+    location = items.locate(view, file)
+    if location.fate is not items.Fate.LIVE:
+        return False
+    current = move_records.winning_version(view, to_key(location.reference.path))
+    return current is not None and (not current.is_file or current.content.hash == record.base)
 
 
 async def _paths_withheld_by_peers(node: Node, versions: Mapping[str, ClientVersion]) -> list[str]:

@@ -79,6 +79,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
         resurrected: The last synced state of paths that it lists although both sides deleted them.
         hidden: Paths that this user may no longer see.
         confirmed: Paths that were deleted with someone's confirmation.
+        moved: Paths whose files still exist on the server, under another path.
     """
 
     current: frozenset[str] = frozenset()
@@ -87,6 +88,7 @@ class VersionStatus(msgspec.Struct, frozen=True):
     resurrected: Mapping[str, SyncedState] = {}
     hidden: frozenset[str] = frozenset()
     confirmed: frozenset[str] = frozenset()
+    moved: frozenset[str] = frozenset()
 
 
 async def query_version_status(
@@ -173,6 +175,7 @@ async def query_version_status(
         resurrected,
         frozenset(hidden),
         frozenset(versions.keys() & set(map(relative, reply.confirmed))),
+        frozenset(versions.keys() & set(map(relative, reply.moved))),
     )
 
 

@@ -1,10 +1,18 @@
-"""Counts recent and planned deletions against the limit of the mass-deletion guard."""
+"""Counts recent and planned deletions against the limit of the mass-deletion guard.
+
+Rule *each owner counts separately*: the limit applies to the files of each owner, so that many
+shared files do not hide the loss of one's own. It also applies to the whole folder, because the
+deletions that it always allows would otherwise be allowed once for each owner.
+"""
 
 from bisect import bisect_left
+from collections import Counter
+from collections.abc import Mapping
 from typing import Final
 
 import msgspec
 
+from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.ledger.recent import RecentDeletion
 from aeorsync.folder.model.options import (
     DeleteLimit,
@@ -12,7 +20,29 @@ from aeorsync.folder.model.options import (
 
 BURST_GAP_MS: Final = 60_000
 """Deletions that follow each other within this time are one event."""
+OWN: Final = ""
+"""The owner of the files that are in no share."""
 _DEFAULT_LIMIT: Final = DeleteLimit()
+
+
+class Owners(msgspec.Struct, frozen=True):
+    """Whose files are deleted.
+
+    Attributes:
+        by_path: The owner of each deleted file. The default is `OWN`.
+        totals: How many files each owner has in the folder now.
+    """
+
+    by_path: Mapping[str, str] = {}
+    totals: Mapping[str, int] = {}
+
+    def owner_at(self, path: str) -> str:
+        """Return the owner of a deleted file."""
+        return self.by_path.get(path, OWN)
+
+    def total_at(self, path: str) -> int:
+        """Return how many files the owner of a deleted file has."""
+        return self.totals.get(self.owner_at(path), 0)
 
 
 class DeletionCount(msgspec.Struct, frozen=True):
@@ -44,6 +74,30 @@ class DeletionCount(msgspec.Struct, frozen=True):
             ):
                 return moment
         return None
+
+    def of_each_owner(self, owners: Owners) -> list["DeletionCount"]:
+        """Return the count of each owner who loses files in this pass."""
+        earlier = group_pairs((owners.owner_at(gone.path), gone) for gone in self.earlier)
+        planned = group_pairs((owners.owner_at(gone.path), gone) for gone in self.planned)
+        return [DeletionCount(earlier.get(owner, []), planned[owner]) for owner in sorted(planned)]
+
+    def of_whole_folder(self, owners: Owners) -> "DeletionCount":
+        """Return the count in which the total of each deletion includes the other owners' files.
+
+        Only the total of the file's own owner is stored. For an earlier deletion, the others are
+        taken to have had their present files and their deleted ones.
+        """
+
+        def with_others(gone: RecentDeletion, totals: Counter[str]) -> RecentDeletion:
+            others = totals.total() - totals[owners.owner_at(gone.path)]
+            return gone._replace(total=gone.total + others)
+
+        present = Counter(owners.totals)
+        former = present + Counter(owners.owner_at(gone.path) for gone in self.earlier)
+        return DeletionCount(
+            [with_others(gone, former) for gone in self.earlier],
+            [with_others(gone, present) for gone in self.planned],
+        )
 
 
 def deletions_in_burst(deletions: list[RecentDeletion], moment: int) -> list[RecentDeletion]:

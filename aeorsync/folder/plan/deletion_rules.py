@@ -13,7 +13,7 @@ The remaining deletions share one result (`judge`), again from the first row tha
     they are                                                    result
     --------                                                    ------
     all confirmed at the terminal                               confirmed
-    over the limit, or that of a share                          held
+    over the limit: in all, for one owner, or in a share        held
     on a side that has a hold, and the limit is unchanged       held
     in a watching client                                        counted
     on a side that has a hold, or over the previous limit       confirmed: the user raised it
@@ -33,7 +33,7 @@ import msgspec
 from aeorsync.folder.ledger.recent import RecentDeletion
 from aeorsync.folder.model.options import DeleteLimit
 from aeorsync.folder.model.steps import paths_of
-from aeorsync.folder.plan.deletion_count import DeletionCount
+from aeorsync.folder.plan.deletion_count import DeletionCount, Owners
 from aeorsync.folder.plan.holds import HeldPaths
 
 
@@ -74,6 +74,7 @@ class SideFacts(msgspec.Struct, frozen=True, kw_only=True):
     planned: list[RecentDeletion] = []
     routine: AbstractSet[str] = frozenset()
     earlier: list[RecentDeletion] = []
+    owners: Owners = Owners()
     held: HeldPaths = HeldPaths()
     unchecked: AbstractSet[str] = frozenset()
     over_share_limit: AbstractSet[str] = frozenset()
@@ -89,6 +90,7 @@ class Decision(msgspec.Struct, frozen=True, kw_only=True):
         counted: Deletions that are applied without a confirmation.
         forgotten: Earlier deletions that no longer count, because a user has reviewed them.
         exceeded_since: When the deletions began that exceed the limit, if they do.
+        is_one_owner: Whether they exceed it only among the files of one owner.
     """
 
     held: AbstractSet[str] = frozenset()
@@ -96,6 +98,7 @@ class Decision(msgspec.Struct, frozen=True, kw_only=True):
     counted: list[RecentDeletion] = []
     forgotten: list[RecentDeletion] = []
     exceeded_since: int | None = None
+    is_one_owner: bool = False
 
 
 def decide(facts: SideFacts, limits: Limits) -> Decision:
@@ -112,23 +115,26 @@ def decide(facts: SideFacts, limits: Limits) -> Decision:
     elsewhere = paths_of(unreleased) - paths
     # If held files have turned out not to count, the limit alone decides about the others.
     is_recounted = not hold.paths.isdisjoint(facts.routine | elsewhere)
-    exceeded_since = count.exceeded_since(limits.current, limits.burst_ms)
+    exceeded_since = _exceeded_since(count, facts.owners, limits.current, limits.burst_ms)
     verdict = judge(
         is_confirmed=paths <= limits.confirmed_paths,
         is_over_limit=exceeded_since is not None or bool(paths & facts.over_share_limit),
         has_hold=bool(held) or not (is_recounted or hold.waiting.isdisjoint(paths)),
         is_same_limit=limits.current == limits.previous and not limits.current.is_unlimited,
         is_watching=limits.is_watching,
-        is_over_previous_limit=count.exceeded_since(limits.previous, 0) is not None,
+        is_over_previous_limit=_exceeded_since(count, facts.owners, limits.previous) is not None,
     )
     if verdict is Verdict.HELD:
         held |= paths
     elif verdict is Verdict.CONFIRMED:
         confirmed |= paths
     # A confirmation on another machine shows a review only if the deletions exceed the limit.
+    with_trusted = DeletionCount(facts.earlier, unreleased)
     is_reviewed = confirmed or (
-        elsewhere
-        and DeletionCount(facts.earlier, unreleased).exceeded_since(limits.current, 0) is not None
+        elsewhere and _exceeded_since(with_trusted, facts.owners, limits.current) is not None
+    )
+    is_one_owner = exceeded_since is not None and (
+        count.of_whole_folder(facts.owners).exceeded_since(limits.current, limits.burst_ms) is None
     )
     return Decision(
         held=held,
@@ -136,7 +142,17 @@ def decide(facts: SideFacts, limits: Limits) -> Decision:
         counted=count.planned if verdict is Verdict.COUNTED else [],
         forgotten=facts.earlier if is_reviewed and not held else [],
         exceeded_since=exceeded_since,
+        is_one_owner=is_one_owner,
     )
+
+
+def _exceeded_since(
+    count: DeletionCount, owners: Owners, limit: DeleteLimit, burst_ms: int = 0
+) -> int | None:
+    """Rule *each owner counts separately*: return since when any count exceeds a limit."""
+    counts = (count.of_whole_folder(owners), *count.of_each_owner(owners))
+    times = (part.exceeded_since(limit, burst_ms) for part in counts)
+    return next((time for time in times if time is not None), None)
 
 
 def judge(

@@ -182,7 +182,11 @@ def restore_command(root: Path, hold: Hold) -> str:
 def format_summary(hold: Hold) -> str:
     """Return one sentence that says what is held on a side."""
     earlier = f", in addition to {hold.earlier} earlier" if hold.earlier else ""
-    extent = "most of a shared folder" if hold.empties_share else f"over the limit of {hold.limit}"
+    extent = f"over the limit of {hold.limit}"
+    if hold.empties_share:
+        extent = "most of a shared folder"
+    elif hold.is_one_owner:
+        extent += " for the files of one owner"
     deleted_on = SIDE_PHRASES[_OPPOSITE_SIDE[hold.side]]
     return (
         f"{hold.count} of {hold.total} files were deleted {deleted_on}{earlier}."

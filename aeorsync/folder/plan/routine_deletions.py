@@ -3,9 +3,13 @@
     deleted file                          does not count if
     ------------                          -----------------
     any                                   its content arrives at another path, or did so today
+    any                                   the node has it unchanged where this folder cannot see it
     in ``.git/objects`` or ``.git/refs``  a pack or ``packed-refs`` has just arrived and is still
                                           there: ``git gc`` has moved it into that file
     in ``node_modules`` and the like      always: a program makes it again
+
+The first two rows are rule *a move is not a deletion*. They compare contents, because ransomware
+also renames the files that it encrypts. A strict limit does not trust the node for the second.
 
 Deleting a whole repository deletes its packs too, so all of its files count. For the files that
 ``git checkout`` removes, see `git_checkouts`.
@@ -15,12 +19,15 @@ from collections.abc import Collection, Container, Iterable, Mapping
 from functools import cache
 from typing import Final
 
+from aeorsync.core.dicts import group_pairs
 from aeorsync.core.regexes import lazy_regex
 from aeorsync.core.versions import EMPTY_CONTENT_HASH
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.events import Side
+from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.scan import same_file
 
 _CACHE_NAMES: Final = frozenset(("node_modules", "__pycache__", ".venv", ".tox"))
 _CACHE_TAG: Final = "CACHEDIR.TAG"
@@ -59,6 +66,28 @@ def find_moves(
         )
 
     return {path: new for path, content in deleted.items() if (new := new_path(content))}
+
+
+def find_moved_on_disk(context: PassContext, plan: Plan, paths: Container[str]) -> set[str]:
+    """Return those of some deletions on the server whose very files have new paths. Blocking."""
+    uploads = group_pairs(
+        (upload.fingerprint.inode, (upload.path, upload.fingerprint)) for upload in plan.uploads
+    )
+
+    def is_moved(path: str, synced: local.SyncedState) -> bool:
+        copies = context.ledger.find_by_content(synced.content, same_file.MAX_DUPLICATES)
+        candidates = [
+            *uploads.get(synced.fingerprint.inode, ()),
+            *((copy, state.fingerprint) for copy, state in copies if copy != path),
+        ]
+        old = (path, synced.fingerprint)
+        return any(same_file.is_same_file(context.root, old=old, new=new) for new in candidates)
+
+    return {
+        delete.path
+        for delete in plan.remote_deletes
+        if delete.path in paths and is_moved(delete.path, delete.synced)
+    }
 
 
 def find_regenerable(

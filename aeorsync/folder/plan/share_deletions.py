@@ -5,37 +5,41 @@ holds deletions before the share is empty, and `stages.shares` restores those th
 
     rule                        what it says                      reason
     ----                        ------------                      ------
-    *a rename stays inside*     A file that gets another path     The owner still has it.
-                                in the share is not counted.
+    *a move is not a deletion*  A moved file is neither counted   Nothing is lost. But a copy may
+                                nor restored. A copy exempts its  be the first half of dragging
+                                original only inside the share.   the share to another place.
     *most of a share is held*   The limit applies to each share,  The owner may not look at the
                                 over 30 days.                     share for weeks.
     *the last file is held*     A deletion that empties a share   The limit always allows ten
                                 is held.                          files, which may be all.
-    *a removal is undone*       Its deletions are restored once   The user meant this computer,
-                                the directory is gone.            and not the owner's files.
+    *a removal is undone*       The deletions that led up to it   The user meant this computer,
+                                without a pause are restored.     but did mean the earlier ones.
+
+The count of each owner's files (`deletion_count`) cannot replace this one. It covers one day, and
+lets a small share be emptied.
 """
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Container, Iterable, Mapping
 from typing import Final
 
 from aeorsync.core.times import DAY_MS
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.events import Side
 from aeorsync.folder.model.local import is_inside
 from aeorsync.folder.model.options import DeleteLimit
 from aeorsync.folder.model.remote import is_folder
 
 _MAX_AGE_MS: Final = 30 * DAY_MS
 """How long a deletion counts."""
+_MAX_PAUSE_MS: Final = 300_000
+"""Longest time between two deletions of one removal."""
 
 
 def record_and_find_excess(
-    ledger: Ledger, share: str, deleted: Mapping[str, str], limit: DeleteLimit, now_ms: int
+    ledger: Ledger, share: str, deleted: Collection[str], limit: DeleteLimit, now_ms: int
 ) -> Collection[str]:
-    """Record the planned deletions in a share, and return them if they need a confirmation.
-
-    ``deleted`` has the new path of each file, which is empty unless the file was moved.
-    """
-    planned = _leaving_share(share, deleted)
+    """Record the planned deletions in a share, and return them if they need a confirmation."""
+    planned = [path for path in deleted if is_inside(path, share)]
     if not planned:
         return ()
     _record(ledger, planned, now_ms)
@@ -49,13 +53,25 @@ def record_and_find_excess(
     return ()
 
 
-def _leaving_share(share: str, deleted: Mapping[str, str]) -> list[str]:
-    """Rule *a rename stays inside*: return the deleted files that the share loses."""
-    return [
+def exempt_moves(
+    ledger: Ledger, share: str, targets: Mapping[str, str], moved: Container[str]
+) -> set[str]:
+    """Rule *a move is not a deletion*: return the share's deleted files that do not count.
+
+    Args:
+        ledger: The folder's ledger.
+        share: The path of the share.
+        targets: The path that has the content of each deleted file, if there is one.
+        moved: The deleted files that the disk shows under another path, and not only as a copy.
+    """
+    exempt = {
         path
-        for path, target in deleted.items()
-        if is_inside(path, share) and not is_inside(target, share)
-    ]
+        for path, target in targets.items()
+        if is_inside(path, share) and (path in moved or is_inside(target, share))
+    }
+    # An earlier pass may have seen only the first half of the move.
+    ledger.journal.share_deletions.remove(exempt)
+    return exempt
 
 
 def _is_most_of_share(count: int, total: int, limit: DeleteLimit) -> bool:
@@ -68,15 +84,21 @@ def _includes_last_file(count: int, total: int) -> bool:
     return count >= total
 
 
-def find_latest_run(ledger: Ledger, share: str, now_ms: int) -> list[str]:
-    """Rule *a removal is undone*: return the sent deletions since the last pause of a day."""
+def find_removal(ledger: Ledger, share: str, removed_ms: int) -> list[str]:
+    """Rule *a removal is undone*: return the sent deletions of one that ended at some time."""
     times = _sent_deletions(ledger, share)
-    # A hold is no pause of the user.
-    since_ms = min([now_ms, *(hold.before_ms for hold in ledger.journal.holds or ())])
+    since_ms = min([removed_ms, *_hold_times(ledger, share)])
     for deleted_ms in sorted(times.values(), reverse=True):
-        if 0 < since_ms - deleted_ms < DAY_MS:
+        if 0 < since_ms - deleted_ms < _MAX_PAUSE_MS:
             since_ms = deleted_ms
-    return [path for path in times if times[path] >= since_ms]
+    return sorted(path for path in times if times[path] >= since_ms)
+
+
+def _hold_times(ledger: Ledger, share: str) -> list[int]:
+    """Return when the guard interrupted the removal, if it did. That is no pause of the user."""
+    if not any(is_inside(path, share) for path in ledger.journal.held.all()):
+        return []
+    return [hold.before_ms for hold in ledger.journal.holds or () if hold.side is Side.REMOTE]
 
 
 def forget(ledger: Ledger, shares: Iterable[str]) -> None:

@@ -4,10 +4,12 @@ It applies to a home, and to a folder that syncs ``/``. It runs before moves are
 share that was dragged elsewhere is uploaded there as a copy.
 """
 
+from contextlib import suppress
 from pathlib import Path
-from typing import cast
+from typing import Final, cast
 
 from aeorsync.core.home import SHARED_NAME
+from aeorsync.core.times import NS_PER_MS
 from aeorsync.errors import ConflictError, DeniedError, NotFoundError, UnavailableError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.ledger import Ledger
@@ -20,6 +22,10 @@ from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan import holds, restoring, share_deletions
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
+
+_RESTORED_MESSAGE: Final = (
+    "it was deleted while the share's directory was being removed, so it is back in the share"
+)
 
 
 async def check_shares(
@@ -85,13 +91,29 @@ def _find_removed(pair: SyncPair, missing: set[str]) -> list[str]:
 
 
 async def _restore_on_server(server: SharingServer, context: PassContext, share: str) -> None:
-    """Undo the deletions that were sent while the directory was being removed."""
-    now_ms = context.began_ns // 1_000_000
-    for path in await blocking.run(share_deletions.find_latest_run, context.ledger, share, now_ms):
+    """Undo the deletions that were sent while the directory was being removed, and name them."""
+    removed_ms = await blocking.run(_removal_time_ms, context, share)
+    for path in await blocking.run(
+        share_deletions.find_removal, context.ledger, share, removed_ms
+    ):
         try:
             await server.restore_deleted(context.scope.absolute(path))
         except (ConflictError, DeniedError, NotFoundError) as error:
             context.report(Noted(path, f"it was not restored on the server: {error.message}"))
+        else:
+            context.report(Noted(path, _RESTORED_MESSAGE))
+
+
+def _removal_time_ms(context: PassContext, share: str) -> int:
+    """Return the latest time at which a directory can have left its parent. Blocking.
+
+    The pass that notices it may come much later, as on a laptop that was closed.
+    """
+    for ancestor in local.ancestors_and_root(share):
+        with suppress(OSError):
+            modified_ns = (context.root.path / ancestor).stat().st_mtime_ns
+            return min(modified_ns, context.began_ns) // NS_PER_MS
+    return context.began_ns // NS_PER_MS
 
 
 def _download_again(context: PassContext, share: str, changes: LocalChanges) -> None:
