@@ -10,11 +10,9 @@ from aeorsync.storage.maintenance.purging import PurgeWorker
 from aeorsync.storage.records.purges import purge_and_record, read_purges
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import snapshots
-from aeorsync.storage.snapshots.point_in_time import (
-    PathDifference,
-    restore_to_time,
-)
+from aeorsync.storage.snapshots.point_in_time import PathDifference
 from aeorsync.storage.snapshots.purge import preview_purge
+from aeorsync.storage.snapshots.restore_to_time import restore_to_time
 from aeorsync.storage.snapshots.revisions import PastRevision
 from tests.support.clock import FakeClock
 from tests.support.repositories import (

@@ -46,8 +46,10 @@ from aeorsync.storage.snapshots.history_start import earliest_restore_time
 from aeorsync.storage.snapshots.point_in_time import (
     PathDifference,
     differences_since,
-    restore_to_time,
     snapshots_around,
+)
+from aeorsync.storage.snapshots.restore_to_time import (
+    restore_to_time,
     split_restorable,
     without_private,
 )

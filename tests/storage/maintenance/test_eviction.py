@@ -13,8 +13,8 @@ from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.maintenance.collector import GRACE_MS, GarbageCollector
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.point_in_time import restore_to_time
 from aeorsync.storage.snapshots.restore import restore_version
+from aeorsync.storage.snapshots.restore_to_time import restore_to_time
 from tests.storage.shortcuts import commit_alone, stored_chunk_ids, winner
 from tests.support.clock import FakeClock
 from tests.support.maintenance import SIZE, FakeDisk

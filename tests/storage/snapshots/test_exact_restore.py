@@ -23,7 +23,8 @@ from aeorsync.storage.commit.resolved_conflicts import find_resolved_conflict
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots import restore, snapshots
-from aeorsync.storage.snapshots.point_in_time import differences_since, restore_to_time
+from aeorsync.storage.snapshots.point_in_time import differences_since
+from aeorsync.storage.snapshots.restore_to_time import restore_to_time
 from aeorsync.storage.snapshots.revisions import ForkRevision
 from aeorsync.storage.tree.views import View
 from tests.storage.shortcuts import commit_alone, snapshot

@@ -12,11 +12,8 @@ from aeorsync.storage.changes.resolve import resolve
 from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.snapshots.point_in_time import (
-    differences_since,
-    restore_to_time,
-    snapshots_around,
-)
+from aeorsync.storage.snapshots.point_in_time import differences_since, snapshots_around
+from aeorsync.storage.snapshots.restore_to_time import restore_to_time
 from aeorsync.storage.tree.snapshot_records import REPLACED_PATH, RESOLVED
 from tests.storage.shortcuts import snapshot
 from tests.support.clock import FakeClock

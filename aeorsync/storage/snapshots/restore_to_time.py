@@ -1,0 +1,227 @@
+"""Restores a path and its descendants to a past time, by reverting their differences.
+
+    rule                 effect                              reason
+    ----                 ------                              ------
+    private              the folder is skipped               only its key's holder can tell which
+                                                             encrypted files belong together
+    not restorable       the path stays as it is             its past is unknown, or no node has
+                                                             that content any more
+    directory in use     a later directory stays, and        what is kept in it, such as a hidden
+                         blocks the file that had its path   file, would be lost
+    coexisted            that file is restored after all     two nodes had created both
+    same item            a moved item keeps its identity     *grant needs both*: its links and
+                                                             shares must still apply
+    undone move          a forwarding record leads back      grants and denials follow the item
+    can be undone        replaced versions are retained      a restore is a change like any other
+
+`point_in_time` lists the differences.
+"""
+
+from collections.abc import Sequence
+from collections.abc import Set as AbstractSet
+
+from msgspec.structs import replace
+
+from aeorsync.core.auth.access import EVERYTHING, Access, Op
+from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, parent, to_key
+from aeorsync.core.versions import Content, Kind, Version
+from aeorsync.errors import ConflictError
+from aeorsync.storage.changes.file_identity import forward_restored
+from aeorsync.storage.changes.operations import delete_entry, make_folder
+from aeorsync.storage.changes.permissions import refusal_error, require_put
+from aeorsync.storage.commit import confirmations, replaced_versions
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.path_state import is_file_or_symlink, kind_of
+from aeorsync.storage.snapshots.past_states import live_sides
+from aeorsync.storage.snapshots.point_in_time import PathDifference, differences_since
+from aeorsync.storage.snapshots.restore import restored_state
+from aeorsync.storage.snapshots.timeline import timelines
+from aeorsync.storage.tree import items
+from aeorsync.storage.tree.items import Reference
+from aeorsync.storage.tree.private_folders import paths_to_skip, reject_private_restore
+from aeorsync.storage.tree.snapshot_records import Snapshot
+from aeorsync.storage.tree.views import View
+
+
+def without_private(
+    view: View, differences: Sequence[PathDifference]
+) -> tuple[list[PathDifference], list[TreePath]]:
+    """Return the differences that a restore may revert, and the skipped private folders."""
+    left, private = paths_to_skip(
+        view,
+        {change.path: change.was is not None and change.was.is_folder for change in differences},
+    )
+    return [change for change in differences if change.path not in left], private
+
+
+def split_restorable(
+    view: View,
+    differences: Sequence[PathDifference],
+    when_ms: int,
+    absent: AbstractSet[Content],
+    viewer: Access = EVERYTHING,
+) -> tuple[list[PathDifference], list[PathDifference]]:
+    """Return the differences that a restore reverts, and the blocked files. Blocking.
+
+    The ``absent`` contents are not available anywhere. A directory that was created later is kept
+    if any entry in it is kept, such as a file that is hidden from the API key. Such a directory
+    blocks a file that previously had its path.
+
+    For a preview, ``viewer`` is the caller's access. Hidden entries then do not keep a directory
+    that the caller may not delete, because the result would reveal them to a mere reader.
+    """
+    possible = [
+        change
+        for change in differences
+        if change.is_known and not change.has_missing_content(absent)
+    ]
+    staying = _remaining_paths(view, possible, viewer)
+    staying_or_back = {*staying, *(change.path for change in possible if change.was is not None)}
+    holding = {up for path in staying_or_back for up in ancestors(path)}
+    changes: list[PathDifference] = []
+    blocked: list[PathDifference] = []
+    for difference in possible:
+        is_directory_in_use = difference.path in holding and _became_directory(difference)
+        if not is_directory_in_use:
+            changes.append(difference)
+        elif difference.was is None:
+            continue  # the directory stays, and no file needs its path
+        elif _has_coexisted(view, difference.path, staying, when_ms):
+            changes.append(difference)
+        else:
+            blocked.append(difference)
+    return changes, blocked
+
+
+def _has_coexisted(
+    view: View, path: TreePath, staying: AbstractSet[TreePath], when_ms: int
+) -> bool:
+    """Whether all that stays in a directory existed at a time, when a file had its path too."""
+    existed = _keys_at_time(view, path, when_ms)
+    inside = (key for key, _ in view.walk(path, system=True))
+    return all(key in existed or from_key(key) not in staying for key in inside)
+
+
+def _keys_at_time(view: View, path: TreePath, when_ms: int) -> set[bytes]:
+    return {key for key, _, line in timelines(view, path, when_ms) if line.present}
+
+
+def _became_directory(difference: PathDifference) -> bool:
+    """Whether a path is a directory now but was not at the restore time."""
+    was_directory = difference.was is not None and difference.was.is_folder
+    is_directory = difference.now is not None and difference.now.is_folder
+    return is_directory and not was_directory
+
+
+def _remaining_paths(
+    view: View, changes: Sequence[PathDifference], viewer: Access
+) -> set[TreePath]:
+    """Return the paths that the changes leave in the directories that they would remove."""
+    gone = {change.path for change in changes if change.was is None}
+    removed = {change.path for change in changes if _became_directory(change)}
+    outermost = (path for path in removed if removed.isdisjoint(ancestors(path)))
+    inside = (from_key(key) for path in outermost for key, _ in view.walk(path, system=True))
+    deletable = {path for path in removed if viewer.may(path, Op.DELETE)}
+    return {
+        path
+        for path in inside
+        if path not in gone
+        and (viewer.may_read(path) or not deletable.isdisjoint(ancestors(path)))
+    }
+
+
+def restore_to_time(
+    draft: Draft,
+    path: TreePath,
+    when_ms: int,
+    access: Access,
+    absent: AbstractSet[Content] = frozenset(),
+    around: Sequence[Snapshot] = (),
+    *,
+    is_expired: bool = False,
+) -> list[PathDifference]:
+    """Restore a path and its descendants to a point in time, and return the changes.
+
+    Private folders and paths whose contents are no longer available (``absent``) are not changed.
+
+    Raises `NotFoundError`, without changing anything, if the client may not write to one of the
+    paths.
+    """
+    draft.keys_inside(path)  # concurrent changes below the path affect the result
+    differences, _ = without_private(
+        draft.view,
+        differences_since(draft.view, path, when_ms, access, around, is_expired=is_expired),
+    )
+    differences, _ = split_restorable(draft.view, differences, when_ms, absent)
+    for difference in reversed(differences):
+        if _needs_removal(difference):
+            _remove(draft, difference, access, when_ms)
+    for difference in differences:
+        if difference.versions:
+            _write_past_versions(draft, difference, access, is_top=difference.path == path)
+    forward_restored(
+        draft,
+        ((change.path, change.source or change.path) for change in differences if change.was),
+    )
+    confirmations.confirm_deletions(draft)
+    return differences
+
+
+def _write_past_versions(
+    draft: Draft, difference: PathDifference, access: Access, *, is_top: bool
+) -> None:
+    """Write the past versions of a path, and recreate any conflict between them."""
+    path, key = difference.path, to_key(difference.path)
+    require_put(draft, path, access)
+    reject_private_restore(draft.view, path)
+    entry = draft.entry(key)
+    if not difference.versions[0].is_folder and kind_of(draft.live(path)) == Kind.DIRECTORY:
+        raise ConflictError(f"{path} is a folder now; move or delete it first")
+    above = next(filter(None, map(draft.live, ancestors(path))), None)
+    # Within the restored tree, a file at a parent path also existed: two nodes had created both.
+    if parent(path) != ROOT and (is_top or not is_file_or_symlink(above)):
+        make_folder(draft, parent(path))
+    if entry is not None:
+        for version in live_sides(entry):
+            replaced_versions.retain_version(draft, key, version)
+    for version in reversed(difference.versions):
+        state = restored_state(entry, version, is_side=len(difference.versions) > 1)
+        if difference.now is not None and _is_same_moved_item(draft.view, difference, version):
+            state = replace(state, created=difference.now.created)
+        draft.write(path, state, () if entry is None else entry.context)
+    draft.mark_possible_collision(path)
+
+
+def _is_same_moved_item(view: View, difference: PathDifference, version: Version) -> bool:
+    """Whether the item of a past version has moved to the path, perhaps with a new identity."""
+    source, now = difference.source, difference.now
+    if now is None or source is None or source == difference.path:
+        return False
+    location = items.locate(view, Reference(source, version.created))
+    return location.reference == (difference.path, now.created)
+
+
+def _needs_removal(difference: PathDifference) -> bool:
+    """Whether the current entry must go, because the path had none, or one of another kind."""
+    if difference.now is None:
+        return False
+    return difference.was is None or difference.was.kind != difference.now.kind
+
+
+def _remove(draft: Draft, difference: PathDifference, access: Access, when_ms: int) -> None:
+    """Delete an entry.
+
+    A folder with remaining entries is deleted only to restore a file that coexisted with those
+    entries.
+    """
+    path = difference.path
+    if not access.may(path, Op.DELETE):
+        raise refusal_error(access, path)
+    kind = kind_of(draft.live(path))
+    if kind == Kind.DIRECTORY and draft.has_inside(to_key(path)):
+        if difference.was is None:
+            return
+        if not _keys_at_time(draft.view, path, when_ms).issuperset(draft.keys_inside(path)):
+            return
+    if kind:
+        delete_entry(draft, path, None)
