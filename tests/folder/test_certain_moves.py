@@ -532,6 +532,49 @@ class TestRestoredNode:
         assert a.texts == b.texts
         assert set(a.all_contents) == {f"flyer{inner}", f"pay{inner}", f"menu{inner}"}
 
+    @pytest.mark.parametrize(("inner", "edited"), [("", "flyer"), ("", "pay"), ("/list", "flyer")])
+    def test_an_edit_that_precedes_a_lost_swap_exposes_nothing(self, node, a, b, inner, edited):
+        create_and_sync(a, b, f"flyer{inner}", f"pay{inner}")
+        visit = create_public_link(a, "flyer")
+        shared = f"{a.remote}/flyer"
+        rules = [{shared: "-r--l---"}, {f"{shared}/**": "-r--l---"}]
+        guest = a.root_request("POST", "/auth/keys", json={"rules": rules, "follow": [shared]})
+        backup = back_up_node(node)
+        swap(a, "flyer", "pay")
+        a.sync()
+        b.write(f"{edited}{inner}", f"{edited}, edited")
+        restore_node(node, backup)
+        for who in (b, a, b, a):
+            who.sync()
+            assert not (visit(inner[1:]) or "").startswith("pay")
+            for name in ("flyer", "pay"):
+                url = f"/files{a.remote}/{name}{inner}"
+                assert not node.request("GET", url, guest.json()["key"]).text.startswith("pay")
+        unedited = "pay" if edited == "flyer" else "flyer"
+        assert {f"{edited}, edited", f"{unedited}{inner}"} <= set(a.all_contents)
+
+    @pytest.mark.parametrize("change", ["rename", "recreate"])
+    def test_an_edit_that_precedes_a_lost_successor_exposes_nothing(self, node, a, b, c, change):
+        create_and_sync(a, b, "flyer", "pay", "menu")
+        visit = create_public_link(a, "flyer")
+        deny(c, "pay")
+        backup = back_up_node(node)
+        a.delete("flyer")
+        a.sync()
+        if change == "rename":
+            a.move("pay", "flyer")
+            a.sync()
+        a.write("flyer", "pay, raised")
+        a.sync()
+        b.write("flyer", "flyer, edited")
+        restore_node(node, backup)
+        for who in (b, a, b, c):
+            who.sync()
+            assert visit() in {"flyer, edited", None}
+        assert {"flyer, edited", "pay, raised"} <= set(a.all_contents)
+        if change == "rename":
+            assert "pay, raised" not in c.all_contents
+
 
 @pytest.mark.parametrize("renamed", ["d", "d/log"])
 def test_an_emptied_file_conflicts_with_an_edit_that_follows_its_move(a, b, renamed):

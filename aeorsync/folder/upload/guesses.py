@@ -39,6 +39,8 @@ async def announce_likely_moves(
 
     def find_copies() -> list[ItemCopy]:
         pairs = list(_guess_lost_copies(context, repeated)) if repeated else []
+        if plan.lost_items:
+            pairs += context.ledger.items.guess_earlier_paths(plan.lost_items)
         if may_have_moves:
             pairs += _guess_moves(context, changes, plan)
         if not ((pairs or repeated) and context.ledger.journal.knows_items):
@@ -56,7 +58,7 @@ async def announce_likely_moves(
             copies += _guess_copies_from(context, configured_path, plan)
         return copies
 
-    if may_have_moves or repeated:
+    if may_have_moves or repeated or plan.lost_items:
         # An older node knows no guesses. One that takes no writes refuses the uploads too.
         with suppress(DeniedError, DiskFullError, InvalidFieldError, NotFoundError):
             await context.server.announce_copies(await blocking.run(find_copies))
