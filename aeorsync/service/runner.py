@@ -61,7 +61,7 @@ from aeorsync.service.failures import (
 )
 from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.folder_status import describe_pause
-from aeorsync.service.moved_paths import inherit_path
+from aeorsync.service.moved_paths import inherit_path, was_home
 from aeorsync.service.overlaps import (
     refuse_other_users_overlaps,
     refuse_overlaps,
@@ -184,7 +184,8 @@ class FolderRunner:
             code, reason = exit_code(error), explain_failure(error, self._folder, self._node)
             # If another process syncs the folder, its status file must be kept. A mistyped path
             # must not leave a second record of a private folder.
-            if not (self._record.is_running or is_mistyped_private_path(error, self._record)):
+            is_mistyped = is_mistyped_private_path(error, self._record)
+            if not (self._record.is_running or is_mistyped or self._is_private_flag_refused()):
                 await self._record_stopped(reason, code)
             self._screen.show_ended(self._name, "stopped", code, reason)
             if not isinstance(error, AeorError):
@@ -192,6 +193,11 @@ class FolderRunner:
         else:
             self._screen.show_ended(self._name, self._status.status_record.state.value, code, "")
         return code
+
+    def _is_private_flag_refused(self) -> bool:
+        """Whether a command line asked for a private folder, which was never opened."""
+        is_listed = self._sync_options.config is not None
+        return self._folder.private and not (is_listed or self._status.status_record.is_private)
 
     def retire(self) -> None:
         """Note that the coming cancellation is no crash."""
@@ -325,6 +331,9 @@ class FolderRunner:
                 self._folder.max_delete, dry_run=self._sync_options.dry_run
             )
             options = replace(options, exclude=(*options.exclude, *outputs))
+            if options.home and not self._status.status_record.last_pass:
+                is_known = await blocking.run(was_home, root, node.url, self._current_path)
+                options = replace(options, is_new_home=not is_known)
             self._status.set_fields(
                 options=StoredOptions.from_options(options),
                 login_id=identify_login(node.url, node.key),

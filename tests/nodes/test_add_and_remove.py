@@ -1,6 +1,7 @@
 """`accept`, `add` and `remove` keep each of a person's files on a computer once."""
 
 import os
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -97,6 +98,79 @@ def test_a_folder_becomes_a_home_unless_it_has_the_reserved_name(laptop: Machine
     (laptop.home / "Bo/Shared with me").rmdir()
     add(laptop, "~/Bo", "--home")
     assert places(laptop, "cake.jpg") == ["Bo/Shared with me/Photos"]
+
+
+@pytest.mark.parametrize("role", ["view", "edit"])
+def test_a_home_from_another_computer_is_connected_and_gives_nothing_away(
+    laptop: Machine, machine: Make, server: NodeProcess, role: str
+) -> None:
+    for name in ("same", "old", "gone", "edited"):
+        server.put(f"/Trip/{name}.txt", name.encode())
+    server.post("/auth/shares", path="/Trip", person="Bo", role=role)
+    add(laptop, "~/All", "--home")
+    new = machine("new", systemctl=SYSTEMCTL)
+    shutil.copytree(laptop.home / "All", new.home / "All")
+    trip = new.home / "All/Shared with me/Trip"
+    (trip / "edited.txt").write_text("mine")
+    (trip / "diary").mkdir()
+    (trip / "diary/secret.txt").write_text("secret")
+    server.put("/Trip/old.txt", b"newer")
+    server.delete("/Trip/gone.txt")
+    server.request_json("DELETE", "/auth/shares?path=/Photos&person=Bo")
+    new.run("login", server.url, "--key", code_for(server))
+    for words in [(), ("/Bo",)]:
+        assert add(new, "~/All", *words, "--yes", code=Exit.USAGE).endswith("--home")
+    add(new, "~/All", "--home", "--yes")
+    assert "before this folder was connected" in " ".join(
+        new.run("sync", "--all", code=Exit.PROBLEMS).split()
+    )
+    assert laptop.run("ls", "/Trip").split() == ["edited.txt", "old.txt", "same.txt"]
+    assert (server.read("/Trip/edited.txt"), server.read("/Trip/old.txt")) == (b"edited", b"newer")
+    assert laptop.run("ls", "/Bo").split() == ["Work/"]
+    assert (trip / "edited.txt").read_text() == "mine"
+    assert (trip / "old.txt").read_text() == "newer"
+    (trip / "edited.txt").unlink()
+    shutil.rmtree(trip.with_name("Photos"))
+    if role == "edit":
+        new.run("sync", "release", "--withheld", str(trip / "diary"))
+        new.run("sync", "--all")
+        assert server.read("/Trip/diary/secret.txt") == b"secret"
+        assert (trip / "edited.txt").read_text() == "edited"
+
+
+def test_a_linked_folder_is_named_and_can_be_added(laptop: Machine, server: NodeProcess) -> None:
+    add(laptop, "~/All", "--home")
+    (laptop.home / "Desktop").mkdir()
+    (laptop.home / "Desktop/thesis.txt").write_text("thesis")
+    (laptop.home / "All/Desktop").symlink_to(laptop.home / "Desktop")
+    (laptop.home / "All/Job").symlink_to("Work")
+    assert laptop.run("sync", "--all").count("only the link") == 1
+    assert "only the link" not in laptop.run("sync", "--all")
+    assert f"aeorsync add {laptop.home / 'Desktop'}" in laptop.run("sync", "status")
+    assert "only the link" in add(laptop, "~/All/Desktop", code=Exit.USAGE)
+    assert "is a symlink" in add(laptop, "~/Desktop", "/Bo/Job", code=Exit.USAGE)
+    add(laptop, "~/Desktop")
+    laptop.run("sync", "--all")
+    assert server.read("/Bo/Desktop/thesis.txt") == b"thesis"
+    assert places(laptop, "thesis.txt") == ["Desktop"]
+    assert "only the link" not in laptop.run("sync", "status")
+
+
+def test_a_new_folder_can_be_shared_at_once(laptop: Machine) -> None:
+    laptop.run("add", "~/All", "--home")
+    (laptop.home / "All/Trip").mkdir()
+    assert "view and download" in laptop.run("share", "/Bo/Trip")
+
+
+def test_a_refused_private_sync_leaves_no_stopped_folder(
+    laptop: Machine, server: NodeProcess
+) -> None:
+    words = "sync", "~/Work", f"{server.url}/Bo/Work"
+    laptop.run(*words, "--private", code=Exit.USAGE)
+    assert "No synced folders" in laptop.run("sync", "status")
+    laptop.run(*words)
+    laptop.run(*words, "--private", code=Exit.USAGE)
+    assert "in sync" in laptop.run("sync", "status")
 
 
 def test_a_second_code_makes_no_second_home(laptop: Machine, server: NodeProcess) -> None:

@@ -22,6 +22,7 @@ from aeorsync.cli.node_requests import JsonResponse, escape_json, send_request
 from aeorsync.cli.output.tables import format_time_ago
 from aeorsync.cli.output.text import aligned_lines
 from aeorsync.cli.path_arguments import resolve_path
+from aeorsync.cli.pending_upload import wait_for_upload
 from aeorsync.cli.people.reach import list_other_access, render_access
 from aeorsync.cli.people.shares import (
     PersonOptions,
@@ -139,6 +140,8 @@ def share(
         _print_list(caller)
         return
     target = resolve_path(path, caller)
+    if not person.stop:
+        wait_for_upload(target)
     if person.names:
         share_with_people(target, person, wish.days, caller)
         return

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING, Annotated, Any, Final
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 from rich.console import RenderableType
 from rich.text import Text
@@ -25,6 +25,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.core.home import SHARED_NAME
 from aeorsync.core.plurals import format_count
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.command_lines import command_line
 
 if TYPE_CHECKING:
     from aeorsync.api.accounts.shares import ShareEnded, ShareItem, SharesReply
@@ -77,8 +78,13 @@ def share_with_people(
     with hint_if_not_synced_yet(target):
         _send_for_each(names, share, partial(_render_share, target.node), caller)
     if private_root:
-        text = "The folder is private, so they also need its passphrase."
-        print_warning(text)
+        command = command_line(
+            "sync", "FOLDER", target.node.url + quote(private_root), "--private"
+        )
+        print_warning(
+            "The folder is private, so they also need its passphrase, and it does not appear by "
+            f"itself. To open it, they run: {command}"
+        )
 
 
 def end_shares(node: TargetNode, path: str, names: list[str], caller: RequestOptions) -> None:

@@ -4,6 +4,8 @@ import json
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import islice
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -21,6 +23,7 @@ from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import RawValue
 from aeorsync.errors import AeorError
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import compute_state_code, read_key
 from aeorsync.folder.ledger.registry import (
     MAX_LISTED,
@@ -29,6 +32,7 @@ from aeorsync.folder.ledger.registry import (
     FolderState,
     StatusRecord,
 )
+from aeorsync.folder.local_checks.linked_folders import describe_linked_folder, find_linked_folder
 from aeorsync.folder.moves.selection import configured_paths
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import MountNames, command_line
@@ -40,6 +44,7 @@ from aeorsync.service.mounts import refuse_mount
 from aeorsync.service.user_records import user_registry
 
 _MAX_SHOWN: Final = 20
+_MAX_LINKS_SHOWN: Final = 5
 _CLIENT_STATE_LABELS: Final = {
     ClientState.NONE: "no client is running",
     ClientState.RUNNING: "a client is running",
@@ -118,6 +123,9 @@ def print_status(
     """Print the status of a synced folder, or of a ``mount``."""
     for line in _status_lines(status, _private_state_code(record), mount):
         console.print(wrap_words(console, line))
+    if mount is None:
+        for line in _linked_folder_lines(record, status.status_record):
+            console.print(wrap_words(console, line))
 
 
 def print_attention(console: Console, lists: Sequence[AttentionList]) -> None:
@@ -308,6 +316,21 @@ def _excluded_lines(stored: StatusRecord) -> Iterator[Text]:
         for path in configured_paths(stored.options.exclude) | stored.deselected:
             if os.path.lexists(f"{stored.local}/{path}"):
                 yield Text(f"  excluded {redact(path)}: its files here are not synced", "yellow")
+
+
+def _linked_folder_lines(record: FolderRecord, stored: StatusRecord) -> Iterator[Text]:
+    """Name the user's symlinks to unsynced directories, because they look like synced ones."""
+    links = []
+    with suppress(AeorError), Ledger(record.ledger, read_only=True) as ledger:
+        links = [path for path in ledger.find_symlinks() if not stored.scope.is_shared(path)]
+    targets = ((path, find_linked_folder(Path(stored.local), path)) for path in links)
+    unsynced = (
+        (path, target)
+        for path, target in targets
+        if target is not None and not user_registry().containing(target)
+    )
+    for path, target in islice(unsynced, _MAX_LINKS_SHOWN):
+        yield from _message_lines(f"link {path}: {describe_linked_folder(target)}")
 
 
 def _other_tool_lines(stored: StatusRecord) -> Iterator[Text]:

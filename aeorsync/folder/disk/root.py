@@ -131,7 +131,7 @@ class SafeRoot:
         self.chunking = chunking
         if known is not None and not known.matches_folder(self._handle, self.id):
             self.close()
-            raise _replaced_error(path, "Nothing was changed")
+            raise _replaced_error(path, known, "Nothing was changed")
 
     def close(self) -> None:
         """Close the folder."""
@@ -257,7 +257,7 @@ class SafeRoot:
                 with suppress(PermissionError):
                     files.stat(".", self._handle)
                 if identity.is_replaced(self._handle, self.id.folder_id):
-                    raise _replaced_error(self.path, "Nothing more was changed")
+                    raise _replaced_error(self.path, self.id, "Nothing more was changed")
                 return
         raise self._gone_error()
 
@@ -440,13 +440,26 @@ class translate_disk_errors:  # noqa: N801 - used like a function, several times
         raise DiskError(f"{failure} {shown}: {reason}; the existing content is kept") from error
 
 
-def _replaced_error(path: Path, outcome: str) -> RootGoneError:
+def _replaced_error(path: Path, known: RootId, outcome: str) -> RootGoneError:
     forget = forget_command(path)
+    if known.folder_id and _lacks_id_file(path):
+        return RootGoneError(
+            f"{path} is not the folder that was synced, or its hidden file {identity.ID_FILE} was "
+            f"deleted. {outcome}. If it is the right folder, run `{forget}`. Then sync it again"
+        )
     return RootGoneError(
         f"{path} is not the folder that was synced: is its disk mounted? {outcome}. If it was "
         f"replaced on purpose, also by a copy or a backup of itself, run `{forget}`. Then sync "
         "it again"
     )
+
+
+def _lacks_id_file(path: Path) -> bool:
+    """Whether a folder has files, but not the one that holds its id on this kind of disk."""
+    with suppress(OSError), FileDescriptor(files.open_directory(path)) as handle:
+        if not volumes.capabilities(handle).has_attributes:
+            return not identity.read_folder_id(handle) and any(path.iterdir())
+    return False
 
 
 def _supports_chmod(top: Directory) -> bool:

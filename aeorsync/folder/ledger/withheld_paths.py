@@ -10,7 +10,7 @@ A record covers everything at and below its path that has no synced state. It ha
 The first cause stays, even if the second one applies later.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
 from aeorsync.folder.ledger.ledger import Ledger
@@ -31,6 +31,13 @@ def add_missing(ledger: Ledger, paths: Iterable[str]) -> set[str]:
     return added
 
 
+def add_found(ledger: Ledger, paths: Collection[str]) -> None:
+    """Withhold what a new home came with (`plan.found_in_shares`)."""
+    with ledger.transaction():
+        add_left_behind(ledger, paths)
+        ledger.journal.found_in_shares.update(dict.fromkeys(paths, True))
+
+
 def add_left_behind(ledger: Ledger, paths: Iterable[str]) -> None:
     """Withhold paths whose place on the server may have other readers now."""
     with ledger.transaction():
@@ -43,6 +50,7 @@ def remove(ledger: Ledger, paths: Iterable[str]) -> None:
     ended = list(paths)
     ledger.journal.withheld.remove(ended)
     ledger.journal.left_behind.remove(ended)
+    ledger.journal.found_in_shares.remove(ended)
 
 
 def find_once_ignored(ledger: Ledger) -> set[str]:

@@ -54,6 +54,12 @@ _LEFT_BEHIND_MESSAGE: Final = (
     " here: {command}"
 )
 
+_FOUND_MESSAGE: Final = (
+    "it was here before this folder was connected, and the server has no such version, so it is"
+    " not uploaded. Delete it to get the server's state, or move it to your own files. To give it"
+    " to everyone in the share: {command}"
+)
+
 
 class _StoredRules:
     """Ignore rules that come from stored texts instead of the disk."""
@@ -266,6 +272,8 @@ def withhold_uploads(
     for path in sorted(uploads):
         command = command_lines.release_withheld_command(context.root.path, path)
         message = _LEFT_BEHIND_MESSAGE if path in context.ledger.journal.left_behind else _MESSAGE
+        if path in context.ledger.journal.found_in_shares:
+            message = _FOUND_MESSAGE
         text = message.format(file=IGNORE_FILE_NAME, command=local.printable(command))
         yield Wait(waits.WITHHELD, path, text, uploads[path])
 

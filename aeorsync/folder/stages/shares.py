@@ -54,23 +54,28 @@ async def check_shares(
     return bool(removed)
 
 
-def convert_to_home(folder: Path, ledger: Ledger) -> None:
-    """Make a plain folder a home. Raise if shares and own files would be taken for each other."""
+def convert_to_home(folder: Path, ledger: Ledger, *, is_new_here: bool) -> None:
+    """Make a plain folder a home. Raise if shares and own files would be taken for each other.
+
+    ``is_new_here`` means that this computer has no record of the folder (`plan.found_in_shares`).
+    """
     if ledger.is_home:
         raise ConflictError(
             f'this folder is a home, and a plain sync would upload "{SHARED_NAME}" as your own '
             "files. Nothing was changed. Keep `home = true` for it in aeorsync.toml, and run "
             "`aeorsync sync --all`"
         )
-    if ledger.synced_state(SHARED_NAME) or (
-        (folder / SHARED_NAME).exists() and not ledger.is_empty()
-    ):
+    has_shared_directory = (folder / SHARED_NAME).exists()
+    if ledger.synced_state(SHARED_NAME) or (has_shared_directory and not ledger.is_empty()):
         raise ConflictError(
             f'this folder cannot become a home, because it has its own "{SHARED_NAME}". Nothing '
-            "was changed. Rename that, and sync once without `home = true`"
+            "was changed. If those are your own files, rename it and sync once without `home = "
+            "true`. If they are other people's, first run "
+            f"`{command_line('sync', 'forget', folder)}`"
         )
     with ledger.transaction():
         ledger.make_home()
+        ledger.journal.has_unchecked_shares = is_new_here and has_shared_directory
         ledger.journal.request_listing()
 
 

@@ -63,7 +63,10 @@ def test_a_usb_stick_is_recognized_by_its_id_although_its_inodes_change(
     with pytest.raises(RootGoneError):
         sync(ledger, folder)
     (folder / ID_FILE).unlink()
-    with pytest.raises(RootGoneError):
+    with pytest.raises(RootGoneError, match="is its disk mounted"):
+        sync(ledger, folder)
+    (folder / "photo.jpg").touch()
+    with pytest.raises(RootGoneError, match=f"{ID_FILE} was deleted.*sync forget"):
         sync(ledger, folder)
 
 

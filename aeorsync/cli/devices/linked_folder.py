@@ -1,0 +1,64 @@
+"""Lets a folder that is added take the place of a synced symlink to it."""
+
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from aeorsync.cli.commands import UsageError
+from aeorsync.cli.devices.nesting import folders_on
+from aeorsync.cli.file_client import run_with_client
+from aeorsync.cli.printing import print_notice
+from aeorsync.config.settings import TargetNode
+from aeorsync.core.paths import TreePath
+from aeorsync.errors import DeniedError, NotFoundError
+from aeorsync.folder.local_checks.linked_folders import find_linked_folder
+from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.runtime.command_lines import command_line
+
+if TYPE_CHECKING:
+    from aeorsync.client import AsyncClient
+    from aeorsync.client.model import Entry
+
+
+def remove_link_to(local: Path, node: TargetNode, path: TreePath) -> None:
+    """Delete the user's symlink to a folder, if it has the server's path that the folder needs.
+
+    Raises:
+        CommandError: Another symlink has that path.
+    """
+    link = _find_local_link(local, node, path)
+
+    async def remove_on_server(client: "AsyncClient") -> None:
+        entry = await _find_server_link(client, path)
+        if entry is None:
+            return
+        if link is None or Path(entry.target or "") != link.readlink():
+            raise UsageError(
+                f"{path} is a symlink on the server; nothing was sent. Delete that link, or "
+                f"choose another path: {command_line('add', local, 'PATH')}"
+            )
+        await client.delete(path, if_match=entry.etag)
+
+    run_with_client(node, remove_on_server)
+    if link is not None:
+        with suppress(OSError):  # a running client also deletes it
+            if link.is_symlink():
+                link.unlink()
+        print_notice(f"{local} takes the place of the link {link}.")
+
+
+async def _find_server_link(client: "AsyncClient", path: TreePath) -> "Entry | None":
+    try:
+        entry = await client.stat(path)
+    except (NotFoundError, DeniedError):
+        return None
+    return entry if entry.target else None
+
+
+def _find_local_link(local: Path, node: TargetNode, path: TreePath) -> Path | None:
+    """Return the symlink to a folder that another listed folder has at a server's path."""
+    for outer in folders_on(node):
+        relative = RemoteScope.from_path(outer.remote.path, is_home=outer.home).relative(path)
+        if relative and find_linked_folder(outer.local, relative) == local.resolve():
+            return outer.local / relative
+    return None
