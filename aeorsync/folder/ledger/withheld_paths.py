@@ -1,4 +1,4 @@
-"""The only writer of `Journal.withheld` and `Journal.left_behind`. Blocking.
+"""The only writer of `Journal.withheld`, and of the records of its causes. Blocking.
 
 A record covers everything at and below its path that has no synced state. It has two causes:
 
