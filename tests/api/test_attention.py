@@ -152,6 +152,91 @@ def test_a_suspended_share_is_listed_for_its_maker_until_it_is_resumed(call: Nod
     assert attention(call) == []
 
 
+def restore(call: NodeClient, entry: dict[str, Any]) -> None:
+    *command, path = shlex.split(entry["command"])
+    assert command == ["aeorsync", "restore"]
+    call.json("POST", "/files/restore", json={"path": path, "recursive": True})
+
+
+@pytest.mark.parametrize("loss", ["deleted", "deleted with its folder", "trashed"])
+@pytest.mark.parametrize("path", ["/top/a b", "/top/a b/plan.txt"])
+def test_a_share_whose_item_is_gone_is_listed_until_it_is_restored(
+    call: NodeClient, path: str, loss: str
+) -> None:
+    put(call, "/top/a b/plan.txt")
+    member = sign_in(call, "Bo")
+    call.json("POST", "/auth/shares", json={"person": "Bo", "path": path})
+    assert attention(call) == []
+    if loss == "trashed":
+        move(call, path, "/.trash/old")
+    else:
+        delete(call, path if loss == "deleted" else "/top")
+    (entry,) = attention(call)
+    assert entry["kind"] == "missing"
+    assert entry["text"].startswith(f"Bo has lost {path}:")
+    assert f"aeorsync share '{path}' --with Bo --stop" in entry["text"]
+    assert attention(call, member.key) == []
+    restore(call, entry)
+    assert attention(call) == []
+    assert call("GET", "/files/top/a b/plan.txt", token=member.key).status_code == 200
+
+
+def test_a_deleted_share_is_restored_where_its_folder_has_moved(call: NodeClient) -> None:
+    put(call, "/top/trip/plan.txt")
+    member = sign_in(call, "Bo")
+    call.json("POST", "/auth/shares", json={"person": "Bo", "path": "/top/trip"})
+    delete(call, "/top/trip")
+    move(call, "/top", "/archive")
+    (entry,) = attention(call)
+    restore(call, entry)
+    assert attention(call) == []
+    assert call("GET", "/files/archive/trip/plan.txt", token=member.key).status_code == 200
+
+
+@pytest.mark.parametrize("end", ["revoked", "a week later"])
+def test_a_link_whose_item_is_gone_is_not_listed_for_ever(call: NodeClient, end: str) -> None:
+    put(call, "/plan.txt")
+    link = call.json("POST", "/auth/keys", json={"public_link": {"path": "/plan.txt"}})
+    delete(call, "/plan.txt")
+    (entry,) = attention(call)
+    assert f"aeorsync keys revoke {link['key_id']}" in entry["text"]
+    if end == "revoked":
+        call.json("DELETE", f"/auth/keys/{link['key_id']}")
+    else:
+        call.here.wait(7 * DAY_MS - 1000)
+        assert attention(call) == [entry]
+        call.here.wait(2000)
+    assert attention(call) == []
+
+
+def test_a_link_is_not_promised_back_if_a_restore_brings_another_file(call: NodeClient) -> None:
+    put(call, "/plan.txt", "/other.txt")
+    link = call.json("POST", "/auth/keys", json={"public_link": {"path": "/plan.txt"}})
+    move(call, "/other.txt", "/plan.txt")
+    delete(call, "/plan.txt")
+    (entry,) = attention(call)
+    assert entry["command"] == f"aeorsync keys revoke {link['key_id']}"
+
+
+@pytest.mark.parametrize("is_finished", [True, False])
+@pytest.mark.parametrize("is_moved_aside", [True, False])
+def test_a_save_is_listed_only_if_it_is_never_finished(
+    call: NodeClient, *, is_moved_aside: bool, is_finished: bool
+) -> None:
+    put(call, "/plan.txt")
+    call.json("POST", "/auth/keys", json={"public_link": {"path": "/plan.txt"}})
+    put(call, "/new.tmp")
+    if is_moved_aside:
+        move(call, "/plan.txt", "/plan.txt~")
+    else:
+        delete(call, "/plan.txt")
+    assert attention(call) == []
+    if is_finished:
+        move(call, "/new.tmp", "/plan.txt")
+    call.here.wait(61_000)
+    assert [entry["kind"] for entry in attention(call)] == ([] if is_finished else ["missing"])
+
+
 def test_a_long_list_ends_with_the_number_of_the_rest(call: NodeClient) -> None:
     paths = [f"/all/{number}" for number in range(52)]
     put(call, *paths)

@@ -5,7 +5,7 @@ all. Holding a key or a grant is not enough, or a guest could give themselves th
 """
 
 from collections.abc import Iterator
-from typing import assert_never
+from typing import NamedTuple, assert_never
 from uuid import UUID
 
 from aeorsync.api.accounts.key_visibility import manager_of, usernames
@@ -14,6 +14,7 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Audience, Call, Json, Routes, json_response
 from aeorsync.core import paths
 from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.people import EVERYONE
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.errors import NotFoundError
@@ -69,21 +70,35 @@ async def resume(call: Call) -> Json[SuspensionItem]:
     )
 
 
-def find_suspensions(node: Node, caller: Caller) -> Iterator[SuspensionItem]:
-    """Yield the suspensions that a caller can resume. Blocking."""
-    accounts = node.accounts
-    manager = manager_of(node, caller)
-    labels = {key.key_id: key.label or "" for key in manager.records} | usernames(accounts)
+class OwnedGrant(NamedTuple):
+    """A link, share, grant or key, with the kind and name of its holder."""
+
+    key: KeyRecord
+    holder: Holder
+    label: str
+
+
+def find_owned_grants(node: Node, manager: Manager) -> Iterator[OwnedGrant]:
+    """Yield the valid records that a caller can resume, and so is told about. Blocking."""
+    labels = {key.key_id: key.label or "" for key in manager.records} | usernames(node.accounts)
     for key in manager.records:
-        if not (key.is_usable(node.wall.now_ms()) and manager.may("resume", key)):
+        if not (key.is_usable(manager.now_ms) and manager.may("resume", key)):
             continue
         if key.for_everyone and key.user_id != ROOT:
             continue  # it is resumed with the share of which it is a copy
         label = EVERYONE if key.for_everyone else labels.get(key.device or key.key_id, "")
+        yield OwnedGrant(key, _holder_of(key), label)
+
+
+def find_suspensions(node: Node, caller: Caller) -> Iterator[SuspensionItem]:
+    """Yield the suspensions that a caller can resume. Blocking."""
+    accounts = node.accounts
+    manager = manager_of(node, caller)
+    for key, holder, label in find_owned_grants(node, manager):
         for path, reason in accounts.bindings.suspensions(key):
             # An inherited rule is suspended for its maker too, who then cannot see the path.
             if manager.knows(path):
-                yield SuspensionItem(key.key_id, _holder_of(key), label, path, reason)
+                yield SuspensionItem(key.key_id, holder, label, path, reason)
     if caller.is_root:
         for user in accounts.users.all():
             for path, reason in accounts.bindings.suspensions(accounts.bindings.current(user)):

@@ -4,13 +4,18 @@ entries                              for whom
 this node's (`node_entries`)         administrators
 those that its peers have reported   administrators
 suspensions (`suspension_entries`)   whoever can resume them
+missing items (`missing_entries`)    the same people
 """
 
 from dataclasses import replace
 from typing import Final
 
 from aeorsync.api.attention import node_entries
-from aeorsync.api.attention.suspension_entries import RecentSuspensions, list_suspension_entries
+from aeorsync.api.attention.grant_entries import (
+    GrantEntries,
+    RecentGrantEntries,
+    read_grant_entries,
+)
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, json_response
@@ -28,16 +33,16 @@ async def show_attention(call: Call) -> Json[AttentionReply]:
     """List what needs the caller's attention, and what to do about it."""
     permissions.require_login(call)
     caller = _whole_caller(call.caller)
-    suspensions = await blocking.run(list_suspension_entries, call.node, caller)
-    items = await _complete_list(call.node, caller, suspensions)
+    grants = await blocking.run(read_grant_entries, call.node, caller)
+    items = await _complete_list(call.node, caller, grants)
     return json_response(AttentionReply(items=items))
 
 
 async def list_for_report(call: Call) -> list[AttentionItem]:
     """Return the list for the reply to a device's report, without reading all shares again."""
     caller = _whole_caller(call.caller)
-    suspensions = await call.node.feature_state(RecentSuspensions).entries(call.node, caller)
-    return await _complete_list(call.node, caller, suspensions)
+    grants = await call.node.feature_state(RecentGrantEntries).entries(call.node, caller)
+    return await _complete_list(call.node, caller, grants)
 
 
 def _whole_caller(caller: Caller) -> Caller:
@@ -45,12 +50,10 @@ def _whole_caller(caller: Caller) -> Caller:
     return replace(caller, access=caller.access_outside_home or caller.access)
 
 
-async def _complete_list(
-    node: Node, caller: Caller, suspensions: list[AttentionItem]
-) -> list[AttentionItem]:
-    entries = suspensions
+async def _complete_list(node: Node, caller: Caller, grants: GrantEntries) -> list[AttentionItem]:
+    entries = grants.listed_at(node.wall.now_ms())
     if caller.is_root:
-        entries = [*await node_entries.list_for_administrator(node), *suspensions]
+        entries = [*await node_entries.list_for_administrator(node), *entries]
     if len(entries) <= _MAX_ENTRIES:
         return entries
     shown = entries[: _MAX_ENTRIES - 1]

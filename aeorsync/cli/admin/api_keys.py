@@ -110,9 +110,9 @@ def resume(
     item = find_suspension(caller.node, name, path)
     body = {"id": item["id"], "path": item["path"]}
     reply: JsonOf[SuspensionItem] = caller.request("POST", "/auth/suspensions/resume", body)
-    caller.show(
-        reply, lambda it: [Text(f"the {it['holder']} {it['label']} is resumed for {it['path']}")]
-    )
+    holder = "access of" if reply["holder"] == "user" else reply["holder"]
+    text = f"the {holder} {reply['label']} is resumed for {reply['path']}"
+    caller.show(reply, lambda _: [Text(text)])
 
 
 @keys.command("create", epilog=EPILOG)

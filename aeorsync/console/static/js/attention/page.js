@@ -18,6 +18,7 @@ const KINDS = {
   disk: { heading: t`Disk`, href: "#/upkeep" },
   node: { heading: t`Nodes`, href: "#/cluster" },
   certificate: { heading: t`Public address`, href: "#/server" },
+  missing: { heading: t`A shared item is gone` },
 };
 
 /** @param {HTMLElement} main @param {unknown} _ @param {AbortSignal} signal */
