@@ -71,10 +71,21 @@ def require_within_limit(world: World, laptop: Laptop, disk: Seen, server: Seen)
     limit = laptop.limit(len(disk.tree | server.tree))
     if laptop.max_delete == DEFAULT_LIMIT:
         here -= world.model.confirmed
+        here -= _moved_intact(world, here, server)
     for side, deleted in ((HERE, here), (THERE, there)):
         if len(deleted) > limit:
             detail = f"{laptop.name}, {side}: {world.model.contents.describe(deleted)}"
             raise InvariantError("no loss", "the guard let a mass deletion pass", detail)
+
+
+def _moved_intact(world: World, files: set[Placed], server: Seen) -> set[Placed]:
+    """Return the files that someone has only moved, perhaps out of the laptop's sight."""
+    on_server = versions_in(server)
+    return {
+        (content, path)
+        for content, path in files
+        if any((content, later) in on_server for later in world.model.later_paths(path) - {path})
+    }
 
 
 def require_kept(message: str, sides: dict[str, tuple[Seen, Seen]]) -> None:
