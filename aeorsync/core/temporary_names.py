@@ -1,7 +1,7 @@
 """Recognizes the temporary files through which programs save, and trash directories.
 
-No protocol tells a save from a rename. These names always mean a save. A backup under any other
-name is recognized only if the file's name is refilled at once (`folder.scan.same_file`).
+No protocol tells a save from a rename. These names always mean a save. A few other backups are
+recognized if the file's name is refilled at once (`folder.scan.same_file`).
 
     NAME.tmp, NAME.tmp.17, NAME.part, NAME.new    most programs and libraries
     NAME~, NAME.bak, NAME.orig, #NAME#            backups of Emacs, Vim, AutoCAD and patch
@@ -12,6 +12,7 @@ name is recognized only if the file's name is refilled at once (`folder.scan.sam
     NAME.sb-1a2b3c4d-X/NAME                       macOS
 """
 
+import posixpath
 import re
 from typing import Final
 
@@ -81,15 +82,26 @@ def is_move_to_temporary(source: str, target: str) -> bool:
 
 
 def is_named_after(backup: str, document: str) -> bool:
-    """Whether a name extends that of a document, or has its stem as a word, outside a trash."""
-    if is_in_trash(backup):
-        return False
+    """Whether a name is that of a document with another extension, outside a trash.
+
+    Examples are ``plan.txt.old``, ``plan.blend1`` and ``Backup of plan.wbk``. A file that keeps
+    its extension, like ``invoice-miller.txt``, is still a document, and has only been renamed.
+    """
     name = paths.name(backup)
-    own = paths.name(document)
-    stem = own.rpartition(".")[0] or own
-    before, separator, after = name.partition(stem)
-    is_word = bool(separator) and not (before[-1:].isalnum() or after[:1].isalnum())
-    return is_word or name.startswith(own)
+    own_name = paths.name(document)
+    stem, extension = posixpath.splitext(name)
+    own_stem, own_extension = posixpath.splitext(own_name)
+    if extension == own_extension or is_in_trash(backup):
+        return False
+    return name.startswith(own_name) or stem == own_stem or stem.endswith(f" {own_stem}")
+
+
+def is_in_backup_directory(backup: str, document: str) -> bool:
+    """Whether a file has kept its name in another directory, as with ``rsync --backup-dir``.
+
+    Archiving looks the same, so this is a save only if the new content was written first.
+    """
+    return paths.name(backup) == paths.name(document) and not is_in_trash(backup)
 
 
 def is_in_trash(path: str) -> bool:

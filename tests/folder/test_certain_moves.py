@@ -55,7 +55,7 @@ def slow_saves(monkeypatch) -> None:
 
 @pytest.mark.usefixtures("slow_saves")
 class TestBackups:
-    @pytest.mark.parametrize("backup", ["plan.txt.old", "plan.txt1", "old/plan.txt", "plan.skb"])
+    @pytest.mark.parametrize("backup", ["plan.txt.old", "plan.txt1", "plan.txt~", "plan.skb"])
     @pytest.mark.parametrize("is_edit_first", [False, True])
     def test_only_the_denial_follows_into_a_backup(self, a, b, c, backup, is_edit_first):
         create_and_sync(a, b, "plan.txt", "old/other")
@@ -88,17 +88,44 @@ class TestBackups:
         assert visit() == "by a"
         assert c.all_contents == []
 
-    def test_a_backup_may_have_any_name_if_the_new_content_was_written_first(self, a):
-        a.create_files("plan")
+    def test_a_backup_may_be_in_another_directory_if_the_new_content_was_written_first(self, a):
+        a.create_files("plan", "old/other")
         a.sync()
         visit = create_public_link(a, "plan")
         for text in ("second", "third"):
             a.write("next", text)
             time.sleep(0.05)
-            a.move("plan", "previous")
+            a.move("plan", "old/plan")
             a.move("next", "plan")
             a.sync()
             assert visit() == text
+
+    @pytest.mark.parametrize(
+        ("archived", "is_written_first"),
+        [("invoice-miller.txt", False), ("invoice-miller.txt", True), ("sent/invoice.txt", False)],
+    )
+    def test_links_and_edits_follow_a_file_that_a_script_archives(
+        self, a, b, archived, is_written_first
+    ):
+        create_and_sync(a, b, "invoice.txt", "sent/other")
+        visit = create_public_link(a, "invoice.txt")
+        b.write("invoice.txt", "for Miller, corrected")
+        if is_written_first:
+            a.write("next.tmp", "for Jones")
+            time.sleep(0.05)
+        a.move("invoice.txt", archived)
+        if is_written_first:
+            a.move("next.tmp", "invoice.txt")
+        else:
+            a.write("invoice.txt", "for Jones")
+        a.sync()
+        assert visit() == "invoice.txt"
+        sync(b, a)
+        assert a.texts == {
+            archived: "for Miller, corrected",
+            "invoice.txt": "for Jones",
+            "sent/other": "sent/other",
+        }
 
     async def test_a_watching_client_waits_for_the_second_step_of_a_save(self, a):
         a.create_files("plan")

@@ -76,8 +76,15 @@ def is_same_file(root: SafeRoot, *, old: FileAtPath, new: FileAtPath) -> bool:
 def is_backup(root: SafeRoot, *, moved: FileAtPath, successor: FileAtPath) -> bool:
     """Whether a file was moved only so that a save could give its name to the ``successor``.
 
-    A script that archives a file and begins the next one is just as fast. The backup must
-    therefore be named after the file, or the new content must have been complete before the move.
+    A script that archives a file and begins the next one is just as fast, so speed is not enough
+    for rule *a save is an edit*. The backup's path decides what else is needed:
+
+        the backup has                          it is a save if
+        --------------                          ---------------
+        a temporary name                        always
+        the name with another extension         the name was refilled at once
+        the same name in another directory      the same, with content that was written before
+        any other name                          never: the file was renamed
     """
     backup_path, backup = moved
     path, now = successor
@@ -88,7 +95,10 @@ def is_backup(root: SafeRoot, *, moved: FileAtPath, successor: FileAtPath) -> bo
     is_moved_in = 0 <= now.ctime_ns - moved_ns <= REFILL_NS and moved_ns - born <= _MAX_WRITING_NS
     if temporary_names.is_named_after(backup_path, path):
         return is_moved_in or abs(born - moved_ns) <= REFILL_NS
-    return is_moved_in and max(born, now.mtime_ns) < moved_ns
+    if temporary_names.is_in_backup_directory(backup_path, path):
+        # A file's birth and the move can fall into one tick of the disk's clock.
+        return is_moved_in and born <= moved_ns and now.mtime_ns < moved_ns
+    return False
 
 
 def find_file_moves(root: SafeRoot, changes: LocalChanges) -> dict[str, FileMove]:
@@ -158,7 +168,6 @@ def find_begun_saves(root: SafeRoot, changes: LocalChanges, now_ns: int) -> list
             changes[source].fingerprint is None
             and backup is not None
             and abs(now_ns - backup.ctime_ns) < REFILL_NS
-            and local.name(move.target) != local.name(source)
             and temporary_names.is_named_after(move.target, source)
         ):
             vacant.append(source)

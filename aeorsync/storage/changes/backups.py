@@ -2,6 +2,7 @@
 
 The first request looks like a rename, so links and edits follow it. If the same key refills the
 name at once, the new content gets the file's identity back, and the backup counts as a copy.
+Archiving is just as fast, so the backup's path must show a save, as in `folder.scan.same_file`.
 """
 
 from typing import Final
@@ -29,7 +30,7 @@ def complete_save(
     if not is_at_once or version.created == old.created:
         return version
     backup, fate, _ = items.locate(draft, Reference(path, old.created))
-    if fate is not Fate.LIVE or not temporary_names.is_named_after(backup.path, path):
+    if fate is not Fate.LIVE:
         return version
     directory = parent(path)
     if (visible := draft.live(directory)) and visible.winner.stamp > old.stamp:
@@ -37,6 +38,10 @@ def complete_save(
     arrival = move_records.moved_from(draft, path, version.created)
     if arrival is not None and not temporary_names.is_temporary_for(arrival.source, path):
         return version  # another document has taken the name
+    is_written_first = arrival is not None and arrival.source_created <= old.updated
+    is_put_aside = is_written_first and temporary_names.is_in_backup_directory(backup.path, path)
+    if not is_put_aside and not temporary_names.is_named_after(backup.path, path):
+        return version  # the file was archived
     copy = Move(path, backup.path, old.created, file_identity.new_identity(draft, backup.path))
     file_identity.set_identity(draft, backup.path, copy.target_created)
     file_identity.forward(draft, copy, is_copy=True)

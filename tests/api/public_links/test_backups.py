@@ -47,3 +47,29 @@ def test_a_link_follows_a_file_that_was_archived(call, share, doubt):
     else:
         call("PUT", "/dav/d/plan", content=b"private")
     assert request_as_visitor(call, url).content == b"shared"
+
+
+@pytest.mark.parametrize(
+    ("old_path", "has_temporary", "served"),
+    [
+        ("/invoice-miller.txt", False, b"first"),
+        ("/invoice-miller.txt", True, b"first"),
+        ("/old/invoice.txt", False, b"first"),
+        ("/old/invoice.txt", True, b"second"),
+    ],
+)
+def test_a_file_that_keeps_its_extension_is_a_backup_only_as_rsync_makes_it(
+    call, share, old_path, has_temporary, served
+):
+    put(call, "/invoice.txt", b"first")
+    put(call, "/old/other")
+    url = share("/invoice.txt")["url"]
+    advance_clock(call, 5)
+    if has_temporary:
+        call("PUT", "/dav/.invoice.txt.Ab12Cd", content=b"second")
+    move(call, "/invoice.txt", old_path)
+    if has_temporary:
+        move(call, "/.invoice.txt.Ab12Cd", "/invoice.txt")
+    else:
+        call("PUT", "/dav/invoice.txt", content=b"second")
+    assert request_as_visitor(call, url).content == served
