@@ -170,6 +170,24 @@ def test_a_chmod_does_not_bring_back_a_deleted_file(a: Person, b: Person) -> Non
     assert a.names == b.names == []
 
 
+@pytest.mark.parametrize("new_mode", [0o600, 0o755])
+def test_a_chmod_does_not_undo_an_unsent_deletion(a: Person, b: Person, new_mode: int) -> None:
+    create_and_sync(a, b, "f")
+    b.delete("f")
+    chmod(a, new_mode)
+    sync(a, b, a)
+    assert a.names == b.names == []
+
+
+def test_an_unsent_rename_does_not_undo_a_chmod(a: Person, b: Person) -> None:
+    create_and_sync(a, b, "f")
+    b.move("f", "g")
+    chmod(a, 0o600)
+    sync(a, b, a)
+    assert a.names == b.names == ["g"]
+    assert [(who.path / "g").stat().st_mode & 0o777 for who in (a, b)] == [0o600, 0o600]
+
+
 def test_a_chmod_in_a_pull_only_folder_stays_local(a: Person, person: PersonFactory) -> None:
     mirror = person("mirror", PULL)
     create_and_sync(a, mirror, "f")

@@ -1,13 +1,14 @@
 """Plans the sync of a file that differs only in its read permissions.
 
 Permissions never cause a conflict or bring back a deleted file. `core.reconcile` therefore does
-not compare them, and they are considered only where it finds both sides equal.
+not compare them, and they are considered only where it finds both sides equal. A deletion
+also applies to a version that a ``chmod`` has made of the deleted one (`is_only_chmod`).
 """
 
 from msgspec.structs import replace
 
 from aeorsync.core.modes import READ_BITS
-from aeorsync.core.reconcile import Action, Base, Decision, Direction
+from aeorsync.core.reconcile import Action, Base, Decision, Direction, State
 from aeorsync.folder.model.local import LocalChange, SyncedState
 from aeorsync.folder.model.permissions import Permissions
 from aeorsync.folder.model.remote import RemoteState
@@ -35,6 +36,21 @@ def decide_mode(
     if change is not None and change.has_new_mode and direction is not Direction.PULL:
         return Decision(Action.UPLOAD, Base.SYNCED if reported is None else Base.REMOTE)
     return None
+
+
+def is_only_chmod(synced: SyncedState, reported: RemoteState, remote_state: State) -> bool:
+    """Whether the server's version differs from the synced file in its mode, and nothing else.
+
+    ``remote_state`` is that version as this disk can store it, perhaps without an executable bit.
+    """
+    before = synced.state
+    is_same_write = remote_state._replace(executable=before.executable) == before
+    if not synced.is_file or not is_same_write or reported.losers:
+        return False
+    if remote_state.executable != before.executable:
+        return True
+    old, new = synced.permissions, reported.synced_permissions(synced)
+    return old is not None and new is not None and old.shared != new.shared
 
 
 def keep_mode(

@@ -47,7 +47,7 @@ from aeorsync.folder.model.steps import (
 )
 from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.plan.deleted_repositories import delete_git_bookkeeping
-from aeorsync.folder.plan.mode_changes import decide_mode, keep_mode
+from aeorsync.folder.plan.mode_changes import decide_mode, is_only_chmod, keep_mode
 from aeorsync.folder.scan import program_files
 
 
@@ -162,6 +162,8 @@ class Planner:
             if local_state == remote_state and self._needs_own_version(states):
                 remote_state = None
             decision = reconcile_after_rollback(local_state, remote_state, self._policy)
+        elif _is_deletion_across_chmod(states, remote_state):
+            return reconcile(before, None, before, self._policy)._replace(base=Base.REMOTE), False
         else:
             decision = reconcile(before, local_state, remote_state, self._policy)
 
@@ -315,6 +317,15 @@ def _was_deleted(
     is_voided = synced is not None and bool(synced.version) and not synced.base
     is_same_version = len(versions) <= 1 and not is_voided
     return is_deletion(was_asked_for=was_asked_for, is_same_version=is_same_version)
+
+
+def _is_deletion_across_chmod(states: "_PathStates", remote_state: State | None) -> bool:
+    """Whether the user deleted a file of which someone else has changed only the mode."""
+    synced, change, reported = states.synced, states.change, states.reported
+    if synced is None or reported is None or remote_state is None:
+        return False
+    is_deleted = states.fingerprint is None and _was_deleted(synced, change, None)
+    return is_deleted and is_only_chmod(synced, reported, remote_state)
 
 
 class _PathStates(msgspec.Struct, frozen=True):
