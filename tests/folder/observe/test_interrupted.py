@@ -16,7 +16,7 @@ from aeorsync.core.versions import Kind
 from aeorsync.errors import BadRequestError, NotFoundError, OverloadedError, UnavailableError
 from aeorsync.folder.context import PassContext, synced_states_after_commit
 from aeorsync.folder.disk.root import RootGoneError
-from aeorsync.folder.download.local_writer import StateUpdates
+from aeorsync.folder.download.local_writer import LocalWriter, StateUpdates
 from aeorsync.folder.download.pull import _Pull
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.options import Options
@@ -37,6 +37,7 @@ from tests.folder.scenarios import (
     sync_with_failure,
     sync_with_lost_response,
 )
+from tests.support.hosts import KilledError
 from tests.support.idle import await_idle
 from tests.support.name_folding import fold_case
 from tests.support.nodes import NodeProcess, pair, pause
@@ -409,3 +410,27 @@ def test_a_write_that_crosses_an_archiving_is_not_served_by_the_new_folders_link
     a.sync()
     assert visit(name) is None
     assert "for Miller" in a.all_contents
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_an_interrupted_removal_applies_only_to_the_deleted_directory(
+    a: Person, b: Person, *, is_recreated: bool
+) -> None:
+    a.write("other", "other")
+    (a.path / "empty").mkdir()
+    a.sync()
+    b.sync()
+    (a.path / "empty").rmdir()
+    a.sync()
+    with (
+        patch.object(LocalWriter, "delete_entries", side_effect=KilledError),
+        pytest.raises(KilledError),
+    ):
+        b.sync()
+    if is_recreated:
+        (b.path / "next").mkdir()  # while the old one exists, so that it gets another inode
+        (b.path / "empty").rmdir()
+        (b.path / "next").rename(b.path / "empty")
+    b.sync()
+    a.sync()
+    assert a.names == b.names == (["empty", "other"] if is_recreated else ["other"])
