@@ -457,6 +457,7 @@ def backup_by_hard_links(world: World, me: Person) -> Iterator[None]:
     for path in {*paths} & {*other.files}:
         os.utime(other.at(path), (_LONG_AGO, _LONG_AGO))
         other.at(path).chmod(0o755)
+        world.truth.touched.add((other.read(path), path))
     yield
     if paths[1] in other.files:
         other.write(paths[1], world.text(other))
@@ -475,9 +476,18 @@ def kept_within_itself(world: World, me: Person) -> Iterator[None]:
     world.share(me, "films/summer.mp4")
     url = world.servers.addresses.url(0)
     for _ in range(2):
+        before = {*me.files}
         code, _told = me.run("sync", str(me.at("films")), f"{url}/", "--key", me.key, "--json")
         world.log.append(f"{me.name} syncs films with {url}/: exit code {code}")
         world.sync(me)
+        if code == 0 and "films/" in me.flags:
+            # That is allowed only while the folder excludes films, so the user ends it again.
+            world.log.append(f"{me.name} forgets films, and removes what it has downloaded")
+            me.run("sync", "forget", str(me.at("films")), "--json")
+            for path in {*me.files} - before:
+                if path.startswith("films/"):
+                    me.lose(path)
+            shutil.rmtree(me.at(f"films{TOP}"), ignore_errors=True)
         yield
 
 
@@ -552,6 +562,7 @@ def placeholders(world: World, me: Person) -> Iterator[None]:
     world.share(me, *names)
     yield
     world.truth.strange.add(" ")
+    me.hidden += (names["films/a.jpg"],)  # no user sees it, and the client never syncs it
     for path, stand_in in names.items():
         if path in me.files:
             world.log.append(f"{me.name} has {stand_in} in place of {path}")

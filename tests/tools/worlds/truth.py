@@ -65,6 +65,8 @@ class Truth:
         may_return: Whether deleted files may reappear, for example after a first pass over an old
             copy. Losing a version is still an error.
         strange: Contents that belong to no user but may still be synced.
+        touched: Files that a user gave another date. That is a write of the same content, which
+            outlives a deletion that had not seen it.
         renames: The old and new path of each rename of a file or folder.
     """
 
@@ -74,6 +76,7 @@ class Truth:
         self.contested: set[str] = set()
         self.may_return = False
         self.strange: set[str] = set()
+        self.touched: set[Place] = set()
         self.renames: list[tuple[str, str]] = []
         self._removed: set[Place] = set()
 
@@ -168,7 +171,7 @@ class Truth:
 
     def back(self, shown: Iterable[Place]) -> list[str]:
         """What is shown though somebody who saw it ended it."""
-        alive = {one.place for one in self.alive}
+        alive = {one.place for one in self.alive} | self.touched
         ends = {one.place: one.end for one in self.versions if one.place not in alive}
         return [
             f"back: {text!r} of {path}, {ends[text, path]}"
