@@ -2,11 +2,12 @@
 
 import asyncio
 import time
+import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from aeorsync.config.profiles import DEFAULT_PROFILE, Profiles
+from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.wire.invitations import InvitationGrant, Invitee
@@ -66,8 +67,18 @@ class Device:
         """Run ``aeorsync accept``, which stores the key and syncs the folder once."""
         code = self._invite(path, may_write=may_write)
         reply = self.account.json("accept", url, code, self.local_folder(path), "--no-service")
-        login = Profiles.for_current_user(self.account.environment).get(DEFAULT_PROFILE)
+        login = self.stored_login(self._profile_of(path))
         self.key, self.key_id, self.grants[path] = login.key, reply["key_id"], may_write
+
+    def stored_login(self, profile: str = DEFAULT_PROFILE) -> Profile:
+        return Profiles.for_current_user(self.account.environment).get(profile)
+
+    def _profile_of(self, path: str) -> str:
+        """Return the profile that ``aeorsync.toml`` names for an accepted folder."""
+        settings = tomllib.loads((self.account.home / "config/aeorsync/aeorsync.toml").read_text())
+        name = self.local_folder(path).name
+        [entry] = (entry for entry in settings["sync"] if Path(entry["local"]).name == name)
+        return entry.get("profile", DEFAULT_PROFILE)
 
     def regain_top(self) -> None:
         """Redeem an invitation without the command, whose first sync the model would miss."""

@@ -12,7 +12,7 @@ from tests.support.nodes import NodeProcess, wait_until
 from tests.tools.folders.trees import digest, look
 from tests.tools.product.checks import require_refusal, require_versions
 from tests.tools.product.device import NEVER_GRANTED, SIDE_FILE, SIDE_FOLDERS, Delegation, Device
-from tests.tools.product.laptop import Laptop
+from tests.tools.product.laptop import PRIVATE_NAME, Laptop
 from tests.tools.product.model import InvariantError, Placed, versions_in
 from tests.tools.product.scripts import TOP, is_within
 from tests.tools.product.world import World
@@ -35,8 +35,22 @@ def grant(world: World, laptop: Laptop, folder: str = TOP, access: str = "write"
     else:
         device.accept(laptop.current_url, folder, may_write=access == "write")
         _require_usable(world, laptop, device, folder)
+        _renew_default_login(laptop, device)
     if key and key != device.key:
         raise InvariantError("truth", "a device got a second key", laptop.name)
+
+
+def _renew_default_login(laptop: Laptop, device: Device) -> None:
+    """Log in with a new key that got its own profile, because an unlisted folder has the default.
+
+    A folder that is not in ``aeorsync.toml`` cannot be moved to another profile (access.md).
+    """
+    login = device.stored_login()
+    if login.key != device.key:
+        if not (laptop.folder / PRIVATE_NAME).exists():
+            raise InvariantError("truth", "a new key is not the default login", laptop.name)
+        pin = "--fingerprint", laptop.node.fingerprint
+        laptop.account.require("login", login.url, "--key", device.key, *pin)
 
 
 def _require_usable(world: World, laptop: Laptop, device: Device, folder: str) -> None:

@@ -231,6 +231,11 @@ class PublicLink:
         if not self.is_directory and self.former.get(path) == who:
             self.paths.add(path)
 
+    def outlasted(self, paths: set[str], base: str) -> None:
+        """An edit of the shared file has met its deletion, and brings it back at a free path."""
+        if not self.is_directory and base in self.allowed:
+            self.paths |= paths & self.former.keys()
+
     def revoked(self) -> None:
         self.paths, self.former, self.allowed, self.must_work = set(), {}, set(), False
 

@@ -297,6 +297,7 @@ def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] |
             hides = laptop.is_limited and is_within(DENIED, source)
             hides |= any(is_within(one, source) for one in omitted)
             is_certain = is_current and not hides and partly is None
+            is_certain &= target is None or not _has_side_left(world, laptop, source)
             if target is not None:
                 link.renamed(source, target, is_certain=is_certain)
             else:
@@ -304,8 +305,27 @@ def _apply_to_links(world: World, laptop: Laptop, disk: Seen, partly: set[str] |
         for _, path in laptop.unsent:
             if kind_at(disk, path) == "file":
                 link.saved(path, laptop.name)
+        for base, path in _replaced_by_edits(laptop):
+            free_paths = world.model.later_paths(path) - world.trees[laptop.node].tree.keys()
+            link.outlasted(free_paths, base)
     if partly is None:
         laptop.pending.clear()
+
+
+def _has_side_left(world: World, laptop: Laptop, path: str) -> bool:
+    """Whether a sync has moved only one side of a conflict. The file stays with the others."""
+    before, after = world.trees[laptop.node], world.site.tree(laptop.node)
+    return path in before.copies and bool(versions_in(before, path) & versions_in(after, path))
+
+
+def _replaced_by_edits(laptop: Laptop) -> set[Placed]:
+    """Return the versions that the owner has saved over, without moving or deleting the file."""
+    edited = {path for _, path in laptop.unsent}
+    return {
+        (content, path)
+        for content, path in laptop.removed
+        if path in edited and not any(is_within(path, source) for source, _ in laptop.pending)
+    }
 
 
 def _run_once(world: World, laptop: Laptop, *, is_repeated: bool = False) -> SyncOutcome:
