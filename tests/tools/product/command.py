@@ -1,8 +1,8 @@
 """Runs the whole-product test for many seeds, or for one script.
 
-Prints the pairs of route and feature that were covered. The first failure of each kind is shrunk
-to a short script, and the exit code is 1. Save such a script in tests/promises/product, and the
-test suite runs it from then on.
+Prints the pairs of route and feature that were covered, and the number of questions that users
+had to answer. The first failure of each kind is shrunk to a short script, and the exit code is 1.
+Save such a script in tests/promises/product, and the test suite runs it from then on.
 """
 
 import argparse
@@ -26,6 +26,7 @@ from tests.tools.product.scripts import (
     BACKUP_SEED_OFFSET,
     FEATURES,
     FIRST_DESKTOP_SEED,
+    FIRST_HOUSEHOLD_SEED,
     FIRST_MOUNT_SEED,
     HOME_SEED_OFFSET,
     RELAYS_SEED_OFFSET,
@@ -34,6 +35,7 @@ from tests.tools.product.scripts import (
     Script,
     shrink,
 )
+from tests.tools.product.world import HOLD, WITHHELD
 
 
 def _say(text: str) -> None:
@@ -92,7 +94,9 @@ def _options() -> argparse.Namespace:
 
 
 def _random_seed() -> int:
-    """Return a seed that has the apps, perhaps homes, and a mount if this user can mount."""
+    """Return a seed of a household, or one with the apps, and a mount if this user can mount."""
+    if random.random() < 1 / 6:
+        return FIRST_HOUSEHOLD_SEED + random.randrange(10**6)
     offset = random.choice(
         (
             APPS_SEED_OFFSET,
@@ -156,8 +160,10 @@ def main() -> int:
         seeds = range(first, first + (1 if options.script else options.runs))
         covered: set[tuple[str, str]] = set()
         failures: list[RunResult] = []
+        questions = Counter[str]()
         for seed, result in zip(seeds, pool.map(run, seeds), strict=True):
             covered |= result.covered
+            questions += result.questions
             name = options.script or f"seed {seed}"
             _say(f"{name}: {result.kind or 'ok'}")
             if result.kind:
@@ -167,7 +173,9 @@ def main() -> int:
             firsts = {result.kind: result for result in reversed(failures)}
             for result in pool.map(lambda one: _shrunk(base / str(id(one)), one), firsts.values()):
                 _report(f"shrunk: {result.kind}", result)
-    _say(f"\n{coverage_table(covered)}")
+    if covered:
+        _say(f"\n{coverage_table(covered)}")
+    _say(f"questions: {questions[HOLD]} about {HOLD}, {questions[WITHHELD]} about {WITHHELD}")
     _say(f"{len(seeds)} runs in {time.monotonic() - began:.0f} s: {len(failures)} failed")
     return 1 if failures else 0
 

@@ -18,10 +18,12 @@ from tests.tools.product.scripts import (
     FEATURES,
     FIRST_DESKTOP_SEED,
     FIRST_FULL_SEED,
+    FIRST_HOUSEHOLD_SEED,
     FIRST_MOUNT_SEED,
     FIRST_SYSTEMS_SEED,
     HOME_SEED_OFFSET,
     HOMES,
+    HOUSEHOLD,
     IGNORE_FILE,
     LATER_FEATURES,
     LINK_NAME,
@@ -54,6 +56,8 @@ _OTHER_OPTIONS: Final = (
 
 
 def draw_features(source: random.Random, seed: int) -> frozenset[str]:
+    if seed >= FIRST_HOUSEHOLD_SEED:
+        return frozenset({HOUSEHOLD, "watching"} if seed % 3 == 0 else {HOUSEHOLD})
     omitted = ("mount", "apps", *HOMES, "backup", "relays", "rotation")
     omitted += LATER_FEATURES if seed < FIRST_FULL_SEED else ()
     omitted += SYSTEMS if seed < FIRST_SYSTEMS_SEED else ()

@@ -6,7 +6,7 @@ from typing import Final
 from tests.tools.folders.trees import Seen
 from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
 from tests.tools.product.model import InvariantError, Placed, hashes_of, kind_at, versions_in
-from tests.tools.product.world import World
+from tests.tools.product.world import HOLD, World
 
 HERE: Final = "locally"
 THERE: Final = "on the server"
@@ -49,6 +49,7 @@ def record_hold(world: World, laptop: Laptop, *, is_released: bool = False) -> N
     pending = pending_deletions(world, laptop)
     if _are_confirmed(world, laptop, pending) and not is_released:
         raise InvariantError("truth", "the guard asks again after a confirmation", laptop.name)
+    world.questions[HOLD] += not laptop.was_held
     laptop.was_held = True
     if laptop.confirms:
         for hold in laptop.status()["held"]:

@@ -12,7 +12,7 @@ from tests.tools.product.laptop import IN_SYNC, PRIVATE_NAME, Laptop
 from tests.tools.product.model import InvariantError, can_create, hashes_of, kind_at, versions_in
 from tests.tools.product.scripts import IGNORE_FILE, SECRET_NAME, is_denied, is_within
 from tests.tools.product.site import PASSPHRASE
-from tests.tools.product.world import World
+from tests.tools.product.world import WITHHELD, World
 
 OWN_FILE: Final = "own.txt"
 DIARY_COPY: Final = "diary-copy"
@@ -124,16 +124,18 @@ def release_withheld(world: World, laptop: Laptop) -> None:
             del world.model.secrets[content]
             _, *words = shlex.split(problem["message"].partition("To upload it: ")[2])
             laptop.account.require(*words)
+            world.questions[WITHHELD] += 1
             laptop.released = content, path
             world.cover(laptop.route, (), "ignore-rules")
             return
 
 
-def release_left_behind(laptop: Laptop) -> None:
+def release_left_behind(world: World, laptop: Laptop) -> None:
     """Follow the advice for work that a rename would show to more people."""
     for problem in laptop.status()["problems"] if laptop.unsent else ():
         for advice in re.findall("To (?:upload it here|send them): (.+)", problem["message"]):
             laptop.account.require(*shlex.split(advice)[1:])
+            world.questions[WITHHELD] += 1
             laptop.chosen |= hashes_of(versions_in(laptop.tree(), problem["path"]))
 
 

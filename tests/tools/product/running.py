@@ -12,6 +12,11 @@ truth         Every change that is reported as done has happened, and nothing el
 
 `drawing` generates the steps. `syncing` and the `*_steps` modules perform them and update the
 `model`. After every step, `world` compares the model with the nodes, the disks and the links.
+
+A script with the feature ``household`` has two people who tidy their homes, move things between
+synced folders, and lose their state directories. It checks a fifth invariant:
+
+no needless question   An action that loses nothing and exposes nothing syncs without a decision.
 """
 
 import itertools
@@ -19,6 +24,7 @@ import random
 import shlex
 import shutil
 import traceback
+from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -45,14 +51,19 @@ from tests.tools.product import (
 from tests.tools.product.checks import check_app_listing, renamed_denials
 from tests.tools.product.drawing import StepGenerator, draw_features
 from tests.tools.product.frozen import check_frozen_paths
+from tests.tools.product.household import steps as household_steps
+from tests.tools.product.household.drawing import HouseholdGenerator
+from tests.tools.product.household.house import House
 from tests.tools.product.laptop_steps import release_left_behind
 from tests.tools.product.merges import await_merges
 from tests.tools.product.model import InvariantError, versions_in
 from tests.tools.product.mounted_laptop import MountedLaptop
-from tests.tools.product.scripts import FEATURES, MOUNTED, ROUTES, Script, Step
+from tests.tools.product.scripts import FEATURES, HOUSEHOLD, MOUNTED, ROUTES, Script, Step
 from tests.tools.product.world import World, changed_paths
 
 LENGTH: Final = 45
+_HOUSEHOLD_STEP_COST: Final = 3
+"""A step of a household counts as this many, because three computers sync after it."""
 _FINAL_ROUNDS: Final = 4
 _SITE_STEPS: Final = server_steps.SITE_STEPS | history_steps.SITE_STEPS | mount_steps.SITE_STEPS
 _CLIENT_STEPS: Final = (
@@ -77,6 +88,7 @@ class RunResult:
         kind: The invariant and rule that failed; empty if all held.
         failure: The same with details.
         covered: The pairs of route and feature that were exercised.
+        questions: How often a user had to decide, by the kind of question.
     """
 
     script: Script
@@ -84,6 +96,7 @@ class RunResult:
     failure: str
     log: list[str]
     covered: set[tuple[str, str]]
+    questions: Counter[str]
 
 
 def run_seed(
@@ -97,12 +110,14 @@ def run_seed(
     """Generate and run a script in a new directory. ``features`` defaults to a random set."""
     source = random.Random(seed)
     features = features or draw_features(source, seed)
-    return _run(
-        base,
-        features,
-        lambda it: itertools.islice(StepGenerator(it, source).steps(), length),
-        runner,
-    )
+
+    def draw_steps(world: World | House) -> Iterable[Step]:
+        if isinstance(world, House):
+            steps = HouseholdGenerator(world.model, source).steps()
+            return itertools.islice(steps, length // _HOUSEHOLD_STEP_COST)
+        return itertools.islice(StepGenerator(world, source).steps(), length)
+
+    return _run(base, features, draw_steps, runner)
 
 
 def run_script(base: Path, script: Script, *, runner: CommandRunner | None = None) -> RunResult:
@@ -116,7 +131,7 @@ def run_script(base: Path, script: Script, *, runner: CommandRunner | None = Non
 def _run(
     base: Path,
     features: frozenset[str],
-    steps_of: Callable[[World], Iterable[Step]],
+    steps_of: Callable[[World | House], Iterable[Step]],
     runner: CommandRunner | None,
 ) -> RunResult:
     performed: list[Step] = []
@@ -124,19 +139,25 @@ def _run(
     with ExitStack() as stack:
         base.mkdir(parents=True)
         stack.callback(shutil.rmtree, base, ignore_errors=True)
-        world = World(base, features, stack, runner)
+        if HOUSEHOLD in features:
+            world = House(base, features, stack, runner)
+            perform, finish = household_steps.perform, household_steps.finish
+        else:
+            world = World(base, features, stack, runner)
+            perform, finish = _perform, _finish
         try:
             for step in steps_of(world):
                 performed.append(step)
-                _perform(world, step)
-            _finish(world)
+                perform(world, step)
+            finish(world)
         except InvariantError as error:
             kind, failure = error.kind, str(error)
         except Exception as error:  # noqa: BLE001 - reported with the script that caused it
             kind, failure = f"error: {type(error).__name__}", traceback.format_exc()
             for node in world.site.nodes:
                 failure += f"\nnode with exit code {node.process.poll()}: {node.log[-4000:]}"
-    return RunResult(Script(features, tuple(performed)), kind, failure, world.log, world.covered)
+    script = Script(features, tuple(performed))
+    return RunResult(script, kind, failure, world.log, world.covered, world.questions)
 
 
 def _perform(world: World, step: Step) -> None:
@@ -192,7 +213,7 @@ def _finish(world: World) -> None:
     for _ in range(_FINAL_ROUNDS):
         for name in world.laptops:
             _perform(world, ["sync", name])
-            release_left_behind(world.laptops[name])
+            release_left_behind(world, world.laptops[name])
         differences = [
             f"{laptop.name}: {one}"
             for laptop in world.laptops.values()

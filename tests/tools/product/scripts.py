@@ -82,7 +82,7 @@ DESKTOP_FEATURES: Final = ("merging", "pausing", "subfolders")
 FIRST_DESKTOP_SEED: Final = 10**8
 """Only seeds from here on choose from `DESKTOP_FEATURES`."""
 FIRST_MOUNT_SEED: Final = 10**9
-"""All seeds from here on have a mount, and no lower seed has one."""
+"""The seeds from here to `FIRST_HOUSEHOLD_SEED` have a mount, and no other seed has one."""
 APPS_SEED_OFFSET: Final = FIRST_DESKTOP_SEED // 2
 """The second half of each range of `FIRST_DESKTOP_SEED` seeds, except the first, has the apps."""
 HOME_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 3 // 4
@@ -93,6 +93,10 @@ RELAYS_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 19 // 20
 """In the last twentieth, three nodes exchange files that are large enough to be relayed."""
 ROTATION_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 39 // 40
 """In the last fortieth, the signing key is rotated instead."""
+FIRST_HOUSEHOLD_SEED: Final = 2 * 10**9
+"""Seeds from here on have the feature `HOUSEHOLD`, and no mount."""
+HOUSEHOLD: Final = "household"
+"""A script with this feature has the actors and steps of the package `household`."""
 HOMES: Final = ("own-home", "shared-home")
 """With the first, `TOP` is Ada's own folder and a share of the others. The second swaps that."""
 SHARED_TOP: Final = "Shared with me/docs"
@@ -141,7 +145,7 @@ def shrink(script: Script, fails: Callable[[Script], bool]) -> Script:
         script = _without(script, feature, fails)
     steps = shorten([*script.steps], lambda some: fails(replace(script, steps=tuple(some))))
     script = replace(script, steps=tuple(steps))
-    for feature in sorted(script.features):
+    for feature in sorted(script.features - {HOUSEHOLD}):
         script = _without(script, feature, fails)
     return script
 

@@ -3,10 +3,12 @@
 import io
 import subprocess
 import zipfile
+from collections import Counter
 from collections.abc import Iterable
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Final
 from urllib.parse import quote
 
 import httpx
@@ -55,6 +57,10 @@ from tests.tools.product.scripts import (
 from tests.tools.product.site import Account, Deployment
 from tests.tools.product.webdav import WebDavRoute
 
+HOLD: Final = "held deletions"
+WITHHELD: Final = "withheld work"
+"""The two kinds of questions that a client leaves to its user."""
+
 
 @dataclass
 class OpenFork:
@@ -92,6 +98,7 @@ class World:
         covered: The pairs of route and feature that the steps have exercised.
         history: Features that were applied to paths earlier, such as a restore.
         deleted_through: The routes that have deleted files, which a laptop's guard may hold.
+        questions: How often a user had to decide, by the kind of question.
     """
 
     def __init__(
@@ -110,6 +117,7 @@ class World:
         self.covered: set[tuple[str, str]] = set()
         self.history: set[tuple[str, str]] = set()
         self.deleted_through: set[str] = set()
+        self.questions = Counter[str]()
 
         has_rules = "key-rules" in features
         self.laptops: dict[str, Laptop] = {}
@@ -331,7 +339,7 @@ class World:
                 if self.site.is_placed and self.site.is_cut:
                     continue  # the only copy of a file is on the other node
                 raise
-            bodies = _unpacked(response).values()
+            bodies = unpacked(response).values()
             served = self.model.contents.found_in(b"".join(bodies))
             self.require_no_secret("a link visitor", b"".join(bodies))
             if unshared := served - (set() if link.is_upload else link.allowed):
@@ -354,7 +362,7 @@ class World:
             self.cover("link", (), "guard")
 
     def download_through(self, address: str) -> dict[str, bytes]:
-        return _unpacked(self._visitors[0].get(address, params={"download": "1"}))
+        return unpacked(self._visitors[0].get(address, params={"download": "1"}))
 
     def upload_through(self, link: PublicLink, name: str, body: bytes) -> httpx.Response:
         return self._visitors[0].put(f"{link.address}/{quote(name)}", content=body)
@@ -371,7 +379,7 @@ def _laptop_systems(features: frozenset[str]) -> dict[str, System | None]:
     return {"ada": None, "bob": None, **watching, **restricted}
 
 
-def _unpacked(response: httpx.Response) -> dict[str, bytes]:
+def unpacked(response: httpx.Response) -> dict[str, bytes]:
     if not response.content.startswith(b"PK"):
         return {"": response.content}
     with zipfile.ZipFile(io.BytesIO(response.content)) as archive:
