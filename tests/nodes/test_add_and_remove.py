@@ -285,3 +285,14 @@ def test_remove_without_a_server_says_how_to_finish(laptop: Machine, server: Nod
     output = laptop.run("remove", "~/All/Work", code=Exit.NODE_UNREACHABLE)
     assert "run aeorsync remove" in " ".join(output.split())
     assert places(laptop) == ["All/Work"]
+
+
+def test_sharing_a_private_folder_says_how_to_open_it(
+    laptop: Machine, server: NodeProcess
+) -> None:
+    server.post("/invitations", person="Cy", sign_in=True)
+    laptop.environment["AEORSYNC_PASSPHRASE"] = "correct horse battery staple"
+    laptop.run("sync", "~/diary", f"{server.url}/Bo/diary", "--private")
+    output = " ".join(laptop.run("share", "/Bo/diary", "--with", "Cy").split())
+    assert f"aeorsync sync FOLDER {server.url}/Bo/diary --private" in output
+    assert "Shared with me" not in output

@@ -17,7 +17,7 @@ from aeorsync.cli.node_requests import JsonResponse
 from aeorsync.cli.output.text import aligned_lines, join_printable, local_datetime
 from aeorsync.cli.people.reach import render_access
 from aeorsync.cli.people.requests import OlderNodeError, send_person_request
-from aeorsync.cli.printing import print_warning
+from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.private.opening import private_root_of
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import TargetNode
@@ -75,16 +75,14 @@ def share_with_people(
     def share(name: str) -> JsonResponse:
         return send_person_request(target.node, "POST", "/auth/shares", {**terms, "person": name})
 
+    render = partial(_render_share, target.node, is_private=private_root is not None)
     with hint_if_not_synced_yet(target):
-        _send_for_each(names, share, partial(_render_share, target.node), caller)
+        _send_for_each(names, share, render, caller)
     if private_root:
-        command = command_line(
-            "sync", "FOLDER", target.node.url + quote(private_root), "--private"
-        )
-        print_warning(
-            "The folder is private, so they also need its passphrase, and it does not appear by "
-            f"itself. To open it, they run: {command}"
-        )
+        print_warning("The folder is private, so they also need its passphrase.")
+        url = target.node.url + quote(private_root)
+        text = f"To open it, they run: {command_line('sync', 'FOLDER', url, '--private')}"
+        print_text(text, err=caller.as_json)
 
 
 def end_shares(node: TargetNode, path: str, names: list[str], caller: RequestOptions) -> None:
@@ -130,12 +128,14 @@ def list_shares(node: TargetNode) -> "list[JsonOf[ShareItem]]":
         return []
 
 
-def _render_share(node: TargetNode, share: "JsonOf[ShareItem]") -> list[RenderableType]:
+def _render_share(
+    node: TargetNode, share: "JsonOf[ShareItem]", *, is_private: bool
+) -> list[RenderableType]:
     until = _format_end(share)
     end = f" until {until}" if until else ""
     person, path = share["person"], share["path"]
     other_access = share.get("other_access", [])
-    if all(item["through"] != "ownership" for item in other_access):
+    if not is_private and all(item["through"] != "ownership" for item in other_access):
         end += f', in "{SHARED_NAME}{path}"'
     others = _render_others(share.get("others", 0))
     if other_access:
