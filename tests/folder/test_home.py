@@ -1,6 +1,7 @@
 """A home syncs a person's own folder and the shares, and never harms a share's owner."""
 
 import os
+import shutil
 import sqlite3
 import zlib
 from contextlib import closing
@@ -414,6 +415,37 @@ def test_an_ended_share_stays_with_one_note_and_resumes(
     assert synced_files(bo) == sorted(before)
     assert synced_files(ada) == TRIP
     assert ada.read("Trip/a") == "unsent"
+
+
+@pytest.mark.parametrize(("kept", "path"), [("", "mine/a"), ("/a", "mine")])
+def test_the_kept_files_of_an_ended_share_are_uploaded_once_they_are_moved_among_the_own(
+    ada: Person, bo: Person, trip: str, kept: str, path: str
+) -> None:
+    share(ada, "Trip", bo, None)
+    bo.sync()
+    bo.move(trip + kept, "mine")
+    assert bo.sync().problems == ()
+    assert bo.node.read(f"{bo.remote}/{path}") == b"Trip/a"
+    bo.write(path, "continued")
+    assert bo.sync().problems == ()
+    assert bo.node.read(f"{bo.remote}/{path}") == b"continued"
+    assert synced_files(ada) == TRIP
+
+
+def test_a_kept_file_that_is_moved_into_another_share_is_uploaded_only_as_the_advised_copy(
+    ada: Person, bo: Person, trip: str
+) -> None:
+    ada.create_files("Other/o")
+    ada.sync()
+    other = share(ada, "Other", bo)
+    share(ada, "Trip", bo, None)
+    bo.sync()
+    bo.move(f"{trip}/a", f"{other}/a")
+    (problem,) = bo.sync().problems
+    assert "copy it" in problem.message
+    shutil.copy2(bo.path / other / "a", bo.path / other / "copy")
+    bo.sync()
+    assert synced_files(ada) == ["Other/copy", "Other/o", *TRIP]
 
 
 @pytest.mark.parametrize("is_archived", [False, True])

@@ -27,7 +27,8 @@ ETag nor the answer is trusted: `forgeries` checks every superseded version.
 *Hidden* means that this user has lost access to the path. It was not deleted. The local files are
 left unchanged and their synced state is dropped. They are never uploaded under any name, since
 others might then read what this user may not. They are also recognized in a renamed directory
-(`scan.same_file`).
+(`scan.same_file`). The exception is a file of an ended share that the user moves into the own
+folder of a home. That is the user's own choice of readers, so the file is uploaded as a new one.
 
 When the user regains access, the files that still exist locally get their synced state back.
 Changes that others made in the meantime then count as newer: an edit is not a conflict, and a
@@ -37,6 +38,7 @@ downloaded again.
 
 import posixpath
 from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Set as AbstractSet
 from typing import Final
 
 import msgspec
@@ -65,7 +67,8 @@ LAGGING_MESSAGE: Final = (
 _CLASH_MESSAGE: Final = "the server has a folder of this name too; both were kept. Rename the file"
 _MAX_LISTED_HIDDEN: Final = 10
 _HIDDEN_MESSAGE: Final = (
-    "you no longer have access to this on the server; the local copy is kept, and is not uploaded"
+    "you no longer have access to this on the server; the local copy is kept, and is not uploaded."
+    " To sync it as your own, copy it into a folder of yours"
 )
 
 
@@ -355,6 +358,27 @@ def _restore_hidden(context: PassContext, visible: Mapping[str, SyncedState]) ->
         context.ledger.record_synced(existing)
         context.ledger.journal.hidden.remove(visible)
         context.ledger.journal.request_listing()
+
+
+def adopt_kept_files(context: PassContext, shares: AbstractSet[str], plan: Plan) -> None:
+    """Stop hiding the files of ended shares that the user has moved among their own. Blocking."""
+    scope, records = context.scope, context.ledger.journal.hidden
+    new_files = {
+        upload.fingerprint.inode: (upload.path, upload.fingerprint)
+        for upload in plan.uploads
+        if upload.synced is None and not scope.is_shared(upload.path)
+    }
+    if not new_files:
+        return
+    adopted = []
+    for path, synced in records.all().items():
+        new = new_files.get(synced.fingerprint.inode)
+        is_in_ended_share = scope.is_shared(path) and not local.is_within(path, shares)
+        if new is None or not is_in_ended_share or context.root.exists(path):
+            continue
+        if is_same_file(context.root, old=(path, synced.fingerprint), new=new):
+            adopted.append(path)
+    records.remove(adopted)
 
 
 def withhold_hidden(context: PassContext, plan: Plan) -> list[Wait]:
