@@ -27,7 +27,9 @@ from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.pair import SyncPair
 from aeorsync.runtime import blocking
 
-_DEPENDS_MESSAGE: Final = "it was moved on the server, and is not synced while {} waits"
+_DEPENDS_MESSAGE: Final = (
+    "it was moved to {target} on the server, and is not synced while {cause} waits"
+)
 
 
 async def find_waits(
@@ -55,7 +57,10 @@ async def find_waits(
 
 
 def add_dependent_moves(
-    own_waits: list[Wait], renames: list[Rename], moves: Iterable[tuple[str, str]]
+    scope: RemoteScope,
+    own_waits: list[Wait],
+    renames: list[Rename],
+    moves: Iterable[tuple[str, str]],
 ) -> list[Wait]:
     """Extend some waits to each move into, out of or around their paths.
 
@@ -64,13 +69,17 @@ def add_dependent_moves(
     all_moves = {*moves, *((rename.disk_path, rename.target) for rename in renames)}
     staying, covered = _find_dependent_paths(own_waits, all_moves)
     cause = own_waits[0]
-    # If the cause is too brief to be reported, so are its consequences.
-    text = local.printable(_DEPENDS_MESSAGE.format(cause.path)) if cause.message else ""
     is_reported = waits.subtree_test(own_waits)
-    dependent = staying & {rename.disk_path for rename in renames}
-    reported = [
-        Wait(waits.MOVE_DEPENDS, path, text) for path in sorted(dependent) if not is_reported(path)
-    ]
+    targets = {rename.disk_path: rename.target for rename in renames}
+    reported = []
+    for path in sorted(staying & targets.keys()):
+        if is_reported(path):
+            continue
+        # The new path is missing from the disk meanwhile, so the message must name it.
+        text = _DEPENDS_MESSAGE.format(target=scope.absolute(targets[path]), cause=cause.path)
+        # If the cause is too brief to be reported, so are its consequences.
+        message = local.printable(text) if cause.message else ""
+        reported.append(Wait(waits.MOVE_DEPENDS, path, message))
     return [*own_waits, *reported, Wait(waits.MOVE_DEPENDS, covers=covered)]
 
 

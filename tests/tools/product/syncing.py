@@ -359,7 +359,8 @@ def _run_once(world: World, laptop: Laptop, *, is_repeated: bool = False) -> Syn
     for problem in problems:
         paths += re.findall("^it was moved to (.+) on the server, and will be", problem["message"])
         paths += re.findall(
-            f"^it was moved to {TOP}/(.+) on the server, where", problem["message"]
+            f"^it was moved to {TOP}/(.+) on the server, (?:where|and is not synced while)",
+            problem["message"],
         )
     # A problem with a conflict copy is reported under the name of the copy.
     return _require_equal(laptop, differences, [*paths, *map(original_of, paths)])
