@@ -9,11 +9,13 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.folder.ledger import item_records
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.events import Problem, ProblemReason
+from aeorsync.folder.model.events import Moved, Problem, ProblemReason
 from aeorsync.folder.plan import open_files
 from aeorsync.folder.plan.withheld import release_withheld
+from aeorsync.folder.sync_pass import SyncPass
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,
@@ -298,6 +300,27 @@ class TestOpenFiles:
         assert not (a.path / "d").exists()
 
 
+@pytest.mark.parametrize("moment", ["before the scan", "during the request"])
+async def test_a_second_rename_during_the_pass_for_the_first_is_followed(a, monkeypatch, moment):
+    a.create_files("first/x", "other")
+    owner, name = (SyncPass, "run") if moment == "before the scan" else (SyncCalls, "move_item")
+    original = getattr(owner, name)
+
+    async def rename_again(*args):
+        if (a.path / "second").exists():
+            a.move("second", "third")
+        return await original(*args)
+
+    async with watching_all(a):
+        await idle(a)
+        visit = create_public_link(a, "first")
+        monkeypatch.setattr(owner, name, rename_again)
+        a.move("first", "second")
+        await until(lambda: not (a.path / "second").exists())
+        await idle(a)
+    assert visit("x") == "first/x"
+
+
 class TestDeselection:
     WITHOUT_FILMS = replace(NO_DELETE_LIMIT, exclude=("/films/",))
 
@@ -305,6 +328,42 @@ class TestDeselection:
     def files(self, a):
         a.create_files("films/1", "work/thesis", "work/old")
         a.sync()
+
+    @pytest.mark.parametrize("target", ["films", "films/work"])
+    def test_a_directory_that_is_moved_to_a_deselected_name_is_not_deleted(self, a, b, target):
+        visit = create_public_link(a, "work")
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        (b.path / target).parent.mkdir(exist_ok=True)
+        b.move("work", target)
+        a.write("work/thesis", "by a")
+        for _ in range(2):
+            a.sync()
+            assert paths_and_reasons(b.sync().problems) == [("work", ProblemReason.CLASH)]
+        b.move(target, "done")
+        sync(b, a)
+        assert a.texts == {"films/1": "films/1", "done/thesis": "by a", "done/old": "work/old"}
+        assert visit("thesis") == "by a"
+
+    def test_deleting_a_directory_under_its_deselected_name_deletes_it(self, a, b):
+        b.options = self.WITHOUT_FILMS
+        b.sync()
+        b.move("work", "films")
+        b.sync()
+        b.delete("films")
+        sync(b, a)
+        assert a.texts.keys() == {"films/1"}
+
+    async def test_a_watcher_follows_a_directory_through_a_deselected_name(self, a, b):
+        visit = create_public_link(a, "work")
+        b.options = self.WITHOUT_FILMS
+        async with watching_all(b):
+            await idle(b)
+            b.move("work", "films")
+            await until(lambda: b.folder.status().problems)
+            b.move("films", "done")
+            await until(lambda: has_event(b, Moved) and not b.folder.status().problems)
+        assert visit("thesis") == "work/thesis"
 
     @pytest.mark.parametrize("then", ["renamed", "deleted"])
     def test_a_name_that_a_deselected_directory_had_can_be_used(self, a, b, then):

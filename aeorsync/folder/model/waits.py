@@ -94,6 +94,9 @@ MOVE_JUST_USED: Final = WaitReason(Step.CHANGE, Until.TIME, ProblemReason.CHANGI
 MOVE_DEPENDS: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.CHANGING)
 MOVE_EXPOSES: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.WITHHELD)
 
+# A move on the disk, which also covers everything below its path
+MOVED_TO_DESELECTED: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.CLASH)
+
 # Deletions beyond the limit
 HELD: Final = WaitReason(Step.DELETE, Until.USER, ProblemReason.HELD)
 POSSIBLY_RENAMED: Final = WaitReason(Step.DELETE, Until.FULL_PASS)

@@ -50,6 +50,27 @@ def find_moved_directories(
     return moved
 
 
+def find_directories_at(
+    context: PassContext, suspects: Collection[str], places: Collection[str]
+) -> dict[str, str]:
+    """Return the new paths of the synced directories that are at or directly in unscanned ones."""
+    states = context.ledger.synced_states(suspects)
+    stored = {
+        path: stored_directory_id(state) for path, state in states.items() if is_folder(state)
+    }
+    inside = {local.join(place, local.name(path)) for place in places for path in stored}
+    # The old paths come last: a disk that ignores case may show one directory under both names.
+    ids = directory_ids.read_ids(context.root, [*places, *inside, *stored])
+    by_id = {directory_id: path for path, directory_id in ids.items()}
+    return {
+        path: target
+        for path, stored_id in stored.items()
+        if (target := by_id.get(stored_id))
+        and target not in stored
+        and _is_same_directory(context, path, target)
+    }
+
+
 def _is_same_directory(context: PassContext, old: str, new: str) -> bool:
     """Whether a directory with the id of a synced one is that one.
 

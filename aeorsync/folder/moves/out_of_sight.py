@@ -1,0 +1,83 @@
+"""Keeps a rename from counting as a deletion when the scan has not seen the new path. Blocking.
+
+    the item may be at                     result                  reason
+    ------------------                     ------                  ------
+    a path whose event is still to come    a full pass follows     the disk is ahead of the watcher
+    a deselected path                      it stays on the server  deselecting deletes nothing
+
+Both follow from rule *a move is not a deletion*.
+"""
+
+from collections.abc import Collection
+from collections.abc import Set as AbstractSet
+from typing import Final
+
+from aeorsync.folder.context import PassContext
+from aeorsync.folder.model import local, waits
+from aeorsync.folder.model.local import LocalChanges
+from aeorsync.folder.model.remote import is_folder
+from aeorsync.folder.model.waits import Wait
+from aeorsync.folder.moves import detection, selection
+from aeorsync.folder.pair import SyncPair
+
+_DESELECTED_MESSAGE: Final = (
+    "it was moved to {target}, which this computer does not sync, so the server keeps it under"
+    " its old name. Move it back, or to a path that is synced. To delete it for everyone, delete"
+    " {target} here"
+)
+
+
+def needs_full_scan(
+    pair: SyncPair, scanned: AbstractSet[str], changes: LocalChanges, sent: Collection[str]
+) -> bool:
+    """Whether a partial scan may have seen only one end of a rename.
+
+    ``sent`` are the new paths of the renames that this pass has sent.
+    """
+    missing = {path for path, change in changes.items() if change.fingerprint is None}
+    if not missing.isdisjoint(sent):  # it has moved on during the request
+        return True
+    return _has_passed_through(pair, scanned, changes) or _may_have_returned(pair, changes)
+
+
+def wait_for_deselected(pair: SyncPair, context: PassContext, changes: LocalChanges) -> list[Wait]:
+    """Return the waits of the directories that the user has moved to or into deselected ones."""
+    deselected = selection.deselected_paths(pair.ledger.journal, pair.options.exclude)
+    places = list(filter(pair.root.exists, deselected))
+    if not places:
+        return []
+    missing = [path for path, change in changes.items() if change.fingerprint is None]
+    # A partial pass must know the earlier waits too, or it would download into their paths.
+    suspects = {*missing, *local.ancestor_folders(missing), *pair.problem_paths}
+    moved = detection.find_directories_at(context, suspects, places)
+    return [
+        Wait(
+            waits.MOVED_TO_DESELECTED,
+            source,
+            local.printable(_DESELECTED_MESSAGE.format(target=target)),
+        )
+        for source, target in sorted(moved.items())
+    ]
+
+
+def _has_passed_through(pair: SyncPair, scanned: AbstractSet[str], changes: LocalChanges) -> bool:
+    """Whether a directory is missing, and a name has come and gone that it may have had."""
+    missing = {
+        path
+        for path, change in changes.items()
+        if change.fingerprint is None and is_folder(change.synced)
+    }
+    if not missing:
+        return False
+    others = (path for path in scanned.difference(changes) if not local.is_within(path, missing))
+    return not all(map(pair.root.exists, others))
+
+
+def _may_have_returned(pair: SyncPair, changes: LocalChanges) -> bool:
+    """Whether a new directory may be one that waited at a deselected path, which has no events."""
+    if not (pair.problem_paths and pair.options.exclude):
+        return False
+    if not any(is_folder(change.fingerprint) for change in changes.values()):
+        return False
+    waiting = pair.ledger.synced_states(pair.problem_paths.difference(changes))
+    return any(state.is_folder and not pair.root.exists(path) for path, state in waiting.items())
