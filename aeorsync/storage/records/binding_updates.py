@@ -17,10 +17,10 @@ The steps run in this order. Each serves a rule of the model in ``docs/internals
                                 it goes next
     7 retire denials            the names that a denied item only passed through must not stay
                                 hidden for ever, or fill the rule list
-    8 remember deleted content  *grant needs both*: an item that is put back from a desktop's trash
-                                has a new identity, and its link may serve exactly what it did
-    9 resume own recreation     *grant needs both* protects other people's files, and an item that
-                                the grant's own holder has recreated contains none
+    8 remember deleted content  *nothing new, no suspension*: what is put back from a desktop's
+                                trash is a new item, but its link may serve exactly what it did
+    9 resume own recreation     *nothing new, no suspension*: an item that the grant's own holder
+                                has recreated contains nobody else's files
 
 Steps 2 and 3 judge the old paths, so they precede the moves. Steps 5 to 9 judge the new paths.
 Blocking.
