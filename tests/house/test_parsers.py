@@ -41,7 +41,7 @@ OWN = {
     "desktop.page.links:redeem_link": "a file that we wrote in a private directory",
     "desktop.alerts:AlertHistory.__init__": "a file that we wrote in a private directory",
     "folder.ledger.user_pauses:Pauses._read": "a file beside our own ledger",
-    "folder.moves.handover:read_arrivals": "a file beside our own ledger",
+    "folder.moves.handover:_read_records": "a file beside our own ledger",
     "service.attention:_read": "a file that we wrote in a private directory",
     "service.mounts:MountPoint.states": "a file that we wrote in a private directory",
     "service.moved_paths:_load_origin": "a file that we wrote in a private directory",

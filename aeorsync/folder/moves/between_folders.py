@@ -112,8 +112,9 @@ def _is_certain(move: SiblingMove) -> bool:
 
 
 def _has_left(move: SiblingMove) -> bool:
-    # A directory is at one path only. A file whose name is in use may just have been saved.
-    return move.synced.is_folder or not move.source.root.exists(move.old_path)
+    if move.synced.is_folder:
+        return not move.source.has_entry(move.old_path, DiskId.of_synced(move.synced))
+    return not move.source.root.exists(move.old_path)  # else the file may just have been saved
 
 
 def _source_may_send(move: SiblingMove) -> bool:

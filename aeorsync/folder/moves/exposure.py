@@ -91,15 +91,24 @@ async def find_exposed_namesakes(
     context: PassContext, changes: LocalChanges, pending: PendingChanges
 ) -> set[str]:
     """Return the new local directories that would merge with remote ones with more readers."""
-    # The shares of an item itself never count as new readers, so ask about a file that
-    # moves into each directory from beside it.
-    sources = {
-        local.join(path, _NEW_FILE_NAME): local.join(local.parent(path), _NEW_FILE_NAME)
+    directories = [
+        path
         for path, row in pending
         if row
         and (change := changes.get(path))
         and change.is_untracked
         and is_folder(change.fingerprint)
+    ]
+    return await find_exposed_directories(context, directories)
+
+
+async def find_exposed_directories(context: PassContext, paths: list[str]) -> set[str]:
+    """Return the paths at which a remote directory has more readers than its parent."""
+    # The shares of an item itself never count as new readers, so ask about a file that
+    # moves into each directory from beside it.
+    sources = {
+        local.join(path, _NEW_FILE_NAME): local.join(local.parent(path), _NEW_FILE_NAME)
+        for path in paths
     }
     return set(map(local.parent, await find_exposed(context, sources)))
 
