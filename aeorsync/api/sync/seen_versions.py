@@ -25,7 +25,8 @@ invisible rather than deleted.
 
 For the mass-deletion guard of synced folders, the node also reports which deletions were confirmed
 (`storage.commit.confirmations`) and when they were made, and accepts later confirmations. It
-reports which deletions were moves too, but never where to (rule *a move is not a deletion*).
+reports which deletions were moves too, but never where to (rule *a move is not a deletion*). It
+omits a file that left a person's own folder for a path that they may not read: they have lost it.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -36,7 +37,7 @@ from itertools import chain
 from aeorsync.api.cluster.members import require_may_sync
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import base_vector
-from aeorsync.api.state.node import Node
+from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     Audience,
@@ -51,6 +52,7 @@ from aeorsync.cluster.peers.lag import pending_paths
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
+from aeorsync.core.auth.people import own_folder
 from aeorsync.core.etags import parse_version_id
 from aeorsync.core.globs import Filter
 from aeorsync.core.merge import visible_versions
@@ -133,7 +135,7 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     older = await blocking.run(_superseded_paths, node, request.contents, access)
     ended = {path: request.versions[path] for path in past}
     confirmed, moved = (
-        await blocking.run(_explain_deletions, node, ended, access) if ended else ([], [])
+        await blocking.run(_explain_deletions, node, ended, call.caller) if ended else ([], [])
     )
     return json_response(
         VersionStatusReply(stands, past, pending, hidden, diverged, older, confirmed, moved)
@@ -191,30 +193,37 @@ def _find_deletions(
 
 
 def _explain_deletions(
-    node: Node, versions: Mapping[str, ClientVersion], access: rules.Access
+    node: Node, versions: Mapping[str, ClientVersion], caller: Caller
 ) -> tuple[list[str], list[str]]:
     """Return the paths whose versions were deleted with a confirmation, and the moved ones."""
+    access = caller.access
+    folder = own_folder(node.accounts.grants_of(caller.user)) if caller.login else None
     confirmed, moved = set[str](), set[str]()
     with node.repository.view() as view:
         records = ConfirmationReader(view)
         for text, key, deletion in _find_deletions(node, view, versions, access):
             if records.is_confirmed(key, deletion.dot):
                 confirmed.add(text)
-            if _is_moved_intact(view, items.Reference(paths.parse(text), deletion.created)):
+            path = paths.parse(text)
+            new_path = _find_moved_intact(view, items.Reference(path, deletion.created))
+            is_own = folder is not None and paths.is_inside(path, folder)
+            if new_path is not None and (not is_own or access.may_read(new_path)):
                 moved.add(text)
     return sorted(confirmed), sorted(moved)
 
 
-def _is_moved_intact(view: View, file: items.Reference) -> bool:
-    """Whether a file was moved, and has been neither deleted nor overwritten since."""
+def _find_moved_intact(view: View, file: items.Reference) -> paths.TreePath | None:
+    """Return where a file was moved, if it has been neither deleted nor overwritten since."""
     record = items.forwarding_record(view, file)
     if record is None:
-        return False
+        return None
     location = items.locate(view, file)
     if location.fate is not items.Fate.LIVE:
-        return False
+        return None
     current = move_records.winning_version(view, to_key(location.reference.path))
-    return current is not None and (not current.is_file or current.content.hash == record.base)
+    if current is None or (current.is_file and current.content.hash != record.base):
+        return None
+    return location.reference.path
 
 
 async def _paths_withheld_by_peers(node: Node, versions: Mapping[str, ClientVersion]) -> list[str]:

@@ -43,6 +43,7 @@ class Household:
     shares: dict[str, str] = field(default_factory=dict)
     links: dict[str, str] = field(default_factory=dict)
     _ever_owned: Counter[str] = field(default_factory=Counter)
+    _former_owners: dict[str, set[str]] = field(default_factory=dict)  # by the name of a file
 
     def add(self, path: str, content: str) -> None:
         self.files[path] = content
@@ -55,6 +56,11 @@ class Household:
         self.links = {link: moved(path, source, target) for link, path in self.links.items()}
         if owner_of(source) != owner_of(target):
             self._ever_owned[owner_of(target)] += 1
+            self._former_owners.setdefault(name_of(source), set()).add(owner_of(source))
+
+    def former_owners(self, path: str) -> set[str]:
+        """Return the people out of whose own folders a file has been moved."""
+        return self._former_owners.get(name_of(path), set())
 
     def files_in(self, path: str) -> list[str]:
         return sorted(file for file in self.files if is_within(file, path))

@@ -1,7 +1,8 @@
 """What people do in a household. All computers that are not away sync after each step.
 
 A step names a computer, and albums by their names. It is skipped if its precondition does not
-hold. Only a step that deletes a file, or gives it more readers, may lead to a question.
+hold. Only a step that deletes a file, gives it more readers, or takes it from its owner's sight,
+may lead to a question.
 """
 
 import os
@@ -47,7 +48,9 @@ def _move(house: House, computer: Computer, source: str, target: str) -> None:
     readers = house.model.readers_of(source)
     computer.local(source).rename(computer.local(target))
     house.model.move(source, target)
-    if house.model.readers_of(target) - readers:
+    new_readers = house.model.readers_of(target)
+    is_lost_to_owner = bool((readers - new_readers) & house.model.former_owners(target))
+    if new_readers - readers or is_lost_to_owner:
         _allow_questions(house)
 
 
