@@ -61,7 +61,7 @@ from aeorsync.service.failures import (
 )
 from aeorsync.service.folder_group import run_until_first_done
 from aeorsync.service.folder_status import describe_pause
-from aeorsync.service.moved_paths import inherit_path, was_home
+from aeorsync.service.moved_paths import inherit_path
 from aeorsync.service.overlaps import (
     refuse_other_users_overlaps,
     refuse_overlaps,
@@ -331,9 +331,9 @@ class FolderRunner:
                 self._folder.max_delete, dry_run=self._sync_options.dry_run
             )
             options = replace(options, exclude=(*options.exclude, *outputs))
-            if options.home and not self._status.status_record.last_pass:
-                is_known = await blocking.run(was_home, root, node.url, self._current_path)
-                options = replace(options, is_new_home=not is_known)
+            stored = self._status.status_record
+            is_known_home = bool(stored.last_pass) and stored.scope.is_home
+            options = replace(options, is_new_home=options.home and not is_known_home)
             self._status.set_fields(
                 options=StoredOptions.from_options(options),
                 login_id=identify_login(node.url, node.key),

@@ -156,6 +156,32 @@ def test_a_linked_folder_is_named_and_can_be_added(laptop: Machine, server: Node
     assert "only the link" not in laptop.run("sync", "status")
 
 
+def test_a_refused_add_leaves_the_link_to_the_folder(laptop: Machine, server: NodeProcess) -> None:
+    add(laptop, "~/All", "--home")
+    (laptop.home / "Desktop").mkdir()
+    (laptop.home / "Desktop/thesis.txt").write_text("thesis")
+    link = laptop.home / "All/Desktop"
+    link.symlink_to(laptop.home / "Desktop")
+    server.put("/Bo/Desktop/other.txt", b"other")
+    assert "Nothing was sent" in add(laptop, "~/Desktop", code=Exit.USAGE)
+    assert link.is_symlink()
+
+
+@pytest.mark.parametrize(
+    ("folder", "code"), [("~/All/Desktop", Exit.CONFIG), ("~/Shortcut", Exit.USAGE)]
+)
+def test_add_keeps_a_link_through_which_it_reaches_the_folder(
+    laptop: Machine, folder: str, code: Exit
+) -> None:
+    add(laptop, "~/All", "--home")
+    (laptop.home / "Desktop").mkdir()
+    link = laptop.home / "All/Desktop"
+    link.symlink_to(laptop.home / "Desktop")
+    (laptop.home / "Shortcut").symlink_to(link)
+    add(laptop, folder, "/Bo/Desktop", code=code)
+    assert link.is_symlink()
+
+
 def test_a_new_folder_can_be_shared_at_once(laptop: Machine) -> None:
     laptop.run("add", "~/All", "--home")
     (laptop.home / "All/Trip").mkdir()
@@ -171,6 +197,41 @@ def test_a_refused_private_sync_leaves_no_stopped_folder(
     laptop.run(*words)
     laptop.run(*words, "--private", code=Exit.USAGE)
     assert "in sync" in laptop.run("sync", "status")
+
+
+@pytest.mark.parametrize("past", ["a forgotten home", "a plain folder that lost its ledger"])
+def test_what_is_put_into_the_shares_of_a_folder_without_a_ledger_is_withheld(
+    laptop: Machine, server: NodeProcess, past: str
+) -> None:
+    server.post("/auth/shares", path="/Photos", person="Bo", role="edit")
+    if past == "a forgotten home":
+        add(laptop, "~/All", "--home")
+        laptop.run("remove", "~/All")
+    else:
+        (laptop.home / "All").mkdir()
+        laptop.run("sync", "~/All", f"{server.url}/Bo")
+        (note,) = laptop.home.rglob("note.json")
+        for file in note.parent.glob("ledger*"):
+            file.unlink()
+    photos = laptop.home / "All/Shared with me/Photos"
+    photos.mkdir(parents=True, exist_ok=True)
+    (photos / "secret.txt").write_text("secret")
+    add(laptop, "~/All", "--home", "--yes")
+    assert server.read("/Photos/secret.txt") is None
+
+
+def test_a_code_that_cannot_connect_a_former_home_names_the_folder_in_the_way(
+    laptop: Machine, server: NodeProcess
+) -> None:
+    add(laptop, "~/Everything", "/")
+    (laptop.home / "All/Shared with me").mkdir(parents=True)
+    words = "~/All", "--yes", "--no-service"
+    refusal = laptop.run("accept", server.url, code_for(server), *words, code=Exit.USAGE)
+    assert "code is used" in " ".join(refusal.split())
+    assert refusal.split()[-3:] == ["aeorsync", "remove", str(laptop.home / "Everything")]
+    laptop.run("remove", "~/Everything")
+    laptop.run("accept", server.url, code_for(server), *words)
+    assert "All/Shared with me/Photos" in places(laptop, "cake.jpg")
 
 
 def test_a_second_code_makes_no_second_home(laptop: Machine, server: NodeProcess) -> None:
@@ -230,6 +291,7 @@ def test_a_removed_home_is_added_again_as_a_home(
     laptop.run("remove", "~/All")
     server.put("/Photos/cake.jpg", b"eaten")
     add(laptop, "~/All", *flags, "--yes")
+    laptop.run("sync", "--all")
     assert "All" not in laptop.run("ls", "/Bo")
     assert (laptop.home / "All/Shared with me/Photos/cake.jpg").read_text() == "eaten"
 

@@ -1,6 +1,7 @@
 """Lets a folder that is added take the place of a synced symlink to it."""
 
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,13 +21,21 @@ if TYPE_CHECKING:
     from aeorsync.client.model import Entry
 
 
-def remove_link_to(local: Path, node: TargetNode, path: TreePath) -> None:
+@contextmanager
+def replacing_link(local: Path, node: TargetNode, path: TreePath) -> Iterator[None]:
     """Delete the user's symlink to a folder, if it has the server's path that the folder needs.
 
+    The link leaves the server before the block. It leaves the disk only if the block succeeds.
+
     Raises:
-        CommandError: Another symlink has that path.
+        CommandError: Another symlink has that path, or ``local`` may lead through the link.
     """
     link = _find_local_link(local, node, path)
+    if link is not None and local.is_symlink():
+        raise UsageError(
+            f"{local} is a symlink, and the folder would replace the link {link}; nothing was "
+            f"sent. Add the folder itself: {command_line('add', local.resolve(), path)}"
+        )
 
     async def remove_on_server(client: "AsyncClient") -> None:
         entry = await _find_server_link(client, path)
@@ -40,6 +49,7 @@ def remove_link_to(local: Path, node: TargetNode, path: TreePath) -> None:
         await client.delete(path, if_match=entry.etag)
 
     run_with_client(node, remove_on_server)
+    yield
     if link is not None:
         with suppress(OSError):  # a running client also deletes it
             if link.is_symlink():
