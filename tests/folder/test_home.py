@@ -139,7 +139,7 @@ def age_deletions(who: Person, age_ms: int) -> None:
         records.update({path: ms - age_ms for path, ms in records.all().items()})
 
 
-@pytest.mark.parametrize(("minutes", "kept"), [(4, TRIP), (30, ["Trip/a", "Trip/b"])])
+@pytest.mark.parametrize(("minutes", "kept"), [(4, TRIP), (11, TRIP), (30, ["Trip/a", "Trip/b"])])
 def test_a_slow_removal_is_held_and_then_undone(
     ada: Person, bo: Person, trip: str, minutes: int, kept: list[str]
 ) -> None:
@@ -191,7 +191,7 @@ def test_removing_a_share_restores_only_what_the_removal_deleted_and_names_it(
     bo.sync()
     bo.delete(trip)
     bo.sync()
-    assert notes(bo) == [f"{trip}/a", trip]
+    assert notes(bo) == [f"{trip}/a", trip, trip]
     assert synced_files(ada) == TRIP
 
 
@@ -280,6 +280,18 @@ def test_a_recipient_follows_what_the_owner_moves_out_of_a_share(
     ada.sync()
     assert synced_files(bo) == ["own/x"]
     assert len(synced_files(ada)) == len(photos) + len(TRIP)
+
+
+def test_an_owner_keeps_files_that_a_member_moves_out_of_her_sight(
+    ada: Person, bo: Person, photos: list[str]
+) -> None:
+    bo.sync()
+    for number, path in enumerate(photos):
+        bo.move(f"{SHARED}{ada.remote}/{path}", f"own/{number}")
+    assert bo.sync().moved == len(photos)
+    with pytest.raises(MassDeletionError):
+        ada.sync(Options())
+    assert sorted(ada.texts) == sorted(photos + TRIP)
 
 
 @pytest.mark.parametrize("fate", ["deleted", "encrypted", "moved, but the limit is strict"])

@@ -1,5 +1,8 @@
 """Commands and the desktop page work on the paths of a home, and reach only what it shows."""
 
+import re
+import shlex
+import shutil
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
@@ -8,6 +11,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from aeorsync.desktop.page import links
+from aeorsync.folder.ledger.ledger import Ledger
 from tests.support.desktop_page import Computer, computer_with_page
 from tests.support.nodes import NodeProcess
 
@@ -82,6 +86,29 @@ def test_a_share_is_restored_only_if_it_is_named(ada: Computer, server: NodeProc
     assert plan.read_bytes() == server.read("/Bo/Trip/plan.txt") == b"first"
     ada.sync()
     assert [path.name for path in Path(SHARED, "Bo").iterdir()] == ["Trip"]
+
+
+def test_deletions_before_the_removal_of_a_share_are_reported_with_commands_that_work(
+    ada: Computer, server: NodeProcess
+) -> None:
+    names = ("a.txt", "b.txt")
+    for name in names:
+        server.put(f"/Bo/Trip/{name}", name.encode())
+    ada.sync()
+    for name in names:
+        Path(TRIP, name).unlink()
+    ada.sync()
+    shutil.rmtree(TRIP)
+    (ledger_file,) = ada.home.rglob("ledger.sqlite3")
+    with Ledger(ledger_file) as ledger:
+        records = ledger.journal.share_deletions
+        records.update({path: ms - 3_600_000 for path, ms in records.all().items()})
+    output = " ".join(ada.run("sync", "--all").split())
+    assert "2 files that you deleted earlier stay deleted" in output
+    history, restore = (shlex.split(text) for text in re.findall("`aeorsync (.*?)`", output)[:2])
+    assert "b.txt" in ada.run(*history)
+    ada.run(*restore)
+    assert (server.read("/Bo/Trip/a.txt"), server.read("/Bo/Trip/b.txt")) == (b"a.txt", None)
 
 
 def test_held_deletions_are_restored_in_shares_too(ada: Computer, server: NodeProcess) -> None:

@@ -129,7 +129,9 @@ def _is_restorable(key: KeyRecord, tombstone: Version) -> bool:
         return False
     link = key.public_link
     if link is None:
-        return True  # after a successor, the grant would be suspended
+        # If another item had taken the path before this deletion, the grant would be suspended,
+        # and `find_missing_entries` would have skipped it. So the granted item was deleted.
+        return True
     return tombstone.created == link.thing_created or bool(link.deleted_digest)
 
 

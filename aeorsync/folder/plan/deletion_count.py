@@ -84,8 +84,8 @@ class DeletionCount(msgspec.Struct, frozen=True):
     def of_whole_folder(self, owners: Owners) -> "DeletionCount":
         """Return the count in which the total of each deletion includes the other owners' files.
 
-        Only the total of the file's own owner is stored. For an earlier deletion, the others are
-        taken to have had their present files and their deleted ones.
+        A deletion stores only the total of the file's own owner. The other owners' totals at that
+        time are estimated: their present files plus their recent deletions.
         """
 
         def with_others(gone: RecentDeletion, totals: Counter[str]) -> RecentDeletion:

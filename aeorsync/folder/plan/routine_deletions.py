@@ -69,7 +69,12 @@ def find_moves(
 
 
 def find_moved_on_disk(context: PassContext, plan: Plan, paths: Container[str]) -> set[str]:
-    """Return those of some deletions on the server whose very files have new paths. Blocking."""
+    """Return those of some deletions on the server whose very files have new paths. Blocking.
+
+    A likely match is enough. The user has deleted each of the ``paths``, and its content is at
+    another path, so a wrong guess loses nothing. On a disk without birth times, requiring
+    certainty would put files back into a share that their user has taken out of it.
+    """
     uploads = group_pairs(
         (upload.fingerprint.inode, (upload.path, upload.fingerprint)) for upload in plan.uploads
     )

@@ -12,8 +12,10 @@ holds deletions before the share is empty, and `stages.shares` restores those th
                                 over 30 days.                     share for weeks.
     *the last file is held*     A deletion that empties a share   The limit always allows ten
                                 is held.                          files, which may be all.
-    *a removal is undone*       The deletions that led up to it   The user meant this computer,
-                                without a pause are restored.     but did mean the earlier ones.
+    *a removal is undone*       The deletions that led up to it   Removing the directory was meant
+                                without a pause are restored.     for this computer only.
+                                The others of the last day are    Deletions before a pause were
+                                reported.                         meant for everyone.
 
 The count of each owner's files (`deletion_count`) cannot replace this one. It covers one day, and
 lets a small share be emptied.
@@ -31,8 +33,8 @@ from aeorsync.folder.model.remote import is_folder
 
 _MAX_AGE_MS: Final = 30 * DAY_MS
 """How long a deletion counts."""
-_MAX_PAUSE_MS: Final = 300_000
-"""Longest time between two deletions of one removal."""
+_MAX_PAUSE_MS: Final = 20 * 60_000
+"""Longest time between two deletions of one removal. It spans several `Options.rescan_s`."""
 
 
 def record_and_find_excess(
@@ -92,6 +94,13 @@ def find_removal(ledger: Ledger, share: str, removed_ms: int) -> list[str]:
         if 0 < since_ms - deleted_ms < _MAX_PAUSE_MS:
             since_ms = deleted_ms
     return sorted(path for path in times if times[path] >= since_ms)
+
+
+def find_before_removal(ledger: Ledger, share: str, removed_ms: int) -> list[str]:
+    """Return the sent deletions of the day before a removal that are not a part of it."""
+    times = _sent_deletions(ledger, share)
+    earlier = times.keys() - find_removal(ledger, share, removed_ms)
+    return sorted(path for path in earlier if removed_ms - times[path] < DAY_MS)
 
 
 def _hold_times(ledger: Ledger, share: str) -> list[int]:

@@ -57,7 +57,7 @@ async def check_shares(
 def convert_to_home(folder: Path, ledger: Ledger, *, is_new_here: bool) -> None:
     """Make a plain folder a home. Raise if shares and own files would be taken for each other.
 
-    ``is_new_here`` means that this computer has no record of the folder (`plan.found_in_shares`).
+    ``is_new_here`` means that this computer has no record of the home (`plan.found_in_shares`).
     """
     if ledger.is_home:
         raise ConflictError(
@@ -107,6 +107,25 @@ async def _restore_on_server(server: SharingServer, context: PassContext, share:
             context.report(Noted(path, f"it was not restored on the server: {error.message}"))
         else:
             context.report(Noted(path, _RESTORED_MESSAGE))
+    earlier = await blocking.run(
+        share_deletions.find_before_removal, context.ledger, share, removed_ms
+    )
+    if earlier:
+        context.report(Noted(share, _describe_earlier_deletions(context, share, earlier)))
+
+
+def _describe_earlier_deletions(context: PassContext, share: str, deleted: list[str]) -> str:
+    """Return the note about deletions that stay, since a long pause can split a removal."""
+    restore_command = command_line("restore", context.root.path / deleted[0])
+    if len(deleted) == 1:
+        text = "1 file that you deleted earlier stays deleted. To bring it back, run"
+    else:
+        list_command = command_line("history", context.root.path / share, "--details")
+        text = (
+            f"{len(deleted)} files that you deleted earlier stay deleted. `{list_command}` shows "
+            "them. Bring back a file or a directory by its path, as in"
+        )
+    return local.printable(f"{text} `{restore_command}`")
 
 
 def _removal_time_ms(context: PassContext, share: str) -> int:
