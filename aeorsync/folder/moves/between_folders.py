@@ -120,10 +120,12 @@ def _has_left(move: SiblingMove) -> bool:
 def _source_may_send(move: SiblingMove) -> bool:
     source, path = move.source, move.old_path
     shares = source.shares
-    if path in shares or is_outside_shares(source.scope, shares, path):
+    if is_outside_shares(source.scope, shares, path):
         return False
-    # As within one folder, the deletion guard counts the single files that leave a share.
-    return move.synced.is_folder or not local.is_within(path, shares)
+    # A share that has left as a whole comes back, with everything that was in it.
+    return path not in shares and all(
+        source.root.exists(share) for share in shares if local.is_inside(path, share)
+    )
 
 
 def _target_uploads(move: SiblingMove) -> bool:
