@@ -113,6 +113,7 @@ def test_a_home_from_another_computer_is_connected_and_gives_nothing_away(
     trip = new.home / "All/Shared with me/Trip"
     (trip / "edited.txt").write_text("mine")
     (trip / "diary").mkdir()
+    (trip.parent / "Ada/empty").mkdir(parents=True)
     (trip / "diary/secret.txt").write_text("secret")
     server.put("/Trip/old.txt", b"newer")
     server.delete("/Trip/gone.txt")

@@ -29,6 +29,7 @@ left unchanged and their synced state is dropped. They are never uploaded under 
 others might then read what this user may not. They are also recognized in a renamed directory
 (`scan.same_file`). The exception is a file of an ended share that the user moves into the own
 folder of a home. That is the user's own choice of readers, so the file is uploaded as a new one.
+A directory in "Shared with me" without such files, like one that only led to a share, is deleted.
 
 When the user regains access, the files that still exist locally get their synced state back.
 Changes that others made in the meantime then count as newer: an edit is not a conflict, and a
@@ -129,6 +130,8 @@ async def query_version_status(
     )
     hidden = versions.keys() & set(map(relative, reply.hidden)) - tombstoned_directories
     if hidden:
+        hidden -= await blocking.run(_emptied_shared_directories, context, hidden)
+    if hidden:
         await blocking.run(_record_hidden, context.ledger, hidden)
         for path in filter(context.scope.is_shared, sorted(hidden)):
             if local.parent(path) not in hidden:
@@ -180,6 +183,17 @@ async def query_version_status(
         frozenset(versions.keys() & set(map(relative, reply.confirmed))),
         frozenset(versions.keys() & set(map(relative, reply.moved))),
     )
+
+
+def _emptied_shared_directories(context: PassContext, hidden: AbstractSet[str]) -> set[str]:
+    """Return the hidden directories of other people that have no file to keep. Blocking."""
+    ledger = context.ledger
+    states = ledger.journal.hidden.all() | ledger.synced_states(hidden)
+    files = {path for path, synced in states.items() if not synced.is_folder}
+    outermost = {path for path in hidden if local.parent(path) not in hidden}
+    emptied = set(filter(context.scope.is_shared, outermost - files))
+    emptied -= local.ancestor_folders(files)
+    return {path for path in hidden if local.is_within(path, emptied)}
 
 
 def _is_superseded(row: bytes, version: str) -> bool:

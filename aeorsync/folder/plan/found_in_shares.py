@@ -7,6 +7,7 @@ be an outdated copy, another person's home, or no home at all. Blocking.
     ---------                                      --
     the server has it too                          synced, without a transfer
     an earlier or deleted version of the server's  replaced or deleted, as in any first sync
+    a directory without files                      not withheld, since there is nothing to decide
     anything else, also in a share that has ended  withheld
 """
 
@@ -33,7 +34,9 @@ def withhold_found(
         for path, change in changes.items()
         if change.is_untracked and not _is_known(change, remote.decode(rows.get(path)))
     }
-    in_shares = {path for path in unknown.union(unread) if local.is_inside(path, SHARED_NAME)}
+    files = {path for path in unknown if not is_folder(changes[path].fingerprint)}.union(unread)
+    directories = unknown & local.ancestor_folders(files)
+    in_shares = {path for path in files | directories if local.is_inside(path, SHARED_NAME)}
     outermost = {path for path in in_shares if local.parent(path) not in in_shares}
     with context.ledger.transaction():
         withheld_paths.add_found(context.ledger, outermost)
