@@ -69,8 +69,10 @@ class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
         restorable: The paths of the requested ``versions`` whose contents this node has. It keeps
             them for at least a day.
         remaining: The requested ``paths`` that did not fit into this response. Send them again.
+        moved: The ``restorable`` paths whose file was moved, and still exists.
     """
 
     items: list[DeletedPath]
     restorable: list[str] = []
     remaining: list[str] = []
+    moved: list[str] = []

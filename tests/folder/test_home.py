@@ -31,6 +31,7 @@ from tests.folder.scenarios import (
 )
 from tests.support.loops import until
 from tests.support.nodes import NodeProcess
+from tests.support.synced_folders import delete_ledger
 
 HOME = Options(home=True)
 SHARED = "Shared with me"
@@ -282,9 +283,12 @@ def test_a_recipient_follows_what_the_owner_moves_out_of_a_share(
     assert len(synced_files(ada)) == len(photos) + len(TRIP)
 
 
+@pytest.mark.parametrize("has_ledger", [True, False])
 def test_an_owner_keeps_files_that_a_member_moves_out_of_her_sight(
-    ada: Person, bo: Person, photos: list[str]
+    ada: Person, bo: Person, photos: list[str], *, has_ledger: bool
 ) -> None:
+    if not has_ledger:
+        delete_ledger(ada)
     bo.sync()
     for number, path in enumerate(photos):
         bo.move(f"{SHARED}{ada.remote}/{path}", f"own/{number}")
@@ -294,11 +298,37 @@ def test_an_owner_keeps_files_that_a_member_moves_out_of_her_sight(
     assert sorted(ada.texts) == sorted(photos + TRIP)
 
 
-@pytest.mark.parametrize("fate", ["deleted", "encrypted", "moved, but the limit is strict"])
-def test_a_recipient_keeps_files_that_may_be_lost_after_they_left_a_share(
-    ada: Person, bo: Person, photos: list[str], fate: str
+def test_a_recipient_without_a_ledger_follows_what_the_owner_moved_out_of_a_share(
+    ada: Person, bo: Person, photos: list[str]
 ) -> None:
     bo.sync()
+    for number, path in enumerate(photos):
+        move_on_server(ada, path, f"Trip/{number}")
+    delete_ledger(bo)
+    bo.sync(Options(home=True, delete_local=False))  # the deletions outlast a pass
+    assert synced_files(bo) == ["own/x"]
+
+
+def test_a_directory_that_only_led_to_a_share_goes_when_the_share_moves(
+    ada: Person, bo: Person
+) -> None:
+    old = share(ada, "Trip/d", bo)
+    bo.sync()
+    move_on_server(ada, "Trip/d", "d")
+    assert synced_files(bo) == [f"{SHARED}{ada.remote}/d/c", "own/x"]
+    assert not (bo.path / old).parent.exists()
+    assert notes(bo) == []
+    assert_settled(bo)
+
+
+@pytest.mark.parametrize("has_ledger", [True, False])
+@pytest.mark.parametrize("fate", ["deleted", "encrypted", "moved, but the limit is strict"])
+def test_a_recipient_keeps_files_that_may_be_lost_after_they_left_a_share(
+    ada: Person, bo: Person, photos: list[str], fate: str, *, has_ledger: bool
+) -> None:
+    bo.sync()
+    if not has_ledger:
+        delete_ledger(bo)
     (ada.path / "Archive").mkdir()
     for number, path in enumerate(photos):
         ada.move(path, f"Archive/{number}")

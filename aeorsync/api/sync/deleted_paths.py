@@ -4,7 +4,8 @@ The client first looks up the paths that exist only locally, and compares the re
 with its files. For those that match, it checks whether they can be restored. This node fetches
 missing data from its peers before it confirms that.
 
-A caller learns only what the history of a path that it may read would show.
+A caller learns only what the history of a path that it may read would show, and, as from
+``/sync/seen``, that a file was moved, but never where to (`moved_files`).
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -14,7 +15,8 @@ from typing import Final, NamedTuple
 
 from aeorsync.api.cluster.members import require_may_sync
 from aeorsync.api.request import permissions
-from aeorsync.api.state.node import Node
+from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.sync.moved_files import MovedFiles
 from aeorsync.api.web.endpoint import Audience, Call, Json, Revisions, Routes, json_response
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
@@ -76,7 +78,10 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     wanted = await blocking.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
     await _fetch_missing_contents(call.node, [*sealed, *wanted.values()])
-    return json_response(await blocking.run(_trash_reply, repository, found, wanted, remaining))
+    reply = await blocking.run(_trash_reply, repository, found, wanted, remaining)
+    if restorable := {path: wanted[path] for path in reply.restorable}:
+        reply.moved.extend(await blocking.run(_moved_paths, call.node, call.caller, restorable))
+    return json_response(reply)
 
 
 class _DeletedPathFinder:
@@ -223,6 +228,16 @@ def _trash_reply(
         item.versions.extend(_describe_version(repository, one) for one in versions)
     restorable = [path for path, one in wanted.items() if _is_restorable(repository, one)]
     return TrashReply([one.item for one in found], restorable, remaining)
+
+
+def _moved_paths(node: Node, caller: Caller, versions: Mapping[str, Version]) -> list[str]:
+    moved_files = MovedFiles(node, caller)
+    with node.repository.view() as view:
+        return [
+            text
+            for text, version in versions.items()
+            if moved_files.includes(view, paths.parse(text), version.created)
+        ]
 
 
 def _describe_version(repository: Repository, version: Version) -> DeletedVersion:

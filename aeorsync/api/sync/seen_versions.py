@@ -25,8 +25,7 @@ invisible rather than deleted.
 
 For the mass-deletion guard of synced folders, the node also reports which deletions were confirmed
 (`storage.commit.confirmations`) and when they were made, and accepts later confirmations. It
-reports which deletions were moves too, but never where to (rule *a move is not a deletion*). It
-omits a file that left a person's own folder for a path that they may not read: they have lost it.
+reports which deletions were moves too, but never where to (`moved_files`).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -38,6 +37,7 @@ from aeorsync.api.cluster.members import require_may_sync
 from aeorsync.api.request import permissions
 from aeorsync.api.request.etag_headers import base_vector
 from aeorsync.api.state.node import Caller, Node
+from aeorsync.api.sync.moved_files import MovedFiles
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     Audience,
@@ -52,7 +52,6 @@ from aeorsync.cluster.peers.lag import pending_paths
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
-from aeorsync.core.auth.people import own_folder
 from aeorsync.core.etags import parse_version_id
 from aeorsync.core.globs import Filter
 from aeorsync.core.merge import visible_versions
@@ -73,7 +72,6 @@ from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_de
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.snapshots.history import discarded_versions, earlier_versions
-from aeorsync.storage.tree import items, move_records
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.sync import (
@@ -197,33 +195,16 @@ def _explain_deletions(
 ) -> tuple[list[str], list[str]]:
     """Return the paths whose versions were deleted with a confirmation, and the moved ones."""
     access = caller.access
-    folder = own_folder(node.accounts.grants_of(caller.user)) if caller.login else None
+    moved_files = MovedFiles(node, caller)
     confirmed, moved = set[str](), set[str]()
     with node.repository.view() as view:
         records = ConfirmationReader(view)
         for text, key, deletion in _find_deletions(node, view, versions, access):
             if records.is_confirmed(key, deletion.dot):
                 confirmed.add(text)
-            path = paths.parse(text)
-            new_path = _find_moved_intact(view, items.Reference(path, deletion.created))
-            is_own = folder is not None and paths.is_inside(path, folder)
-            if new_path is not None and (not is_own or access.may_read(new_path)):
+            if moved_files.includes(view, paths.parse(text), deletion.created):
                 moved.add(text)
     return sorted(confirmed), sorted(moved)
-
-
-def _find_moved_intact(view: View, file: items.Reference) -> paths.TreePath | None:
-    """Return where a file was moved, if it has been neither deleted nor overwritten since."""
-    record = items.forwarding_record(view, file)
-    if record is None:
-        return None
-    location = items.locate(view, file)
-    if location.fate is not items.Fate.LIVE:
-        return None
-    current = move_records.winning_version(view, to_key(location.reference.path))
-    if current is None or (current.is_file and current.content.hash != record.base):
-        return None
-    return location.reference.path
 
 
 async def _paths_withheld_by_peers(node: Node, versions: Mapping[str, ClientVersion]) -> list[str]:

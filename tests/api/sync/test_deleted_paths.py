@@ -60,6 +60,22 @@ def test_a_limited_key_learns_nothing_of_hidden_deletions(call: NodeClient, dele
     assert not restorable(call, deleted, guest)
 
 
+def test_a_reader_of_the_old_path_learns_that_a_file_moved_but_not_where(call: NodeClient) -> None:
+    guest = call.here.key(("/a/**", "crudl---"), ("/a", "crudl---"))
+    stranger = call.here.key(("/c/**", "crudl---"))
+    for name in ("moved", "lost", "deleted"):
+        put(call, f"/a/{name}", name.encode())
+    move(call, "/a/moved", "/hidden")
+    move(call, "/a/lost", "/lost")
+    for path in ("/lost", "/a/deleted"):
+        call.json("DELETE", f"/files{path}")
+    items = look_up(call, "/a/moved", "/a/lost", "/a/deleted")
+    body = {"versions": {path: item["versions"][0]["version"] for path, item in items.items()}}
+    reply = call.json("POST", "/sync/trash", json=body, token=guest)
+    assert reply == {"items": [], "restorable": list(items), "moved": ["/a/moved"]}
+    assert call.json("POST", "/sync/trash", json=body, token=stranger) == {"items": []}
+
+
 def test_a_long_response_names_the_remaining_paths(call, deleted, monkeypatch) -> None:
     monkeypatch.setattr("aeorsync.api.sync.deleted_paths._VERSIONS_PER_RESPONSE", 1)
     reply = call.json("POST", "/sync/trash", json={"paths": ["/a/d/x", "/a/d"]})
