@@ -1,0 +1,74 @@
+"""What is moved to another synced folder, and what that folder takes over."""
+
+from collections.abc import Iterator
+from contextlib import ExitStack
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from aeorsync.folder.disk import directory_ids
+from aeorsync.folder.disk.root import SafeRoot
+from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT, SyncedState
+from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.folder.moves import between_folders, handover
+from aeorsync.folder.moves.between_folders import SiblingMove
+from aeorsync.folder.moves.siblings import SyncedFolder
+from aeorsync.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.folder.stages.sibling_moves import SiblingMoves
+from aeorsync.wire.items import ItemLocation
+
+
+def open_folder(parent: Path, name: str, stack: ExitStack) -> SyncedFolder:
+    (parent / name).mkdir()
+    (parent / f"{name}-state").mkdir()
+    root = stack.enter_context(SafeRoot(parent / name, "0123abcd"))
+    ledger = stack.enter_context(Ledger(parent / f"{name}-state/ledger.sqlite3"))
+    scope = RemoteScope.from_path(f"/{name}")
+    selection = PathFilter(root, Ignore.parse((), ()))
+    return SyncedFolder(root, ledger, scope, selection, may_send=True, may_receive=True)
+
+
+@pytest.fixture
+def move(tmp_path: Path) -> Iterator[SiblingMove]:
+    """A synced directory that was moved from the folder "old" to the folder "new"."""
+    with ExitStack() as stack:
+        source, target = (open_folder(tmp_path, name, stack) for name in ("old", "new"))
+        (tmp_path / "old/Trip").mkdir()
+        directory_id = directory_ids.read_ids(source.root, ["Trip"])["Trip"]
+        synced = SyncedState(FOLDER_FINGERPRINT, directory_id)
+        source.ledger.record_synced([("Trip", synced)])
+        source.ledger.items.report({"Trip": 7})
+        (tmp_path / "old/Trip").rename(tmp_path / "new/Trip")
+        yield SiblingMove(source, "Trip", synced, 7, target, "Trip")
+
+
+def test_a_directory_that_is_still_at_its_old_path_has_not_left(move: SiblingMove) -> None:
+    assert between_folders._has_left(move)
+    Path(move.target.root.path, "Trip").rename(Path(move.source.root.path, "Trip"))
+    assert not between_folders._has_left(move)
+
+
+def test_a_moved_directory_that_cannot_be_listed_is_withheld(
+    move: SiblingMove, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(SyncedFolder, "list_untracked", Mock(side_effect=PermissionError))
+    handover.write_moves(move.source.ledger, move.target.ledger, [move])
+    [arrivals] = handover.read_arrivals(move.target.ledger).values()
+    handover.receive_arrivals(move.target, arrivals)
+    assert set(move.target.ledger.journal.withheld.all()) == {"Trip"}
+
+
+async def test_states_are_adopted_only_for_an_item_that_the_server_has_reported(
+    move: SiblingMove,
+) -> None:
+    target = move.target
+    handover.write_moves(move.source.ledger, target.ledger, [move])
+    context = Mock(root=target.root, ledger=target.ledger, scope=target.scope, server=AsyncMock())
+    context.server.locate.return_value = {"/old/Trip": ItemLocation("live", "/new/Trip", 9)}
+    moves = SiblingMoves(context, context, Mock(rules=Ignore.parse((), ())))
+    await moves._adopt_arrivals(AsyncMock())
+    assert target.ledger.synced_state("Trip") is None
+    assert not target.ledger.has_pending()
+    assert not handover.read_arrivals(target.ledger)
