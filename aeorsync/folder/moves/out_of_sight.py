@@ -69,7 +69,8 @@ def _has_passed_through(pair: SyncPair, scanned: AbstractSet[str], changes: Loca
     }
     if not missing:
         return False
-    others = (path for path in scanned.difference(changes) if not local.is_within(path, missing))
+    unchanged = scanned - changes.keys()
+    others = (path for path in unchanged if not local.is_within(path, missing))
     return not all(map(pair.root.exists, others))
 
 
