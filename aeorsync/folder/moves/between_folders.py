@@ -6,7 +6,7 @@ item, and the other uploads a copy.
     rule                 the move is sent only if                      reason
     ----                 ------------------------                      ------
     `_is_certain`        the inode number and birth time prove it      shares follow it
-    `_has_left`          the old path is vacant, or another directory  not a hard link or a backup
+    `_has_left`          it is no hard link, and no save's backup      those leave the item there
     `_source_may_send`   the old folder may take the item away         a share is its owner's
     `_target_uploads`    the new folder would upload it there          nothing ignored is sent
     `_parents_are_same`  no directory above it is renamed or replaced  that rename needs its name
@@ -25,7 +25,7 @@ from aeorsync.folder.moves import detection
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.plan.shared_folders import is_outside_shares
 from aeorsync.folder.plan.withheld import withheld_predicate
-from aeorsync.folder.scan.same_file import Match, birth_time_ns, match_file
+from aeorsync.folder.scan.same_file import Match, birth_time_ns, is_backup, match_file
 
 _MAX_ARRIVALS: Final = 10_000
 """How many new entries are looked up in a sibling's ledger, the outermost first."""
@@ -48,8 +48,7 @@ def find_departed(context: PassContext, changes: LocalChanges) -> dict[DiskId, s
     departed = {
         path: change.synced
         for path, change in changes.items()
-        if change.fingerprint is None
-        and change.synced is not None
+        if change.synced is not None
         and not change.synced.is_folder
         and change.synced.fingerprint.inode not in present
     }
@@ -112,9 +111,17 @@ def _is_certain(move: SiblingMove) -> bool:
 
 
 def _has_left(move: SiblingMove) -> bool:
-    if move.synced.is_folder:
-        return not move.source.has_entry(move.old_path, DiskId.of_synced(move.synced))
-    return not move.source.root.exists(move.old_path)  # else the file may just have been saved
+    source, target = move.source, move.target
+    if source.has_entry(move.old_path, DiskId.of_synced(move.synced)):
+        return False
+    if move.synced.is_folder or not source.root.exists(move.old_path):
+        return True
+    entry = target.root.fingerprint(move.new_path)
+    successor = source.root.fingerprint(move.old_path)
+    if entry is None or successor is None:
+        return False
+    moved = target.scope.absolute(move.new_path), entry  # no path in the source equals this one
+    return not is_backup(source.root, moved=moved, successor=(move.old_path, successor))
 
 
 def _source_may_send(move: SiblingMove) -> bool:
