@@ -309,6 +309,23 @@ def test_a_recipient_without_a_ledger_follows_what_the_owner_moved_out_of_a_shar
     assert synced_files(bo) == ["own/x"]
 
 
+@pytest.mark.parametrize("has_ledger", [True, False])
+def test_a_recipient_keeps_files_that_were_encrypted_and_then_moved(
+    ada: Person, bo: Person, photos: list[str], *, has_ledger: bool
+) -> None:
+    bo.sync()
+    if not has_ledger:
+        delete_ledger(bo)
+    for path in photos:
+        ada.write(path, f"encrypted {path}")
+    ada.sync()
+    for number, path in enumerate(photos):
+        move_on_server(ada, path, f"{number}.locked")
+    with pytest.raises(MassDeletionError):
+        bo.sync()
+    assert len(bo.texts) == len(photos) + 1
+
+
 def test_a_directory_that_only_led_to_a_share_goes_when_the_share_moves(
     ada: Person, bo: Person
 ) -> None:

@@ -236,7 +236,7 @@ def _moved_paths(node: Node, caller: Caller, versions: Mapping[str, Version]) ->
         return [
             text
             for text, version in versions.items()
-            if moved_files.includes(view, paths.parse(text), version.created)
+            if moved_files.includes(view, paths.parse(text), version)
         ]
 
 

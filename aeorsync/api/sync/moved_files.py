@@ -1,13 +1,15 @@
 """Decides which deletions a caller is told to be moves (rule *a move is not a deletion*).
 
 The caller never learns where a file went. A file that left a person's own folder for a path that
-they may not read is omitted: they have lost it.
+they may not read is omitted: they have lost it. So is one whose content differs from the caller's
+version, because ransomware overwrites files and renames them, in either order.
 """
 
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.core import paths
 from aeorsync.core.auth.people import own_folder
 from aeorsync.core.paths import to_key
+from aeorsync.core.versions import Version
 from aeorsync.storage.tree import items, move_records
 from aeorsync.storage.tree.views import View
 
@@ -19,22 +21,21 @@ class MovedFiles:
         self._access = caller.access
         self._folder = own_folder(node.accounts.grants_of(caller.user)) if caller.login else None
 
-    def includes(self, view: View, path: paths.TreePath, created: int) -> bool:
-        """Whether the file that had this identity at a readable path is one of them."""
-        new_path = _find_moved_intact(view, items.Reference(path, created))
+    def includes(self, view: View, path: paths.TreePath, held: Version) -> bool:
+        """Whether the file of which the caller holds a version at a readable path is one."""
+        new_path = _find_moved_intact(view, items.Reference(path, held.created), held)
         is_own = self._folder is not None and paths.is_inside(path, self._folder)
         return new_path is not None and (not is_own or self._access.may_read(new_path))
 
 
-def _find_moved_intact(view: View, file: items.Reference) -> paths.TreePath | None:
-    """Return where a file was moved, if it has been neither deleted nor overwritten since."""
-    record = items.forwarding_record(view, file)
-    if record is None:
+def _find_moved_intact(view: View, file: items.Reference, held: Version) -> paths.TreePath | None:
+    """Return where a file was moved, if it still exists with the content that is ``held``."""
+    if items.forwarding_record(view, file) is None:
         return None
     location = items.locate(view, file)
     if location.fate is not items.Fate.LIVE:
         return None
     current = move_records.winning_version(view, to_key(location.reference.path))
-    if current is None or (current.is_file and current.content.hash != record.base):
+    if current is None or (current.is_file and current.content.hash != held.content.hash):
         return None
     return location.reference.path

@@ -70,7 +70,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_deletions
 from aeorsync.storage.commit.draft import Draft
-from aeorsync.storage.commit.replaced_versions import past_versions
+from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
 from aeorsync.storage.snapshots.history import discarded_versions, earlier_versions
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
@@ -202,7 +202,10 @@ def _explain_deletions(
         for text, key, deletion in _find_deletions(node, view, versions, access):
             if records.is_confirmed(key, deletion.dot):
                 confirmed.add(text)
-            if moved_files.includes(view, paths.parse(text), deletion.created):
+            path = paths.parse(text)
+            # The last version before a move is no replaced one. Its tombstone has its content.
+            held = find_past_version(view, path, versions[text].version) or deletion
+            if moved_files.includes(view, path, held):
                 moved.add(text)
     return sorted(confirmed), sorted(moved)
 
