@@ -405,11 +405,16 @@ def test_a_node_cannot_pass_off_a_private_file_as_deleted(diary: PrivateFolderSe
         assert not ledger.journal.stale_copies
 
 
-def test_a_copy_of_a_folder_that_was_itself_moved_is_not_deleted_unasked(a: Person) -> None:
+@pytest.mark.parametrize("is_name_reused", [False, True])
+def test_a_copy_of_a_folder_that_was_itself_moved_is_not_deleted_unasked(
+    a: Person, *, is_name_reused: bool
+) -> None:
     a.create_files("x", "y")
     a.sync()
     delete_ledger(a)
     a.root_request("PATCH", f"/files{a.remote}", json={"to": f"{a.remote}-moved"})
+    if is_name_reused:
+        a.root_request("PUT", f"/files{a.remote}/next", content=b"next")
     with pytest.raises(MassDeletionError):
         a.sync(DEFAULT)
     assert a.names == ["x", "y"]
