@@ -60,6 +60,18 @@ def test_a_moved_directory_that_cannot_be_listed_is_withheld(
     assert set(move.target.ledger.journal.withheld.all()) == {"Trip"}
 
 
+def test_a_file_that_its_user_may_no_longer_see_is_withheld_in_the_new_folder(
+    move: SiblingMove,
+) -> None:
+    Path(move.target.root.path, "Trip/secret.txt").write_text("no longer shared with me")
+    fingerprint = move.target.root.fingerprint("Trip/secret.txt")
+    move.source.ledger.journal.hidden.update({"Trip/secret.txt": SyncedState(fingerprint, 0)})
+    handover.write_moves(move.source.ledger, move.target.ledger, [move])
+    [arrivals] = handover.read_arrivals(move.target.ledger).values()
+    handover.receive_arrivals(move.target, arrivals)
+    assert set(move.target.ledger.journal.withheld.all()) == {"Trip/secret.txt"}
+
+
 async def test_states_are_adopted_only_for_an_item_that_the_server_has_reported(
     move: SiblingMove,
 ) -> None:

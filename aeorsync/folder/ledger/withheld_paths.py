@@ -1,12 +1,13 @@
 """The only writer of `Journal.withheld`, and of the records of its causes. Blocking.
 
-A record covers everything at and below its path that has no synced state. It has three causes:
+A record covers everything at and below its path that has no synced state. It has these causes:
 
     cause                                              found by                is `left_behind`
     -----                                              --------                ----------------
     the path was ignored, and its rule has gone        `plan.withheld`         no
     its place on the server may have other readers     `plan.unsent`           yes
     a new home came with it in "Shared with me"        `plan.found_in_shares`  yes
+    the folder that it came from did not upload it     `moves.handover`        yes
 
 The first cause stays, even if another one applies later.
 """

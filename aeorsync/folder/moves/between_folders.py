@@ -6,7 +6,7 @@ item, and the other uploads a copy.
     rule                 the move is sent only if                      reason
     ----                 ------------------------                      ------
     `_is_certain`        the inode number and birth time prove it      shares follow it
-    `_has_left`          it is no hard link, and no save's backup      those leave the item there
+    `_has_left`          it has left, and is no save's backup          else the item is still there
     `_source_may_send`   the old folder may take the item away         a share is its owner's
     `_target_uploads`    the new folder would upload it there          nothing ignored is sent
     `_parents_are_same`  no directory above it is renamed or replaced  that rename needs its name
@@ -120,7 +120,8 @@ def _has_left(move: SiblingMove) -> bool:
     successor = source.root.fingerprint(move.old_path)
     if entry is None or successor is None:
         return False
-    moved = target.scope.absolute(move.new_path), entry  # no path in the source equals this one
+    # Absolute, so that it differs from the old path even if both folders use the same name.
+    moved = target.scope.absolute(move.new_path), entry
     return not is_backup(source.root, moved=moved, successor=(move.old_path, successor))
 
 

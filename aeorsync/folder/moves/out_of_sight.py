@@ -1,6 +1,6 @@
 """Keeps a rename from counting as a deletion when the scan has not seen the new path. Blocking.
 
-    the item may be at                     result                  reason
+    a directory may be at                  result                  reason
     ------------------                     ------                  ------
     a path whose event is still to come    a full pass follows     the disk is ahead of the watcher
     a deselected path                      it stays on the server  deselecting deletes nothing
@@ -61,7 +61,10 @@ def wait_for_deselected(pair: SyncPair, context: PassContext, changes: LocalChan
 
 
 def _has_passed_through(pair: SyncPair, scanned: AbstractSet[str], changes: LocalChanges) -> bool:
-    """Whether a directory is missing, and a name has come and gone that it may have had."""
+    """Whether a directory is missing, and another scanned path is neither synced nor on the disk.
+
+    The directory may have been renamed to that path, and then again.
+    """
     missing = {
         path
         for path, change in changes.items()

@@ -29,7 +29,8 @@ left unchanged and their synced state is dropped. They are never uploaded under 
 others might then read what this user may not. They are also recognized in a renamed directory
 (`scan.same_file`). The exception is a file of an ended share that the user moves into the own
 folder of a home. That is the user's own choice of readers, so the file is uploaded as a new one.
-A directory in "Shared with me" without such files, like one that only led to a share, is deleted.
+A hidden directory in "Shared with me" that contains no hidden file is deleted, for example one
+that only led to a share.
 
 When the user regains access, the files that still exist locally get their synced state back.
 Changes that others made in the meantime then count as newer: an edit is not a conflict, and a
