@@ -41,3 +41,12 @@ class AttentionReply(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     items: list[AttentionItem]
+
+
+def explain_old_key(names: str) -> str:
+    """Return the warning about nodes that have not confirmed the new signing key."""
+    return (
+        f"The old signing key may still open {names}. A node that is off gets the new key when it "
+        "starts, and a paused one when you resume it. For any other, run aeorsync key export on a "
+        "node that has the new key. Then upgrade the other node, and run aeorsync key import there"
+    )

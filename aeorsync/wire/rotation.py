@@ -49,12 +49,3 @@ class RotationsReply(msgspec.Struct, frozen=True):
     cluster: str
     notice: Notice | None
     successions: tuple[Succession, ...]
-
-
-def explain_old_key(names: str) -> str:
-    """Return the warning about nodes that have not confirmed the new signing key."""
-    return (
-        f"The old signing key may still open {names}. A node that is off gets the new key when it "
-        "starts, and a paused one when you resume it. For any other, run aeorsync key export on a "
-        "node that has the new key. Then upgrade the other node, and run aeorsync key import there"
-    )

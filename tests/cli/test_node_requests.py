@@ -41,6 +41,7 @@ RESPONSES = {
     "/auth/shares": {"items": []},
     "/devices": {"items": []},
     "/auth/suspensions": {"suspensions": []},
+    "/attention": {"items": []},
 }
 """Each response lacks fields that the current server sends, and has one that it does not know."""
 OUTPUTS = {

@@ -29,8 +29,7 @@ from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.times import DAY_MS, HOUR_MS
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.wire.attention import LONG_OFFLINE_MS, AttentionItem
-from aeorsync.wire.rotation import explain_old_key
+from aeorsync.wire.attention import LONG_OFFLINE_MS, AttentionItem, explain_old_key
 
 _CERTIFICATE_WARNING_MS: Final = 14 * DAY_MS
 _MIN_OFFLINE_MS: Final = HOUR_MS

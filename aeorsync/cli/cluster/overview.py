@@ -15,8 +15,7 @@ from aeorsync.core.plurals import format_count, join_first
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.wire.attention import LONG_OFFLINE_MS
-from aeorsync.wire.rotation import explain_old_key
+from aeorsync.wire.attention import LONG_OFFLINE_MS, explain_old_key
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.members import MembersReply, MemberState
