@@ -152,7 +152,7 @@ def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
     run: Run, two: Pair, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     a, b = two
-    monkeypatch.setattr(overview, "_LONG_OFFLINE_MS", -1)
+    monkeypatch.setattr(overview, "LONG_OFFLINE_MS", -1)
     a.kill()
     b.put("/only here")
     b.kill()

@@ -30,6 +30,7 @@ ARGUMENT = {
 
 def arguments(line: str, name: str, node: NodeProcess, moment: str) -> list[str]:
     """Return the words of a line, with real values for placeholders, servers and times."""
+    line = line.replace("<value> --details", "/docs --details")  # a timeline needs a directory
     line = re.sub(r"\$\{.*|<value>|\b(OLD_PATH|PATH|FILE|FOLDER)\b", PLAN, line)
     line = re.sub(r"(--at|--before) ('[^']*'|\S+)", rf"\1 '{moment}'", line)
     if "--version ID" in line:
