@@ -458,6 +458,14 @@ def test_people_and_visitors_get_what_is_shared_with_them_until_it_ends(
     page.run_inline("curl -OJ", "desktop")
     assert desktop.read("scan.pdf") == "another scan"
 
+    laptop.run("aeorsync rm /inbox/scan.pdf")
+    desktop.path("scan.pdf").unlink()
+    page.run_inline("curl -OJ", "desktop", code=22)
+    page.words["PATH"] = "/inbox/scan.pdf"
+    page.run("restore")
+    page.run_inline("curl -OJ", "desktop")
+    assert desktop.read("scan.pdf") == "another scan"
+
 
 @pytest.mark.usefixtures("last_week")
 def test_a_private_folder_is_readable_only_with_one_of_its_current_passphrases(
