@@ -283,6 +283,27 @@ def test_a_recipient_follows_what_the_owner_moves_out_of_a_share(
     assert len(synced_files(ada)) == len(photos) + len(TRIP)
 
 
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_a_recipient_who_missed_the_rename_of_a_share_is_asked_only_about_changed_files(
+    ada: Person, bo: Person, photos: list[str], *, is_encrypted: bool
+) -> None:
+    bo.sync()
+    ada.move("Photos", "Album")
+    ada.sync()
+    for number, path in enumerate(photos):
+        renamed = path.replace("Photos", "Album")
+        if is_encrypted:
+            ada.write(renamed, f"encrypted {path}")
+            ada.sync()
+        move_on_server(ada, renamed, f"Trip/{number}")
+    if is_encrypted:
+        with pytest.raises(MassDeletionError):
+            bo.sync()
+        assert len(bo.texts) == len(photos) + 1
+    else:
+        assert synced_files(bo) == ["own/x"]
+
+
 @pytest.mark.parametrize("has_ledger", [True, False])
 def test_an_owner_keeps_files_that_a_member_moves_out_of_her_sight(
     ada: Person, bo: Person, photos: list[str], *, has_ledger: bool

@@ -72,6 +72,7 @@ from aeorsync.storage.commit.confirmations import ConfirmationReader, confirm_de
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.replaced_versions import find_past_version, past_versions
 from aeorsync.storage.snapshots.history import discarded_versions, earlier_versions
+from aeorsync.storage.tree.move_records import winning_version
 from aeorsync.storage.tree.views import View
 from aeorsync.wire import limits
 from aeorsync.wire.sync import (
@@ -135,6 +136,8 @@ async def get_version_statuses(call: Call) -> Json[VersionStatusReply]:
     confirmed, moved = (
         await blocking.run(_explain_deletions, node, ended, call.caller) if ended else ([], [])
     )
+    if request.contents:
+        moved += await blocking.run(_moved_contents, node, request.contents, call.caller)
     return json_response(
         VersionStatusReply(stands, past, pending, hidden, diverged, older, confirmed, moved)
     )
@@ -208,6 +211,21 @@ def _explain_deletions(
             if moved_files.includes(view, path, held):
                 moved.add(text)
     return sorted(confirmed), sorted(moved)
+
+
+def _moved_contents(node: Node, contents: Mapping[str, str], caller: Caller) -> list[str]:
+    """Return the paths from which a file of the given content was moved away unchanged."""
+    access, moved_files, moved = caller.access, MovedFiles(node, caller), []
+    with node.repository.view() as view:
+        for text, content_hash in contents.items():
+            path = paths.parse(text)
+            last = winning_version(view, to_key(path)) if access.may_read(path) else None
+            if last is None or not last.deleted or last.content.hash.hex() != content_hash:
+                continue
+            is_visible = access.history_includes(path, last.updated, last.created)
+            if is_visible and moved_files.includes(view, path, last):
+                moved.append(text)
+    return moved
 
 
 async def _paths_withheld_by_peers(node: Node, versions: Mapping[str, ClientVersion]) -> list[str]:

@@ -41,6 +41,7 @@ downloaded again.
 import posixpath
 from collections.abc import Collection, Iterable, Mapping
 from collections.abc import Set as AbstractSet
+from contextlib import suppress
 from typing import Final
 
 import msgspec
@@ -184,6 +185,30 @@ async def query_version_status(
         frozenset(versions.keys() & set(map(relative, reply.confirmed))),
         frozenset(versions.keys() & set(map(relative, reply.moved))),
     )
+
+
+async def find_moved_without_version(
+    context: PassContext, remote_changes: Iterable[tuple[str, bytes]]
+) -> set[str]:
+    """Return the deleted paths whose files were only moved, among those without a synced version.
+
+    A file has none if it left a directory that this folder has only just renamed after the server
+    (`moves.records`). `query_version_status` cannot ask about it, so its content identifies it.
+    """
+    deleted = [path for path, row in remote_changes if not row]
+    if not deleted:
+        return set()
+    states = await blocking.run(context.ledger.synced_states, deleted)
+    contents = {
+        context.scope.absolute(path): synced.content
+        for path, synced in states.items()
+        if synced.content and not synced.version
+    }
+    moved = set[str]()
+    if contents:
+        with suppress(NotFoundError):  # the server does not report versions at all
+            moved = await context.server.find_moved_contents(contents)
+    return states.keys() & set(map(context.scope.relative, moved))
 
 
 def _emptied_shared_directories(context: PassContext, hidden: AbstractSet[str]) -> set[str]:
