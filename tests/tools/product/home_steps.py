@@ -33,7 +33,11 @@ def move_in(world: World, laptop: Laptop, path: str) -> None:
 
 
 def remove_share(world: World, laptop: Laptop, name: str) -> None:
-    """Move the share, or with ``.`` all of "Shared with me", to the trash. It must return."""
+    """Move the share, or with ``.`` all of "Shared with me", to the trash. It must return.
+
+    A client cannot tell what was deleted just before from the first part of a slow removal. All
+    steps of a run are that close, so the laptop's own deletions may be undone (synced-folders.md).
+    """
     if not _settle(world, laptop) or not all(map(laptop.is_meant_to_sync, laptop.entries())):
         return
     before = versions_in(world.trees[laptop.node])
@@ -43,9 +47,10 @@ def remove_share(world: World, laptop: Laptop, name: str) -> None:
     else:
         world.log_command(laptop.sync_once())
     server = world.site.tree(laptop.node)
-    require_versions(world, "removing a share changed it", versions_in(server), before)
-    returned = versions_in(laptop.tree(server))
-    require_versions(world, "a removed share did not return", returned, laptop.syncable(before))
+    undone = (versions_in(server) - before) & laptop.deleted
+    require_versions(world, "removing a share changed it", versions_in(server), before | undone)
+    returned, expected = versions_in(laptop.tree(server)), laptop.syncable(before) | undone
+    require_versions(world, "a removed share did not return", returned, expected)
 
 
 STEPS: Final = {"move-in": move_in, "remove-share": remove_share}

@@ -20,7 +20,7 @@ from tests.support.restricted.systems import Capability, System, is_marker
 from tests.tools.folders.trees import FOLDER, TEMP_PREFIX, Leaf, Seen, Tree, separate_copies, walk
 from tests.tools.product.device import Device
 from tests.tools.product.entrances import Entrances
-from tests.tools.product.model import Placed
+from tests.tools.product.model import Placed, versions_in
 from tests.tools.product.scripts import (
     LINK_NAME,
     SECRET_NAME,
@@ -53,6 +53,7 @@ class Laptop:
         place_in_home: The path of `TOP` in its home; None if it syncs `TOP` itself.
         root: The synced directory. `folder` is the directory in it that stands for `TOP`.
         removed: Versions of the server that the owner has replaced or deleted since the last sync.
+        deleted: All versions that the owner has ever deleted on this disk.
         unsent: Versions on this disk that the server has not had yet.
         renamed_denials: The paths to which the denied folder may have been moved.
         chosen: The contents of conflict copies that the owner has renamed over their files, and
@@ -86,6 +87,7 @@ class Laptop:
     system: System | None = None
     place_in_home: str | None = None
     removed: set[Placed] = field(default_factory=set)
+    deleted: set[Placed] = field(default_factory=set)
     unsent: set[Placed] = field(default_factory=set)
     chosen: set[str] = field(default_factory=set)
     renamed_denials: set[str] = field(default_factory=set)
@@ -214,6 +216,7 @@ class Laptop:
             file.write(tail)
 
     def delete(self, path: str) -> None:
+        self.deleted |= versions_in(self.tree(), path)
         file = self.folder / path
         if file.is_dir() and not file.is_symlink():
             shutil.rmtree(file)
