@@ -45,13 +45,15 @@ _OTHER_TOOL_DATA: Final = re.compile(
       | (?:\.syncthing\.|~syncthing~)[^/]+\.tmp
       | \.dropbox(?:\.cache|\.attr)? | rules\.dropboxignore                   # Dropbox
       | \.(?:_?sync_[0-9a-f]+|csync_journal)\.db(?:-wal|-shm)?                # Nextcloud
-      | \.(?:next|own)cloudsync\.log(?:\.1)?
+      | \.(?:next|own)cloud(?:sync|permissions)\.log(?:\.1)?
       | \.849C9593-D756-4E56-8D6E-42412F2A707B | OneDriveTemp                 # OneDrive
       | \.tmp\.drive(?:up|down)load                                           # Google Drive
       | \.sync/(?:Archive|ID|IgnoreList|Streams|StreamsList)                  # Resilio
       | \.Sync(?:Archive|Trash|ID) | [^/]+\.![Ss]ync
       | \.seafile-data                                                        # Seafile
       | @eaDir | \#recycle | \#snapshot | \.SynologyWorkingDirectory          # Synology
+      | @Recycle | @Recently-Snapshot                                         # QNAP
+      | \.recycle                                                             # Samba
     )(?=/|\Z)""",
     re.VERBOSE,
 )

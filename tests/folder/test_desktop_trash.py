@@ -1,6 +1,8 @@
 """The trash directories and folder icons of desktops are never synced."""
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from urllib.parse import quote
 
 import pytest
@@ -18,6 +20,9 @@ TRASH = [
     "music/.sync/Archive",
     "album/@eaDir",
     "#recycle",
+    "@Recycle",
+    "@Recently-Snapshot",
+    "share/.recycle",
     "$RECYCLE.BIN",
     "disk/$Recycle.Bin",
     ".local/share/Trash",
@@ -29,6 +34,8 @@ OTHERS = [
     "Archive/a",
     ".sync/script.sh",
     "my.dropbox",
+    "to.recycle/a",
+    "Recycle/a",
     "share/Trash/a",
     ".local/x/share/Trash/a",
     ".Trash-can/a",
@@ -76,6 +83,32 @@ def test_a_trash_directory_that_an_older_client_uploaded_stays_on_both_sides(
     assert (list(a.texts), sorted(b.texts)) == ([".Trash-0/new"], paths)
 
 
+@pytest.mark.parametrize("is_emptied", [False, True], ids=["unchanged", "emptied locally"])
+def test_an_upgrade_deletes_no_trash_of_a_nas_that_an_older_client_has_synced(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, is_emptied: bool
+) -> None:
+    tops = [".nextcloudpermissions.log", "@Recently-Snapshot", "@Recycle", "d/.recycle"]
+    paths = [tops[0], *(f"{top}/ada/old" for top in tops[1:])]
+
+    @contextmanager
+    def older_release() -> Iterator[None]:
+        with monkeypatch.context() as older:
+            older.setattr(temporary_names, "_OTHER_TOOL_DATA", re.compile("(?!)"))
+            yield
+
+    with older_release():
+        create_and_sync(a, b, *paths)
+        sync(a, b)
+    if is_emptied:
+        a.delete(*tops)
+    assert not a.sync().problems
+    with older_release():
+        b.sync()
+    sync(a, b, a, b)
+    assert [a.node.read(f"{a.remote}/{path}") for path in paths] == [x.encode() for x in paths]
+    assert (sorted(a.texts), sorted(b.texts)) == ([] if is_emptied else paths, paths)
+
+
 def test_the_icon_of_a_mac_folder_is_no_problem_and_goes_with_its_folder(
     a: Person, b: Person
 ) -> None:
@@ -94,7 +127,7 @@ async def test_the_status_names_other_tools_data_until_it_is_removed_from_the_se
     with monkeypatch.context() as older:
         older.setattr(temporary_names, "_OTHER_TOOL_DATA", re.compile("(?!)"))
         await a.sync_async()
-    a.create_files("d/.sync_0123abcd.db", ".dropbox", ".stignore")
+    a.create_files("d/.sync_0123abcd.db", ".dropbox", ".stignore", ".nextcloudpermissions.log")
 
     async def require_named(*paths: str) -> None:
         for who in (a, b):

@@ -4,7 +4,7 @@ import { showNotice } from "./notices.js";
 import { t } from "./translation.js";
 
 /** The trash directories of desktops and of other sync tools, as in `core.temporary_names`. */
-const DESKTOP_TRASH = /(^|\/)(\.Trash(es|-\d+)?|\$(RECYCLE\.BIN|Recycle\.Bin)|\.local\/share\/Trash|\.st(versions|folder)|\.dropbox\.cache|OneDriveTemp|\.tmp\.drive(up|down)load|\.sync\/Archive|\.Sync(Archive|Trash)|\.seafile-data|@eaDir|#recycle|#snapshot|\.SynologyWorkingDirectory)\//;
+const DESKTOP_TRASH = /(^|\/)(\.Trash(es|-\d+)?|\$(RECYCLE\.BIN|Recycle\.Bin)|\.local\/share\/Trash|\.st(versions|folder)|\.dropbox\.cache|OneDriveTemp|\.tmp\.drive(up|down)load|\.sync\/Archive|\.Sync(Archive|Trash)|\.seafile-data|@eaDir|#recycle|#snapshot|\.SynologyWorkingDirectory|@Recycle|@Recently-Snapshot|\.recycle)\//;
 
 /**
  * @typedef {{file: File, path: string}} LocalFile
