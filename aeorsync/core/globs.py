@@ -111,6 +111,17 @@ class Glob:
         """Whether the whole of ``path`` matches."""
         return (self._pattern.fullmatch(path.encode()) is None) is self.is_negated
 
+    def matches_in_listing(self, path: str) -> bool:
+        """Whether a path matches, or its name if the glob has no slash.
+
+        Accents that are stored decomposed also match the composed ones that keyboards produce.
+        """
+        text = path if "/" in self.text else path.rpartition("/")[2]
+        if text.isascii():
+            return self.matches(text)
+        verdicts = self.matches(text), self.matches(to_nfc(text))
+        return all(verdicts) if self.is_negated else any(verdicts)
+
     def templates(self) -> list[bytes]:
         """Return a template for each alternative, with a NUL in place of each wildcard."""
         return [

@@ -194,6 +194,14 @@ def fold_case(text: str) -> str:
     return normalize("NFC", normalize("NFC", text).casefold())
 
 
+def name_sort_key(text: str) -> str:
+    """Return the key by which listings sort a name.
+
+    Case is ignored, and a dot sorts first, so that ``scan.pdf`` precedes ``scan (2).pdf``.
+    """
+    return text.casefold().replace(".", "\1")
+
+
 def parent(path: TreePath) -> TreePath:
     """Return the parent folder of a path. The root is its own parent."""
     return TreePath(path.rpartition("/")[0] or "/")

@@ -375,9 +375,7 @@ def is_selected(path: TreePath, glob: Glob | None) -> bool:
     """Whether a path is not hidden and the glob, if any, matches the path or its name."""
     if path.startswith(HIDDEN_PREFIX):
         return False
-    if glob is None:
-        return True
-    return glob.matches(path if "/" in glob.text else paths.name(path))
+    return glob is None or glob.matches_in_listing(path)
 
 
 def is_listed(view: View, row: Child, access: Access) -> bool:
@@ -460,7 +458,7 @@ def sort_key(sort: str) -> Callable[[Child], bytes]:
     """Return the function that makes the sort key of a row: bytes that end in its path."""
 
     def by_name(row: Child) -> bytes:
-        return f"{paths.name(row.path).casefold()}\0{row.path}".encode()
+        return f"{paths.name_sort_key(paths.name(row.path))}\0{row.path}".encode()
 
     if sort == "name":
         return by_name

@@ -157,7 +157,8 @@ def _build_listing(visit: LinkVisit) -> SharedReply:
     if not is_paged:
         if last is not None:
             raise TooLargeError("this folder has too many entries; paginate with ?after=")
-        items.sort(key=lambda it: (it.entry_type != Kind.DIRECTORY, it.name.casefold(), it.name))
+        items.sort(key=lambda item: (paths.name_sort_key(item.name), item.name))
+        items.sort(key=lambda item: item.entry_type != Kind.DIRECTORY)
     return msgspec.structs.replace(reply, items=items, next=last)
 
 

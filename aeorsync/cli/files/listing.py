@@ -1,7 +1,7 @@
 """``aeorsync ls``, ``tree`` and ``stat``: shows files and folders of a server."""
 
 from collections.abc import AsyncGenerator, Iterable, Sequence
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from operator import attrgetter
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -37,7 +37,10 @@ from aeorsync.cli.private.opening import read_path
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
+from aeorsync.core.equivalent_paths import unicode_spellings
+from aeorsync.core.paths import name_sort_key
 from aeorsync.core.plurals import format_count, join_first
+from aeorsync.errors import NotFoundError
 from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
@@ -139,11 +142,11 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         after = ""  # so that --after continues where this listing ends
 
     async def list_entries(client: "BaseClient") -> "tuple[list[Entry], bool]":
-        entry = await client.stat(where.path, snapshot=snapshot, fork=fork)
+        stored_path, entry = await _stat_any_spelling(client, where.path, snapshot, fork)
         if not entry.is_folder:
             return [entry], False
         listing = client.list(
-            where.path,
+            stored_path,
             glob=glob,
             sort=parse_sort_field(sort),  # type: ignore[arg-type]  # one of the words
             descending=reverse,
@@ -160,6 +163,20 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     )
 
 
+async def _stat_any_spelling(
+    client: "BaseClient", path: str, snapshot: str | None, fork: str | None
+) -> "tuple[str, Entry]":
+    """Return the stored spelling of a path, and its entry. A Mac stores accents decomposed."""
+    try:
+        return path, await client.stat(path, snapshot=snapshot, fork=fork)
+    except NotFoundError:
+        _, *other_spellings = unicode_spellings(path)
+        for spelling in other_spellings:
+            with suppress(NotFoundError):
+                return spelling, await client.stat(spelling, snapshot=snapshot, fork=fork)
+        raise
+
+
 def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "ListingAtTime":
     from aeorsync.cli.files.listing_at_time import list_at_time  # noqa: PLC0415  # loads HTTP
 
@@ -170,7 +187,7 @@ def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "Listin
 
 def _sort_entries(entries: "list[Entry]", field: str, *, descending: bool) -> "list[Entry]":
     """Sort entries as a node does: folders come first, and the name breaks a tie."""
-    entries = sorted(entries, key=lambda one: one.name.casefold())
+    entries = sorted(entries, key=lambda one: name_sort_key(one.name))
     if field == "mtime":
         entries = sorted(entries, key=lambda one: one.mtime or one.updated_at)
     elif field != "name":

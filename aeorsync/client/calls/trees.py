@@ -29,6 +29,7 @@ from aeorsync.client.model import (
     WriteResult,
 )
 from aeorsync.core.dicts import without_none
+from aeorsync.core.paths import name_sort_key
 from aeorsync.errors import BadRequestError, NotFoundError
 from aeorsync.moved import add_released_names
 from aeorsync.wire.headers import CONFIRMED
@@ -504,7 +505,7 @@ async def _as_one_sorted_page(pages: _Pages, sort: Sort, *, descending: bool = F
 
 
 def _name_sort_key(entry: Entry) -> tuple[str, str]:
-    return entry.name.casefold(), entry.path
+    return name_sort_key(entry.name), entry.path
 
 
 _SORT_KEYS: Final[dict[Sort, Callable[[Entry], Any]]] = {

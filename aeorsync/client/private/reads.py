@@ -290,8 +290,7 @@ def _match_glob(entries: dict[str, Entry], text: object) -> list[str]:
     """Return the paths matching a glob, by full path if it has a slash and else by name."""
     if text is None:
         return list(entries)
-    glob, is_whole = Glob.parse(str(text)), "/" in str(text)
-    return [one for one in entries if glob.matches(one if is_whole else paths.name(one))]
+    return list(filter(Glob.parse(str(text)).matches_in_listing, entries))
 
 
 def _matches_query(entry: Entry, query: dict[str, Any]) -> bool:

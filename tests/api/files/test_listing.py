@@ -103,6 +103,12 @@ def test_limit_and_offset_select_a_page_and_total_counts_all_rows(still: NodeCli
     assert listed_paths(still, offset=99) == listed_paths(still, limit=0) == []
 
 
+def test_a_file_is_listed_before_its_numbered_copies(call: NodeClient) -> None:
+    ordered = ["/a.tar.gz", "/a (2).tar.gz", "/scan", "/scan.pdf", "/Scan (2).pdf", "/scan-b.pdf"]
+    put_files(call, *ordered)
+    assert listed_paths(call) == ordered
+
+
 def test_rows_are_sorted_as_asked(call: NodeClient) -> None:
     for name, data in (("b", b""), ("a", b"22"), ("c", b"1"), ("b", b"333"), ("f/x", b"")):
         put(call, f"/{name}", data)

@@ -12,6 +12,15 @@ export function displayName(name) {
   return plain === plain.trim() ? plain : `“${plain}”`;
 }
 
+const nameCollator = new Intl.Collator(undefined, { numeric: true });
+
+/**
+ * Orders names for listings. A dot counts as a tab, which sorts first, so "scan.pdf" precedes "scan (2).pdf".
+ *
+ * @param {string} a @param {string} b
+ */
+export const compareNames = (a, b) => nameCollator.compare(a.replaceAll(".", "\t"), b.replaceAll(".", "\t"));
+
 /** Returns the icon of an entry, in the color of its type. @param {Parameters<typeof iconNameForEntry>[0]} entry */
 export function fileIcon(entry) {
   const name = iconNameForEntry(entry);

@@ -1,6 +1,6 @@
 /** Shows a shared folder or file. */
 import { hiddenFilesSwitch, isDotFile, showsHiddenFiles } from "../files/hidden.js";
-import { displayName, fileIcon } from "../files/names.js";
+import { compareNames, displayName, fileIcon } from "../files/names.js";
 import { previewFile } from "../files/preview.js";
 import { isAbortError } from "../parts/api.js";
 import { clippedName, h, lineList, listItem, replaceContent, smallText, softParagraph } from "../parts/dom.js";
@@ -20,8 +20,6 @@ const ROWS_PER_RENDER = 500;
 /** The number of entries at which the search field appears. */
 const SEARCH_FIELD_THRESHOLD = 30;
 
-const nameCollator = new Intl.Collator(undefined, { numeric: true, sensitivity: "base" });
-
 /** @param {SharedListing} listing @param {string[]} names the path segments @param {AbortSignal} signal @returns {Promise<Child[]>} */
 export const sharedItemPage = async (listing, names, signal) =>
   listing.entry_type === FOLDER_ENTRY_TYPE ? folderView(listing, names, signal) : fileView(listing, names, signal);
@@ -31,7 +29,7 @@ const isListed = (item) => showsHiddenFiles || !isDotFile(item);
 
 /** @param {SharedEntry[]} items */
 const sortEntries = (items) =>
-  [...items].sort((a, b) => b.entry_type - a.entry_type || nameCollator.compare(a.name, b.name) || (a.name < b.name ? -1 : 1));
+  [...items].sort((a, b) => b.entry_type - a.entry_type || compareNames(a.name, b.name) || (a.name < b.name ? -1 : 1));
 
 /** @param {SharedListing} listing @param {string[]} names @param {AbortSignal} signal @returns {Child[]} */
 function folderView(listing, names, signal) {
