@@ -1,6 +1,7 @@
 """``aeorsync status``: shows the peers, conflicts and problems of a running node."""
 
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import typer
@@ -12,7 +13,7 @@ from aeorsync.cli.commands import Commands
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
 from aeorsync.cli.node_requests import escape_json, send_request
 from aeorsync.cli.output.tables import peers_table
-from aeorsync.cli.output.text import format_time, print_lines
+from aeorsync.cli.output.text import format_size, format_time, print_lines
 from aeorsync.cli.printing import print_text
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import attention_command, node_command
@@ -69,6 +70,8 @@ def status(*, caller: RequestOptions) -> None:
         warnings = _render_older_warnings(printable, suspensions, caller.node)
     else:
         warnings = list(_render_attention(attention, caller.node))
+    if reply.get("full_disk") and not caller.as_json:
+        warnings += _render_trash_size(caller.node)
     caller.show(
         {**reply, **extra_fields},
         lambda _: _render_status(printable, conflicts, warnings, expiring, caller.node),
@@ -93,6 +96,23 @@ def _render_attention(
         yield Text(f"  {escape_unprintable(item['text'])}", "yellow")
         if item["command"]:
             yield Text(f"    {attention_command(node, item['kind'], item['command'])}", "cyan")
+
+
+def _render_trash_size(node: TargetNode) -> list[RenderableType]:
+    """Render how much of a full disk the trash takes. The node has to read all of the trash."""
+    # Imported here: a healthy node needs neither.
+    from aeorsync.cli.file_client import run_with_client  # noqa: PLC0415
+    from aeorsync.cli.files.disk_usage import fetch_trash_size  # noqa: PLC0415
+
+    size = None
+    with suppress(CommandError):  # a failing disk must not hide the rest of the status
+        size = run_with_client(node.at_named_node(), lambda client: fetch_trash_size(client, "/"))
+    if not size:
+        return []
+    return [
+        Text(f"  Deleted files in the trash take up to {format_size(size)}.", "yellow"),
+        Text('  To empty it, see "The disk is full" in docs/guide/troubleshooting.md', "yellow"),
+    ]
 
 
 def _render_older_warnings(

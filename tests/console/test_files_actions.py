@@ -119,6 +119,38 @@ def test_deleted_folder_is_restored_completely_by_undo_or_from_the_trash(
     assert file_sizes(client, folder).keys() == {"a.txt", "b.txt"}
 
 
+def test_trash_reaches_older_deletions_by_further_pages_and_by_search(
+    folder_page: Page, client: httpx.Client, folder: str
+) -> None:
+    delete(client, f"{folder}/a.txt")
+    for number in range(200):
+        put(client, f"{folder}/inner/{number}.log", b"")
+        delete(client, f"{folder}/inner/{number}.log")
+    press(folder_page, "Trash and versions")
+    folder_page.get_by_role("menuitem", name="Trash").click()
+    dialog = folder_page.get_by_role("dialog")
+    rows = dialog.get_by_role("button", name=containing("Restore "))
+    expect(rows).to_have_count(200)
+    press(dialog, "Show more")
+    expect(dialog.get_by_role("button", name="Restore a.txt")).to_be_focused()
+    expect(rows).to_have_count(201)
+    expect(dialog.get_by_role("button", name="Show more")).to_be_hidden()
+    dialog.get_by_role("searchbox").fill("A.TXT")
+    expect(rows).to_have_count(1)
+    press(dialog, "Restore a.txt")
+    expect_text(dialog, "No matching files.")
+    assert file_sizes(client, folder).keys() == set(TREE)
+
+
+def test_a_file_is_listed_before_its_numbered_copy(
+    folder_page: Page, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/a (2).txt", b"")
+    expect(folder_page.get_by_role("link", name=containing(".txt"))).to_have_text(
+        ["a.txt", "a (2).txt", "b.txt"]
+    )
+
+
 def test_deletion_can_be_undone_once_after_a_reload(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:

@@ -14,6 +14,7 @@ from tests.support.commands.processes import COMMAND, Run, aeorsync, told
 from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
+from tests.support.patches import patched
 from tests.support.ports import REFUSING_URL
 from tests.support.seeded import seeded_bytes
 
@@ -295,6 +296,48 @@ def test_shell_completion_omits_paths_with_shell_metacharacters(
 
     # On a busy machine, completion may time out and print nothing.
     wait_until(lambda: completed() == ["/complete/april/", "/complete/apple"])
+
+
+def test_ls_lists_a_file_before_its_numbered_copy(run: Run) -> None:
+    for name in "scan (2).pdf", "scan.pdf":
+        run("put", "-", f"/copies/{name}", give=b"x")
+    assert run("ls", "/copies").stdout.splitlines() == [b"scan.pdf", b"scan (2).pdf"]
+
+
+def test_ls_finds_a_name_whose_accents_are_stored_in_another_unicode_form(run: Run) -> None:
+    def listed(*words: str) -> list[str]:
+        return [item["path"] for item in told(run("ls", *words, "--json"))["items"]]
+
+    from_mac = "/accents/Bu\u0308ro/\u00e9t\u00e9/cafe\u0301.txt"
+    run("put", "-", from_mac, give=b"x")
+    assert listed("/accents/B\u00fcro/\u00e9t\u00e9") == [from_mac]
+    assert listed("/accents/B\u00fcro/e\u0301te\u0301/caf\u00e9.txt") == [from_mac]
+    assert listed("/accents", "-R", "--glob", "caf\u00e9*") == [from_mac]
+    run("ls", "/accents/B\u00fcros", code=Exit.NOT_FOUND)
+    run("put", "-", "/accents/B\u00fcro/exact", give=b"x")
+    assert listed("/accents/B\u00fcro") == ["/accents/B\u00fcro/exact"]
+
+
+def test_du_shows_the_trash_apart_from_the_files(run: Run) -> None:
+    for path, size in {"/trashed/kept": 5, "/trashed/gone": 700}.items():
+        run("put", "-", path, give=b"x" * size)
+    assert b"in the trash" not in run("du", "/trashed").stdout
+    run("rm", "/trashed/gone")
+    report = told(run("du", "/trashed", "--json"))
+    assert (report["size"], report["trash_size"]) == (5, 700)
+    assert_mentions(run("du", "/trashed").stdout.decode(), "in the trash", "700 bytes")
+
+
+def test_status_of_a_full_node_shows_the_size_of_the_trash(run: Run, tmp_path: Path) -> None:
+    always_full = patched(
+        "from aeorsync.api.state import data_disk; data_disk.DEGRADED_USAGE = -1"
+    )
+    with NodeProcess(tmp_path / "full", **always_full) as full:
+        login = {"AEORSYNC_URL": full.url, "AEORSYNC_KEY": full.key or ""}
+        run("put", "-", "/gone", give=b"x" * 700, **login)
+        assert b"trash" not in run("status", **login).stdout
+        run("rm", "/gone", **login)
+        assert_mentions(run("status", **login).stdout.decode(), "trash", "700 bytes")
 
 
 def test_sizes_of_folders_and_changes_of_forks_are_shown(run: Run) -> None:

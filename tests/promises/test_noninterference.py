@@ -291,6 +291,7 @@ QUESTIONS = (
     "/versions/timeline{}?details=true",
     "/auth/access?path={}",
     "/files/deleted?path={}",
+    "/files/deleted?path={}&grouped=true&stored_size=true",
     "/sync/conflicts{}",
 )
 

@@ -9,10 +9,13 @@ files are restored. Entries created in the folder since the deletion are left un
 """
 
 import heapq
+import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import islice
 
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from aeorsync.api.bodies.streaming import with_recovery
@@ -29,6 +32,7 @@ from aeorsync.api.web.endpoint import (
     Parameter,
     Revisions,
     Routes,
+    flag_parameter,
     integer_parameter,
     json_response,
     text_parameter,
@@ -38,10 +42,12 @@ from aeorsync.api.web.replies import DeletedItem, DeletedListing, RestoredReply,
 from aeorsync.core import paths
 from aeorsync.core.auth import access as rules
 from aeorsync.core.auth.access import Op
+from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.core.private.layout import is_marker_type
 from aeorsync.core.versions import Content, Version
 from aeorsync.errors import (
+    BadRequestError,
     ConflictError,
     CorruptError,
     NotFoundError,
@@ -54,6 +60,7 @@ from aeorsync.storage.changes.permissions import require_create
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import is_file_or_symlink
 from aeorsync.storage.snapshots.trash import Deletion, Trash, is_current, restore_deletion
+from aeorsync.storage.snapshots.trash_groups import DeletionGroup, TrashGroups
 from aeorsync.storage.snapshots.whereabouts import Whereabouts
 from aeorsync.storage.tree.private_folders import (
     paths_to_skip,
@@ -63,6 +70,8 @@ from aeorsync.storage.tree.private_folders import (
 from aeorsync.wire.limits import MAX_PAGE
 
 _PATH_WITH_SAME_URL = paths.parse("/deleted")
+_GROUP_CURSOR = re.compile(r"([0-9]{1,18})(/.*)", re.DOTALL)  # a deletion's time and path
+_FILES_PER_LOOKUP = 1000
 
 routes = Routes()
 
@@ -79,6 +88,12 @@ routes = Routes()
             {"type": "boolean", "default": False},
             "Omit the old paths of moved entries.",
         ),
+        flag_parameter(
+            "grouped",
+            "List a folder and everything that was deleted with it as one entry, and omit moved "
+            "entries. Pages are sorted newest first, and `name` also matches inside a folder.",
+        ),
+        flag_parameter("stored_size", "Add the total size of the deleted files on this node."),
         AFTER,
         integer_parameter("limit", "Maximum number of entries to return.", minimum=0),
     ),
@@ -102,15 +117,27 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
         return await downloads.read_path(call, _PATH_WITH_SAME_URL)
     path = paths.parse(text or "/")
     with_moves = not query.flag("skip_moved")
+    group_paging = Paging.read(query) if query.flag("grouped") else None
+    with_size = query.flag("stored_size")
 
     def list_trash() -> DeletedListing:
         with call.node.repository.view() as view:
-            trash = Trash(Whereabouts(view, access), name, blocking.raise_if_cancelled)
-            if paging is None:
-                return _newest(trash.readable(path, with_moves=with_moves), limit or 0)
-            deletions = trash.readable(path, paging.key, with_moves=with_moves)
-            page, last = paging.take_page(deletions, lambda deletion: deletion.path)
-            return DeletedListing(items=list(map(_deleted_item, page)), next=last)
+            # A group is counted whole, even if only one of its names matches.
+            entry_name = name if group_paging is None else ""
+            trash = Trash(Whereabouts(view, access), entry_name, blocking.raise_if_cancelled)
+            if group_paging is not None:
+                groups = TrashGroups(trash, view, access, name).readable(path)
+                listing = _newest_groups(groups, group_paging)
+            elif paging is None:
+                listing = _newest(trash.readable(path, with_moves=with_moves), limit or 0)
+            else:
+                deletions = trash.readable(path, paging.key, with_moves=with_moves)
+                page, last = paging.take_page(deletions, lambda deletion: deletion.path)
+                listing = DeletedListing(items=list(map(_deleted_item, page)), next=last)
+            if with_size:
+                size = _stored_size(call.node, trash.readable(path, with_moves=False))
+                listing = replace(listing, stored_size=size)
+            return listing
 
     return await walk_response(call, list_trash)
 
@@ -190,10 +217,45 @@ def _newest(deletions: Iterator[Deletion], limit: int) -> DeletedListing:
             yield deletion
 
     # With 0, `nlargest` would read nothing, and so count nothing.
-    latest = heapq.nlargest(
-        max(1, limit), count_and_yield(), key=lambda row: (row.version.updated, row.path)
-    )
+    latest = heapq.nlargest(max(1, limit), count_and_yield(), key=_time_and_path)
     return DeletedListing(items=list(map(_deleted_item, latest[:limit])), total=total)
+
+
+def _newest_groups(groups: Iterator[DeletionGroup], paging: Paging) -> DeletedListing:
+    if paging.after:
+        cursor = _GROUP_CURSOR.fullmatch(paging.after)
+        if cursor is None:
+            raise BadRequestError("after must be the next value of the previous page")
+        previous = int(cursor[1]), cursor[2]
+        groups = (group for group in groups if _time_and_path(group.top) < previous)
+    newest = heapq.nlargest(paging.limit + 1, groups, key=lambda group: _time_and_path(group.top))
+    page, last = paging.take_page(
+        iter(newest), lambda group: f"{group.top.version.updated}{group.top.path}"
+    )
+    items = [
+        replace(_deleted_item(group.top), files=group.files, marker=group.marker) for group in page
+    ]
+    return DeletedListing(items=items, next=last)
+
+
+def _time_and_path(deletion: Deletion) -> tuple[int, str]:
+    return deletion.version.updated, deletion.path
+
+
+def _stored_size(node: Node, deletions: Iterator[Deletion]) -> int:
+    """Return the total size of the deleted files whose first chunk is on this node.
+
+    A file stays listed after garbage collection has removed its content.
+    """
+    contents = (deletion.version.content for deletion in deletions if deletion.version.is_file)
+    first_chunks = (
+        (content.refs[:HASH_SIZE], content.size) for content in contents if content.size
+    )
+    total = 0
+    while batch := list(islice(first_chunks, _FILES_PER_LOOKUP)):
+        missing = node.repository.missing_chunks({chunk for chunk, _ in batch})
+        total += sum(size for chunk, size in batch if chunk not in missing)
+    return total
 
 
 def _deleted_item(deletion: Deletion) -> DeletedItem:

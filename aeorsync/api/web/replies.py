@@ -317,20 +317,30 @@ class CopiedReply(CopyResult, frozen=True, omit_defaults=True):
 
 
 class DeletedItem(TrashEntry, frozen=True):
-    """A deleted entry that can be restored."""
+    """A deleted entry that can be restored.
+
+    Attributes:
+        files: With ``grouped``, the number of files and symlinks that a restore brings back.
+        marker: With ``grouped``, the deleted marker file of a private folder's store, or null.
+    """
+
+    files: int | UnsetType = UNSET
+    marker: str | UnsetType | None = UNSET
 
 
 class DeletedListing(msgspec.Struct, frozen=True, kw_only=True):
     """A listing of deleted entries.
 
     Attributes:
-        total: Total number of entries, regardless of the limit. Absent when paginating by name.
-        next: Cursor for the next page, or None on the last page. Absent unless paginating by name.
+        total: Total number of entries, regardless of the limit. Absent when paginating.
+        next: Cursor for the next page, or None on the last page. Absent unless paginating.
+        stored_size: If requested, the total bytes of the deleted files that this node stores.
     """
 
     items: list[DeletedItem]
     total: int | UnsetType = UNSET
     next: str | UnsetType | None = UNSET
+    stored_size: int | UnsetType = UNSET
 
 
 class RestoredReply(UndeleteResult, frozen=True, omit_defaults=True):

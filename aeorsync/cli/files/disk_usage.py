@@ -4,6 +4,7 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from rich.console import RenderableType
+from rich.text import Text
 
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
@@ -12,6 +13,7 @@ from aeorsync.cli.output.text import aligned_lines, format_size, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import read_path
 from aeorsync.cli.server_options import RequestOptions
+from aeorsync.errors import BadRequestError, DeniedError, NotFoundError
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -37,7 +39,8 @@ def du(
 ) -> None:
     """Show the size of a folder and of each entry in it, largest first.
 
-    Identical files are stored once on the server, but are counted each time here.
+    Identical files are stored once on the server, but are counted each time here. Deleted files
+    in the trash are counted separately, except in a private folder.
     """
     where = resolve_path(path, caller)
 
@@ -55,9 +58,25 @@ def du(
         largest = sorted(sums.items(), key=lambda one: (-one[1][0], one[0]))
         items = [{"path": own, "size": of, "files": n} for own, (of, n) in largest]
         total = [sum(column) for column in zip(*sums.values(), strict=True)] or [0, 0]
-        return {"path": where.path, "size": total[0], "files": total[1], "items": items}
+        report = {"path": where.path, "size": total[0], "files": total[1], "items": items}
+        if snapshot is None and fork is None:
+            report["trash_size"] = await fetch_trash_size(client, where.path)
+        return report
 
     caller.show(read_path(where, sum_sizes), _render_size_table)
+
+
+async def fetch_trash_size(client: "BaseClient", path: str) -> int | None:
+    """Return the bytes of deleted files that the node stores at and below a path, if known."""
+    if client.is_private:  # the node must not receive the path
+        return None
+    query = {"path": path, "limit": "0", "skip_moved": "true", "stored_size": "true"}
+    try:
+        listing = await client.call("GET", "/files/deleted", query=query)
+    except (BadRequestError, DeniedError, NotFoundError):  # an older node, or a limited key
+        return None
+    size: int | None = listing.get("stored_size")
+    return size
 
 
 def _render_size_table(reply: dict[str, Any]) -> list[RenderableType]:
@@ -70,4 +89,8 @@ def _render_size_table(reply: dict[str, Any]) -> list[RenderableType]:
         )
         for one in (*reply["items"], total)
     )
-    return [*aligned_lines(("SIZE", "FILES", "NAME"), rows)]
+    lines: list[RenderableType] = [*aligned_lines(("SIZE", "FILES", "NAME"), rows)]
+    if trash_size := reply.get("trash_size"):
+        size = format_size(trash_size)
+        lines.append(Text(f"Deleted files in the trash take up to {size} more."))
+    return lines

@@ -8,6 +8,7 @@ from aeorsync.api.bodies import streaming
 from aeorsync.api.files import trash
 from aeorsync.core import paths
 from aeorsync.core.hashing import chunk_id
+from aeorsync.core.private import layout
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.storage.changes import operations
@@ -15,6 +16,7 @@ from tests.api.api_requests import (
     advance_clock,
     assert_no_commits,
     listed_paths,
+    pages,
     put_files,
     status_and_code,
 )
@@ -164,3 +166,70 @@ def test_folder_restore_reports_files_whose_chunks_are_missing(call: NodeClient)
     reply = call.json("POST", "/files/restore", json={"path": "/d", "recursive": True})
     assert (reply["changed"], reply["missing"]) == (2, ["/d/gone"])
     assert files(repository) == {"/d/here": b"here"}
+
+
+def groups(call: NodeClient, **query: str) -> list[tuple[str, int]]:
+    items = call.json("GET", "/files/deleted", params={"grouped": "true", **query})["items"]
+    return [(item["path"], item["files"]) for item in items]
+
+
+def test_a_folder_deleted_in_several_steps_is_one_group_that_one_restore_brings_back(
+    call: NodeClient,
+) -> None:
+    delete(call, "/album/old/1")
+    assert call.status("DELETE", "/files/album/old") == 200
+    advance_clock(call, 61)
+    for name in "a", "b", "c/d", "e":  # in name order, the earliest comes first
+        delete(call, f"/album/{name}")
+        advance_clock(call, 40)
+    assert call.status("DELETE", "/files/album?recursive=true") == 200
+    assert groups(call) == [("/album", 4), ("/album/old", 1)]
+    call.json("POST", "/files/restore", json={"path": "/album", "recursive": True})
+    restored = ["/album/a", "/album/b", "/album/c/d", "/album/e"]
+    assert sorted(listed_paths(call, "/album", depth=-1)) == restored
+    assert groups(call) == [("/album/old", 1)]
+
+
+def test_groups_are_paginated_newest_first_and_found_by_any_name(call: NodeClient) -> None:
+    put_files(call, "/m/Letter", "/m/other", "/moved")
+    delete(call, "/z", "/a-letter")
+    assert call.status("DELETE", "/files/m?recursive=true") == 200
+    delete(call, "/b")
+    assert call.status("PATCH", "/files/moved", json={"to": "/kept"}) == 200
+    query = {"grouped": "true", "limit": 2}
+    found = pages(lambda after: call("GET", "/files/deleted", params={**query, "after": after}))
+    names = [[item["name"] for item in page["items"]] for page in found]
+    assert names == [["b", "m"], ["a-letter", "z"]]
+    assert groups(call, name="LETTER") == [("/m", 2), ("/a-letter", 1)]
+    assert call.status("GET", "/files/deleted?grouped=true&after=/m") == 400
+
+
+def test_a_private_folder_is_one_group_and_its_encrypted_names_are_omitted(
+    call: NodeClient,
+) -> None:
+    marker_type = {"Content-Type": layout.MARKER_TYPE}
+    call("PUT", "/files/diary", content=layout.MARKER_CONTENT, headers=marker_type)
+    put_files(call, f"/diary.private/{layout.KDF_FILE}", "/diary.private/AAA")
+    delete(call, "/diary.private/BBB", "/plain.private/a")
+    assert groups(call) == [("/plain.private/a", 1)]
+    advance_clock(call, 61)
+    for path in "/diary.private", "/diary":
+        assert call.status("DELETE", f"/files{path}?recursive=true") == 200
+    items = call.json("GET", "/files/deleted?grouped=true")["items"]
+    markers = [(item["path"], item["marker"]) for item in items]
+    assert markers == [("/diary.private", "/diary"), ("/plain.private/a", None)]
+
+
+def test_stored_size_counts_only_deleted_files_whose_content_is_still_stored(
+    call: NodeClient,
+) -> None:
+    sizes = {"/d/a": 10, "/d/collected": 200, "/d/empty": 0, "/other": 3000, "/d/moved": 40_000}
+    for path, size in sizes.items():
+        call("PUT", f"/files{path}", content=b"x" * size)
+    assert call.status("PATCH", "/files/d/moved", json={"to": "/kept"}) == 200
+    for path in "/d", "/other":
+        assert call.status("DELETE", f"/files{path}?recursive=true") == 200
+    url = "/files/deleted?path=/d&limit=0&stored_size=true"
+    assert call.json("GET", url)["stored_size"] == 210
+    lose_chunks(call.repository.store, [chunk_id(b"x" * 200)])
+    assert call.json("GET", url)["stored_size"] == 10

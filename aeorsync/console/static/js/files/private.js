@@ -20,7 +20,7 @@ export const isPrivateMarker = ({ content_type: type }) => type?.split(";")[0] =
 export const privateStorePath = (root) => `${root}.private`;
 
 /** Returns the path of the file that identifies a store. @param {string} root */
-export const kdfFilePath = (root) => `${privateStorePath(root)}/.aeorsync-private/keys/kdf.json`;
+const kdfFilePath = (root) => `${privateStorePath(root)}/.aeorsync-private/keys/kdf.json`;
 
 /**
  * Maps each path in or at a store to its marker file. Queries the node only for names that suggest a store.

@@ -1,0 +1,132 @@
+"""Groups the entries of the trash by what one restore brings back.
+
+    entries                                            group
+    -------                                            -----
+    a folder, and the series of deletions below it     one, under the folder's path
+    anything else that was deleted below that folder   grouped again by the same rules
+    a private folder's store and its marker file       one, under the store's path
+    single entries of a store                          none, because their names are encrypted
+
+`core.deletion_series` defines a series. It is the rule by which a folder is restored.
+"""
+
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cache
+from itertools import groupby
+
+from aeorsync.core import paths
+from aeorsync.core.auth.access import Access
+from aeorsync.core.deletion_series import MAX_GAP_MS, series_start
+from aeorsync.core.paths import TreePath
+from aeorsync.core.private.layout import KDF_FILE, SUFFIX, is_marker_type
+from aeorsync.storage.snapshots.trash import Deletion, Trash
+from aeorsync.storage.tree.views import View
+
+
+@dataclass(slots=True)
+class DeletionGroup:
+    """A deleted entry, and a summary of the entries that are restored with it."""
+
+    top: Deletion
+    files: int = 0  # files and symlinks, including `top`
+    has_match: bool = False  # whether any of its names contains the search text
+    marker: TreePath | None = None  # for a store, its deleted marker file
+
+
+class TrashGroups:
+    """The groups in one caller's trash. Blocking and not thread-safe."""
+
+    def __init__(self, trash: Trash, view: View, access: Access, name: str) -> None:
+        """Include only the groups in which a folded name contains ``name``."""
+        self._trash = trash
+        self._view = view
+        self._access = access
+        self._name = name
+        self._is_store = cache(self._look_up_store)
+
+    def readable(self, path: TreePath) -> Iterator[DeletionGroup]:
+        """Yield the groups at and below a path, in no particular order."""
+        ungrouped: list[Iterable[Deletion]] = [self._trash.readable(path, with_moves=False)]
+        while ungrouped:
+            for top, subtree in _split_into_subtrees(ungrouped.pop()):
+                if self._is_inside_store(top.path) or self._is_marker_of_deleted_store(top):
+                    continue
+                group, others = self._collect(top, subtree)
+                if others:
+                    ungrouped.append(others)
+                if group.has_match:
+                    group.marker = self._deleted_marker_of(top.path)
+                    yield group
+
+    def _collect(
+        self, top: Deletion, subtree: Iterable[Deletion]
+    ) -> tuple[DeletionGroup, list[Deletion]]:
+        """Return the group of ``top``, and the deletions of its subtree that are not in it."""
+        group = DeletionGroup(top)
+        first = last = top.version.updated
+        # Count most entries as they arrive, so that a large folder is not held in memory.
+        undecided = []
+        for deletion in subtree:
+            if first - MAX_GAP_MS <= deletion.version.updated <= last:
+                first = min(first, deletion.version.updated)
+                self._count(group, deletion)
+            else:
+                undecided.append(deletion)
+        first = series_start(first, (deletion.version.updated for deletion in undecided))
+        others = []
+        for deletion in undecided:
+            if first <= deletion.version.updated <= last:
+                self._count(group, deletion)
+            else:
+                others.append(deletion)
+        return group, others
+
+    def _count(self, group: DeletionGroup, deletion: Deletion) -> None:
+        if not deletion.version.is_folder:
+            group.files += 1
+        if not group.has_match:
+            group.has_match = self._name in paths.fold_case(paths.name(deletion.path))
+
+    def _is_inside_store(self, path: TreePath) -> bool:
+        return f"{SUFFIX}/" in path and any(map(self._is_store, paths.ancestors(path)))
+
+    def _is_marker_of_deleted_store(self, deletion: Deletion) -> bool:
+        if not is_marker_type(deletion.version.media_type):
+            return False
+        store = TreePath(deletion.path + SUFFIX)
+        return self._is_store(store) and self._deletion_at(store) is not None
+
+    def _deleted_marker_of(self, store: TreePath) -> TreePath | None:
+        if not store.endswith(SUFFIX) or not self._is_store(store):
+            return None
+        marker = self._deletion_at(TreePath(store.removesuffix(SUFFIX)))
+        return marker.path if marker and is_marker_type(marker.version.media_type) else None
+
+    def _look_up_store(self, folder: TreePath) -> bool:
+        """Whether a folder is a private folder's store, or was one when it was deleted."""
+        kdf_file = TreePath(f"{folder}/{KDF_FILE}")
+        if not folder.endswith(SUFFIX) or paths.name(folder) == SUFFIX:
+            return False
+        if self._deletion_at(folder) is not None:
+            return self._deletion_at(kdf_file) is not None
+        return self._access.may_read(kdf_file) and self._view.visible_at(kdf_file) is not None
+
+    def _deletion_at(self, path: TreePath) -> Deletion | None:
+        deletion = self._trash.at(path) if self._access.may_read(path) else None
+        return deletion if deletion and deletion.moved_to is None else None
+
+
+def _split_into_subtrees(
+    deletions: Iterable[Deletion],
+) -> Iterator[tuple[Deletion, Iterator[Deletion]]]:
+    """Split deletions in tree order into each outermost one, with itself and those below it."""
+    top: Deletion | None = None
+
+    def find_top(deletion: Deletion) -> Deletion:
+        nonlocal top
+        if top is None or not (top.version.is_folder and paths.is_inside(deletion.path, top.path)):
+            top = deletion
+        return top
+
+    return groupby(deletions, find_top)
