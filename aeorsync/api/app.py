@@ -80,6 +80,7 @@ from aeorsync.api.files import (
     fetch,
     purge,
     search,
+    summary,
     symlinks,
     trash,
     uploads,
@@ -138,7 +139,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(health, logins, keys, invitations, devices, device_revocation, users),
         *(folder_access, people, shares, passwords),
         *(downloads, uploads, changes, batch, fetch, zip_download),
-        *(queries, trash, symlinks, search),
+        *(queries, trash, symlinks, search, summary),
         *(
             purge,
             blobs,

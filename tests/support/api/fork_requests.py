@@ -25,6 +25,7 @@ READS: list[tuple[str, str, dict[str, Any]]] = [
     ("GET", "/files/here/n.txt", {}),
     ("GET", "/files/l", {}),
     ("GET", "/links/l", {}),
+    ("GET", "/search/summary?in=/here", {}),
     ("GET", "/files/download?path=/here", {}),
     ("POST", "/files/download", {"json": {"paths": ["/here"]}}),
     ("POST", "/files/fetch", {"json": {"paths": ["/here/n.txt"]}}),
