@@ -123,7 +123,7 @@ def test_copying_a_folder_into_itself_is_refused(
     assert read(client, f"{folder}/docs/docs/b") is None
 
 
-def test_narrow_breadcrumb_shows_that_it_omits_a_folder(
+def test_on_a_phone_the_path_is_the_folders_name_and_a_link_to_its_parent(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     put(client, f"{folder}/inner/a.txt", b"a")
@@ -132,8 +132,9 @@ def test_narrow_breadcrumb_shows_that_it_omits_a_folder(
     number = folder.rpartition("/")[2]
     expect(links).to_have_text(["All files", "work", number, "inner"])
     page.set_viewport_size(PHONE)
-    expect(links).to_have_text(["All files", "…", number, "inner"])
-    expect(links.nth(1)).to_have_attribute("href", "#/files/work")
+    expect(links).to_have_text(["", "inner"])
+    expect(links.first).to_have_accessible_name(f"Up to {number}")
+    expect(links.first).to_have_attribute("href", f"#/files{folder}")
 
 
 def test_shared_marks_leave_room_for_the_folders_name_on_a_phone(

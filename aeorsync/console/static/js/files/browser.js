@@ -7,22 +7,22 @@ import { parentPath } from "../parts/formatting.js";
 import { dangerMenuItem, menuItem } from "../parts/menus.js";
 import { busyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { layoutSwitch, prefersGrid } from "../photos/layout.js";
+import { layoutMenuItem, layoutSwitch, prefersGrid } from "../photos/layout.js";
 import { openImageViewer } from "../photos/viewer.js";
-import { isAdministrator } from "../session.js";
+import { currentSession, isAdministrator } from "../session.js";
 import { copyConsoleLink, deleteEntries, downloadEntries, hasPermission, openCopyDialog, openMoveDialog, openRenameDialog, restoreFromSnapshot, shareMenuItem } from "./actions.js";
 import { fetchEntry } from "./details.js";
-import { startRowDrag } from "./drag-and-drop.js";
+import { openUploadPicker, startRowDrag } from "./drag-and-drop.js";
 import { entryPhoto, isViewableImage } from "./entry-photos.js";
 import { showsHiddenFiles } from "./hidden.js";
 import { Listing } from "./listing.js";
-import { placeOf, shortFolderTitle } from "./places.js";
+import { ownFolder, placeOf, shortFolderTitle } from "./places.js";
 import { enableFullListPrinting } from "./printing.js";
 import { isPrivateMarker, privateFolderPlaceholder, privateStorePath } from "./private.js";
 import { columnHeaders, fileRow, fileTile } from "./row.js";
 import { FileSelection } from "./selection.js";
 import { isShared, watchSharing } from "./shared-marks.js";
-import { breadcrumbs, bulkMenuItems, renderToolbar } from "./toolbar.js";
+import { breadcrumbs, bulkMenuItems, renderToolbar, upLink } from "./toolbar.js";
 import { openTrashDialog } from "./trash.js";
 import { virtualList } from "./virtual-list.js";
 
@@ -32,6 +32,7 @@ import { virtualList } from "./virtual-list.js";
  * @property {string} path
  * @property {string | null} snapshot
  * @property {string} searchQuery empty when browsing a folder
+ * @property {MenuItem} hiddenFilesItem
  * @property {string | null} shown the path of the file in the details panel
  * @property {(to: string, more?: Record<string, string | null>) => string} link
  */
@@ -101,13 +102,13 @@ export function showFileBrowser(bar, container, current, signal) {
     spot,
     draw: (entry) =>
       (isGrid ? fileTile : fileRow)(entry, {
-        isSelecting: selection.size > 0,
+        isSelecting: selection.isActive,
         isSelected: !!entry && selection.has(entry),
         isShown: !!entry && current.shown === entry.path,
         withFolder: !!searchQuery,
         href: entry ? hrefOf(entry) : "",
         choose: selection.toggle,
-        snapshot, choices: menuItems, selectionMenuItems, enlarge, drag,
+        snapshot, choices: menuItems, selectionMenuItems, enlarge, drag, listing,
       }),
     press: (event, entry) => {
       const targets = () => (selection.size ? selection.entries : [entry]);
@@ -150,13 +151,21 @@ export function showFileBrowser(bar, container, current, signal) {
     const known = listing.loadedEntries();
     const files = known.filter(({ entry_type: type }) => type !== 3);
     rows.view.classList.toggle("large-thumbnails", 2 * files.filter(isViewableImage).length > files.length);
-    if (isGrid === undefined && known.length) setLayout(prefersGrid(path, known));
+    rows.view.classList.toggle("albums", 2 * files.length < known.length);
+    if (isGrid === undefined && known.length) setLayout(prefersGrid(path, known, listing.hasAlbums));
     const canAdd = !known.length || known.some((entry) => hasPermission(entry, "c"));
-    renderToolbar(bar, { path, snapshot, searchQuery, selection, listing, canAdd, link });
+    renderToolbar(bar, { path, snapshot, searchQuery, selection, listing, canAdd, link, viewMenuItems });
     selectAllBox.checked = selection.size > 0 && selection.size >= listing.length;
     selectAllBox.indeterminate = selection.size > 0 && !selectAllBox.checked;
     selectAllBox.disabled = !listing.length;
     rows.update(true);
+  };
+  /** Lists what the column headers and the switches offer on a wide screen. @type {import("./toolbar.js").ToolbarState["viewMenuItems"]} */
+  const viewMenuItems = (submenu) => {
+    const selectItem = menuItem("check", t`Select`, selection.start);
+    if (searchQuery) return [selectItem];
+    const arrangeItems = [selectItem, layoutMenuItem(path, !!isGrid, setLayout), submenu("sort", t`Sort`, headers.sortMenuItems())];
+    return [...(listing.length ? arrangeItems : []), current.hiddenFilesItem];
   };
   const emptyArea = document.createElement("div");
   const toggleAll = () => (selectAllBox.checked ? selection.selectAll() : clear());
@@ -168,7 +177,8 @@ export function showFileBrowser(bar, container, current, signal) {
   };
   const refreshSharing = snapshot ? null : watchSharing(update, signal);
   enableFullListPrinting(container, listing, signal);
-  container.replaceChildren(columnHeaders(selectAllBox, searchQuery ? null : sortOrder, onSortChanged, layoutCell), rows.view, emptyArea);
+  const headers = columnHeaders(selectAllBox, searchQuery ? null : sortOrder, onSortChanged, layoutCell);
+  container.replaceChildren(headers.view, rows.view, emptyArea);
   if (listing.length) onLoaded();
   else update();
   const restoreFocus = () => {
@@ -185,6 +195,7 @@ export function showFileBrowser(bar, container, current, signal) {
   let [timer, last] = [0, -Infinity];
   subscribeToEvents(signal, (nodeEvent) => {
     if (snapshot || !eventAffectsFolder(nodeEvent, searchQuery ? "/" : path)) return;
+    listing.summaries.markOutdated((folder) => eventAffectsFolder(nodeEvent, folder));
     if (nodeEvent.type === "entries_deleted") {
       const deletedPaths = nodeEvent.payload.entries.map((/** @type {Entry} */ entry) => entry.path);
       selection.deselect(deletedPaths);
@@ -212,7 +223,8 @@ export function showFileBrowser(bar, container, current, signal) {
  * @param {HTMLElement} bar @param {HTMLElement} container @param {BrowserLocation} current @param {string} root @param {AbortSignal} signal
  */
 export function showPrivateStore(bar, container, current, root, signal) {
-  replaceContent(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, breadcrumbs({ ...current, path: privateStorePath(root) })));
+  const place = { ...current, path: privateStorePath(root) };
+  replaceContent(bar, h("nav", { class: "crumbs", "aria-label": t`Folders` }, upLink(place), breadcrumbs(place)));
   replaceContent(container, privateFolderPlaceholder(root, current.snapshot, signal));
   return { choices: () => [], enlarge: () => {} };
 }
@@ -226,6 +238,7 @@ function getOrCreateListing({ path, snapshot, searchQuery }, onLoaded, signal) {
     spot: { top: 0, current: 0 },
   };
   now.listing.signal = signal;
+  now.listing.summaries.markOutdated(() => true);
   now.listing.onLoaded = onLoaded;
   visitedListings.delete(key);
   visitedListings.set(key, now);
@@ -253,7 +266,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
   );
 
 /** @param {BrowserLocation} here @param {Listing} listing */
-const emptyListingView = ({ searchQuery, snapshot }, { isSearchingContents, indexedFraction: indexed }) =>
+const emptyListingView = ({ path, searchQuery, snapshot }, { isSearchingContents, indexedFraction: indexed }) =>
   searchQuery
     ? emptyState(
         "search",
@@ -264,12 +277,23 @@ const emptyListingView = ({ searchQuery, snapshot }, { isSearchingContents, inde
         !snapshot &&
           linkButton(`#/history?${new URLSearchParams({ name: searchQuery })}`, t`Search deleted files`),
       )
-    : emptyState(
-        "files",
-        t`This folder is empty`,
-        snapshot ? t`This folder was empty at that time.` : t`Drop files or folders anywhere on this page to upload them.`,
-        !showsHiddenFiles && smallText(t`Hidden files are not shown.`),
-      );
+    : emptyFolderView(path, snapshot);
+
+/** @param {string} path @param {string | null} snapshot */
+function emptyFolderView(path, snapshot) {
+  const hiddenNote = !showsHiddenFiles && smallText(t`Hidden files are not shown.`);
+  if (snapshot) return emptyState("files", t`This folder is empty`, t`This folder was empty at that time.`, hiddenNote);
+  const canDrop = matchMedia("(hover: hover)").matches;
+  const hasShares = path === ownFolder() && !!currentSession().person?.shared?.length;
+  return emptyState(
+    "files",
+    t`This folder is empty`,
+    canDrop ? t`Drop files or folders anywhere on this page to upload them.` : t`Add photos or other files from this device.`,
+    !canDrop && h("button", { class: "primary", onclick: () => openUploadPicker(path, false) }, t`Choose files`),
+    hasShares && linkButton("#/shared", t`See what is shared with you`),
+    hiddenNote,
+  );
+}
 
 /** @param {Entry} entry @param {string | null} snapshot @param {() => unknown} open @param {BrowserLocation["link"]} link @returns {MenuItem[]} */
 function entryMenuItems(entry, snapshot, open, link) {

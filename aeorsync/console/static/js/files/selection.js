@@ -15,6 +15,9 @@ export class FileSelection {
    */
   #pending = new Set();
 
+  /** Whether the user chose Select in a menu. On a phone, this shows the checkboxes of tiles. */
+  #isRequested = false;
+
   /** @param {import("./listing.js").Listing} listing @param {() => void} onChanged */
   constructor(listing, onChanged) {
     this.listing = listing;
@@ -23,6 +26,11 @@ export class FileSelection {
 
   get isBusy() {
     return this.#pending.size > 0;
+  }
+
+  /** Whether the user is selecting, even if nothing is selected yet. */
+  get isActive() {
+    return this.#isRequested || this.isBusy || this.size > 0;
   }
 
   get size() {
@@ -45,12 +53,15 @@ export class FileSelection {
     this.onChanged();
   };
 
+  start = () => ((this.#isRequested = true), this.onChanged());
+
   selectAll = () => (this.#add(this.listing.fetchAll()), this.onChanged());
 
   clear = () => {
     this.#entries.clear();
     this.#pending.clear();
     this.#anchor = null;
+    this.#isRequested = false;
     this.onChanged();
   };
 

@@ -1,6 +1,7 @@
 /** Chooses between the list and the photo grid, and remembers the user's choice for each folder. */
 import { h } from "../parts/dom.js";
 import { icon, iconNameForEntry } from "../parts/icons.js";
+import { menuItem } from "../parts/menus.js";
 import { t } from "../parts/translation.js";
 
 /** @typedef {{name: string, entry_type: number, size: number | null, content_type: string | null}} FolderItem */
@@ -35,12 +36,20 @@ function rememberChoice(folder, isGrid) {
   }
 }
 
-/** Whether to show the grid: as the user chose, or else if most items are images. @param {string} folder @param {FolderItem[]} items */
-export const prefersGrid = (folder, items) => readChoices().get(folderId(folder)) ?? items.filter(isImage).length > Math.max(1, items.length / 2);
+/** Whether to show the grid: as the user chose, or else if most items are images or albums. @param {string} folder @param {FolderItem[]} items */
+export function prefersGrid(folder, items, hasAlbums = false) {
+  const hasImages = items.filter(isImage).length > Math.max(1, items.length / 2);
+  return readChoices().get(folderId(folder)) ?? (hasImages || hasAlbums);
+}
+
+/** Describes the switch to the other layout. @param {string} folder @param {boolean} isGrid @param {(isGrid: boolean) => void} onSwitch */
+export function layoutMenuItem(folder, isGrid, onSwitch) {
+  const action = () => (rememberChoice(folder, !isGrid), onSwitch(!isGrid));
+  return isGrid ? menuItem("list", t`Show as list`, action) : menuItem("grid", t`Show as grid`, action);
+}
 
 /** Builds the button that switches to the other layout. @param {string} folder @param {boolean} isGrid @param {(isGrid: boolean) => void} onSwitch */
 export function layoutSwitch(folder, isGrid, onSwitch) {
-  const label = isGrid ? t`Show as list` : t`Show as grid`;
-  const onclick = () => (rememberChoice(folder, !isGrid), onSwitch(!isGrid));
-  return h("button", { class: "quiet only-icon", "data-key": "layout", "aria-label": label, title: label, onclick }, icon(isGrid ? "list" : "grid"));
+  const { label, icon: iconName, action } = layoutMenuItem(folder, isGrid, onSwitch);
+  return h("button", { class: "quiet only-icon", "data-key": "layout", "aria-label": label, title: label, onclick: action }, icon(iconName));
 }

@@ -13,16 +13,21 @@ import { showThumbnail } from "./thumbnails.js";
  * @param {SVGElement} [options.symbol] replaces the icon of the file type
  */
 export function photoTile({ item, photo, link, onPictureClick, symbol = fileIcon(item) }) {
-  const picture = h("span", { class: "thumbnail" }, symbol);
+  const picture = h("span", { class: photo ? "thumbnail photo" : "thumbnail" }, symbol);
   const extension = item.entry_type === 2 && /.\.(\w{1,5})$/.exec(item.name)?.[1].toUpperCase();
   const showFormat = () => extension && picture.append(h("strong", { "aria-hidden": "true" }, extension));
-  if (photo) showThumbnail(picture, photo, () => (showFormat(), picture.append(smallText(t`No preview`))));
+  const showNoPreview = () => {
+    showFormat();
+    picture.append(smallText(t`No preview`));
+    picture.classList.remove("photo");
+  };
+  if (photo) showThumbnail(picture, photo, showNoPreview);
   else showFormat();
   picture.onclick = (event) => {
     if (!onPictureClick || event.ctrlKey || event.metaKey) return;
     event.preventDefault();
     onPictureClick(event);
   };
-  const caption = clippedText(isolatedText(displayName(item.name)));
+  const caption = clippedText(item.entry_type === 3 && fileIcon(item), isolatedText(displayName(item.name)));
   return h("div", { class: "tile", role: "row" }, h("span", { role: "gridcell" }, h("a", { ...link, tabindex: -1, title: item.name }, picture, caption)));
 }
