@@ -4,11 +4,15 @@ import asyncio
 import errno
 import os
 import shutil
+import time
 from contextlib import ExitStack
+from pathlib import Path
 from unittest.mock import patch
 
 import pytest
+from msgspec.structs import replace
 
+from aeorsync.folder.context import PassStats, UrgentChanges
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import PassStarted, ProblemReason, Uploaded, Waiting
@@ -302,8 +306,9 @@ async def test_a_directory_that_never_stops_growing_is_uploaded_in_the_end(
         assert b.read("frames/0") == "frames/0"
 
 
+@pytest.mark.parametrize("copies_times", [False, True])
 def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
-    a: Person, monkeypatch: pytest.MonkeyPatch
+    a: Person, monkeypatch: pytest.MonkeyPatch, *, copies_times: bool
 ) -> None:
     a.create_files("shop/.env")
     plan = PlanBuilder.build
@@ -314,6 +319,8 @@ def test_a_single_run_waits_for_a_directory_that_grows_during_the_run(
         ):
             a.write("rules", ".env\n")
             a.move("rules", RULES)
+        if copies_times:
+            os.utime(a.path / "shop", (1_600_000_000, 1_600_000_000))
         monkeypatch.setattr(PlanBuilder, "build", plan)
         return plan(self, **options)
 
@@ -345,3 +352,37 @@ def test_withheld_files_stay_listed_when_their_directory_is_uploaded_again(
     assert [
         one for one in paths_and_reasons(b.status().problems) if one[1] is ProblemReason.WITHHELD
     ] == WITHHELD
+
+
+def wait_until_older_than(directory: Path, seconds: float) -> None:
+    changed = max(path.stat().st_ctime for path in (directory, *directory.rglob("*")))
+    time.sleep(max(0.0, changed + seconds - time.time()))
+
+
+@pytest.mark.parametrize("is_moved", [True, False], ids=["moved", "copied with its times"])
+async def test_a_new_directory_waits_only_if_it_was_not_moved_in_whole(
+    a: Person, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, is_moved: bool
+) -> None:
+    album = tmp_path / "album"
+    (album / "day 1").mkdir(parents=True)
+    (album / "day 1/photo").write_text("photo")
+    await a.sync_async()
+    monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 1.0)
+    wait_until_older_than(album, 1.1)
+    async with a.opened() as folder:
+        bring_in = shutil.move if is_moved else shutil.copytree
+        bring_in(album, a.path / "album")
+        began_ns = (a.path / "album").stat().st_ctime_ns
+        pair = folder._open_pair
+        pair.is_watching = True
+        find_waits = growing_directories.GrowingDirectories.find_waits
+
+        def right_afterwards(self, context, *arguments, **options):
+            return find_waits(self, replace(context, began_ns=began_ns), *arguments, **options)
+
+        monkeypatch.setattr(growing_directories.GrowingDirectories, "find_waits", right_afterwards)
+        scope = ScanScope("local", frozenset({"album"}))
+        stats = PassStats()
+        remaining = await SyncPass(pair, scope, a.events.append, stats, UrgentChanges()).run()
+    assert list(remaining.timed_waits) == ([] if is_moved else ["album"])
+    assert stats.uploaded == (3 if is_moved else 0)
