@@ -37,6 +37,7 @@ from tests.benchmarks.measuring import Figures, Wanted, set_scale
 from tests.benchmarks.members import MEMBER_WORKS
 from tests.benchmarks.mount import MOUNT_WORKS
 from tests.benchmarks.node import NODE_WORKS
+from tests.benchmarks.photo_lines import PHOTO_WORKS
 from tests.benchmarks.placement import PLACEMENT_WORKS
 from tests.benchmarks.private_folders import PRIVATE_WORKS
 from tests.benchmarks.renames import RENAME_WORKS
@@ -67,6 +68,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **DELTA_WORKS,
     **RENAME_WORKS,
     **SLOW_LINE_WORKS,
+    **PHOTO_WORKS,
     **LISTING_WORKS,
     **LOAD_WORKS,
     **SMALL_REQUEST_WORKS,
@@ -121,7 +123,8 @@ def parse() -> argparse.Namespace:
         **words,
         help="workloads for `peers` (big,small,photos,write,tiny), `transfers` "
         "(big,big-tls,photos,big-chain,small-chain) or `slow-line` "
-        "(saved,large,edited,photos,small,random); for `cluster`, numbers of nodes (3,6,12,25) "
+        "(saved,large,edited,photos,small,random); for `photos`, lines in Mbit/s (300,1000); "
+        "for `cluster`, numbers of nodes (3,6,12,25) "
         f"and lines ({','.join(LINE_CASES)}); default: all",
     )
     parser.add_argument(
