@@ -26,6 +26,7 @@ from aeorsync.folder.model.events import (
     Uploaded,
     Waiting,
 )
+from aeorsync.folder.model.steps import Plan
 from aeorsync.folder.sync_pass import SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.progress import REPORT_INTERVAL_S, ProgressMeter
@@ -244,3 +245,21 @@ async def test_a_second_upload_that_ends_within_its_pass_is_committed(
             assert (await folder.run_once()).failures == ()
     await b.sync_async()
     assert are_equal(a, b)
+
+
+async def test_a_damaged_download_arrives_even_if_its_retry_ends_within_the_same_pass(
+    a: Person, b: Person, big: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    a.write("large", big)
+    await a.sync_async()
+    execute_plan = SyncPass._execute_plan
+
+    async def outlast_the_transfer(sync_pass: SyncPass, plan: Plan) -> None:
+        await execute_plan(sync_pass, plan)
+        slots = sync_pass._pair.transfers.downloads._slots
+        await until(lambda: all(slot.has_ended for slot in slots.values()))
+
+    monkeypatch.setattr(SyncPass, "_execute_plan", outlast_the_transfer)
+    async with b.opened(DamagingClient(b.node.url, b.key())) as folder:
+        assert (await folder.run_once()).failures == ()
+    assert (b.path / "large").read_bytes() == big

@@ -178,8 +178,8 @@ def test_a_resumed_download_keeps_only_the_correct_chunks(edit: Edit, offset: in
 def test_a_file_that_never_matches_its_hash_is_reported_and_not_installed(edit: Edit) -> None:
     append = large_files._PartialFile.append
 
-    def append_reversed(file: large_files._PartialFile, parts: list[bytes], limit: int) -> None:
-        append(file, [bytes(part)[::-1] for part in parts], limit)
+    def append_reversed(file: large_files._PartialFile, parts: list[bytes]) -> None:
+        append(file, [bytes(part)[::-1] for part in parts])
 
     with patch.object(large_files._PartialFile, "append", append_reversed):
         assert [problem.path for problem in edit.reader.sync().problems] == ["film"]
