@@ -32,6 +32,7 @@ class TimelineDetail(msgspec.Struct, frozen=True, kw_only=True):
         folder: The innermost folder that contains all of them.
         renamed_to: For renames, the innermost folder that contains all new paths, if it is known.
         files: The last few files, newest first.
+        is_damage: Whether these changes are part of the entry's ``damage``.
     """
 
     action: str
@@ -41,6 +42,7 @@ class TimelineDetail(msgspec.Struct, frozen=True, kw_only=True):
     folder: str
     renamed_to: str | None
     files: list[TimelineFile]
+    is_damage: bool = False
 
 
 class TimelineEntry(msgspec.Struct, frozen=True, kw_only=True):

@@ -42,6 +42,7 @@ def describe_group(call: Call, view: View, group: ChangeGroup) -> list[TimelineD
                 if targets and all(targets)
                 else None,
                 files=files,
+                is_damage=any(map(group.is_damage, changes)),
             )
         )
     return details

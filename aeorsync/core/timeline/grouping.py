@@ -62,6 +62,11 @@ class ChangeGroup:
     steps: Sequence[CommitStep]
     damage: DamageKind | None = None
     has_known_start: bool = False  # whether earlier changes cannot belong to it, however near
+    damage_authors: frozenset[int] = frozenset()  # the authors of its bursts
+
+    def is_damage(self, change: FileChange) -> bool:
+        """Whether a change is part of a burst, and did not merely happen during one."""
+        return change.harm is not None and change.author in self.damage_authors
 
     @property
     def start_ms(self) -> int:
@@ -79,6 +84,7 @@ class _DamageBurst:
     began: int
     ended: int
     has_known_start: bool
+    authors: frozenset[int]
     harms: Counter[DamageKind] = field(default_factory=Counter)
 
 
@@ -92,7 +98,7 @@ def group_changes(changes: Iterable[FileChange], file_count: int) -> Iterator[Ch
         yield from _ordinary_groups(steps[after:stop])
         # Renamed files count twice if they were also overwritten, which is stronger evidence.
         harm = max(burst.harms, key=lambda one: burst.harms[one] * (1 + (one == "renamed")))
-        yield ChangeGroup(steps[first:after], harm, burst.has_known_start)
+        yield ChangeGroup(steps[first:after], harm, burst.has_known_start, burst.authors)
         stop = first
     yield from _ordinary_groups(steps[:stop])
 
@@ -118,7 +124,8 @@ def _find_damage_bursts(steps: Sequence[CommitStep], file_count: int) -> Iterato
         for part, is_cut in _split_damage_run(run, file_count):
             burst = _without_leading_edits(part, steps, file_count)
             harms = Counter([one.harm for step in burst for one in step.changes if one.harm])
-            yield _DamageBurst(burst[0].when, burst[-1].when, is_cut, harms)
+            authors = frozenset([burst[0].changes[0].author])
+            yield _DamageBurst(burst[0].when, burst[-1].when, is_cut, authors, harms)
 
 
 def _harmful_runs(steps: Sequence[CommitStep]) -> Iterator[list[CommitStep]]:
@@ -239,6 +246,7 @@ def _merge_overlapping(bursts: Iterable[_DamageBurst]) -> list[_DamageBurst]:
     for burst in sorted(bursts, key=lambda one: one.began):
         if merged and burst.began <= merged[-1].ended:
             merged[-1].ended = max(merged[-1].ended, burst.ended)
+            merged[-1].authors |= burst.authors
             merged[-1].harms += burst.harms
         else:
             merged.append(burst)

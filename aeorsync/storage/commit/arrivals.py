@@ -6,6 +6,7 @@
     repeats a state with a different date or mode with the previous version
     rewritten with its old stamp                  when it was rewritten
     deletion                                      with the version that it deleted
+    restore                                       at its stamp; the record's author restored it
 
 The records are `storage.commit.range_records` of the kind ``arrived``.
 
@@ -16,6 +17,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import Final, NamedTuple, TypeAlias
 
+from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.paths import MAX_PATH
 from aeorsync.core.times import NS_PER_MS
 from aeorsync.core.versions import Dot, Version
@@ -32,6 +34,11 @@ class ArrivalTime(NamedTuple):
 
     when_ms: int
     is_first: bool = False  # the path had no history then
+    recorded_by: int = NO_AUTHOR  # the author of the stored record, see `core.dots`
+
+    def is_restore_of(self, version: Version) -> bool:
+        """Whether this recorded arrival of a live version exists only to name who restored it."""
+        return self.when_ms == version.updated and not self.is_first
 
 
 NewVersion: TypeAlias = tuple[bytes, Dot, ArrivalTime | None]
@@ -74,7 +81,7 @@ class ArrivalReader:
 
 def arrival_from_record(record: Version) -> ArrivalTime:
     """Return the arrival that a record holds."""
-    return ArrivalTime(record.mtime // NS_PER_MS, record.executable)
+    return ArrivalTime(record.mtime // NS_PER_MS, record.executable, record.author)
 
 
 def record_key(key: bytes, last: Dot) -> bytes:

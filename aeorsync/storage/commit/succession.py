@@ -16,6 +16,7 @@ from aeorsync.core.merge import (
     replaced_versions,
     visible_versions,
 )
+from aeorsync.core.restore_marker import RESTORED_BASE
 from aeorsync.core.versions import Entry, Version, covers
 from aeorsync.storage.commit.arrivals import (
     ArrivalReader,
@@ -110,9 +111,10 @@ class ArrivalRecorder:
             if new not in old:
                 inherited = self._find_inherited_arrival(key, before, after, new)
                 arrival = inherited or ArrivalTime(self._written_ms(new), is_first)
-                self._new.append(
-                    (key, new.dot, arrival if _needs_record(new, arrival, old) else None)
-                )
+                # A restored version may keep its author, so the record names who restored it.
+                is_restore = inherited is None and _is_restore(new, old)
+                is_needed = is_restore or _needs_record(new, arrival, old)
+                self._new.append((key, new.dot, arrival if is_needed else None))
         if before is not None and (len(old) > 1 or old[0].updated > self._draft.stamp_ms):
             # Write separate records, because the dots in between belong to other operations.
             for version in self._find_undated_versions(key, before, after):
@@ -198,6 +200,16 @@ def _needs_record(version: Version, arrival: ArrivalTime, before: tuple[Version,
     is_moved_in = arrival.is_first and version.created < arrival.when_ms
     # Readers assume that a deleted version came after all others, which is wrong in a conflict.
     return is_moved_in or (version.deleted and len(before) > 1)
+
+
+def _is_restore(version: Version, before: tuple[Version, ...]) -> bool:
+    """Whether a new version brings back earlier content, or a deleted file."""
+    if version.deleted or version.is_folder:
+        return False
+    return version.base == RESTORED_BASE or any(
+        old.deleted and old.created == version.created and _has_same_state(old, version)
+        for old in before
+    )
 
 
 def _find_replaced_version(before: Entry, new: Version) -> Version | None:

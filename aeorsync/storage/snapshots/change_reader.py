@@ -40,6 +40,7 @@ from aeorsync.storage.snapshots.path_changes import (
     arrival_change,
     deletion_change,
     merge_change,
+    restore_change,
 )
 from aeorsync.storage.tree.private_folders import private_root
 from aeorsync.storage.tree.recent_entries import (
@@ -267,11 +268,15 @@ class ChangeReader:
         for incarnation, n in version.vector:
             by_dot[incarnation].append(_ReplacedVersion(n, key))
         if base == RESTORED_BASE:
-            self._last.append(arrival_change(key, version, when, "restored"))
+            self._add_restored(key, version, when)
         elif version.is_merge:
             self._last.append(merge_change(key, version, when))
         else:
             self._add_without_base(key, version, when)
+
+    def _add_restored(self, key: bytes, version: Version, when: int) -> None:
+        arrival = self._history_reader.arrival(key, version)
+        self._last.append(restore_change(key, version, when, arrival))
 
     def _add_without_base(self, key: bytes, version: Version, when: int) -> None:
         """Add a version that is new, restored or moved here.
@@ -284,12 +289,14 @@ class ChangeReader:
             self._read_path(key)
             own = (one for one in self._past[known:] if one.when == when)
             self._samples[when] = next(own, None)
-        elif sample := self._samples.get(when):
+        elif (sample := self._samples.get(when)) is None:
+            self._by_time.append((when, key))
+        elif sample.action == "restored":
+            self._add_restored(key, version, when)
+        else:
             harm = None if sample.action == "added" else sample.harm
             change = arrival_change(key, version, when, sample.action, harm)
             self._last.append(self._flag_encrypted_copy(change))
-        else:
-            self._by_time.append((when, key))
 
     def _flag_encrypted_copy(self, added: FileChange) -> FileChange:
         """Mark a new file that may be an encrypted copy: ``a.txt.locked`` beside ``a.txt``.

@@ -181,11 +181,23 @@ def arrival_change(
     key: bytes, version: Version, when: int, action: Action, harm: DamageKind | None = None
 ) -> FileChange:
     """Return the change by which a version arrived."""
-    # A restored version keeps its original author, so the restoring user is unknown.
-    author = dots.NO_AUTHOR if action == "restored" else dots.author_mark(version.n)
+    author = dots.author_mark(version.n)
     return FileChange(
         when, key, action, author, harm, fingerprint(version), version.created, version.mtime
     )
+
+
+def restore_change(
+    key: bytes, version: Version, when: int, arrival: ArrivalTime | None
+) -> FileChange:
+    """Return the change by which a version was restored, given its recorded arrival.
+
+    A restored version may keep the author of its content, so only the record says who restored it.
+    """
+    change = arrival_change(key, version, when, "restored")
+    if arrival is not None and arrival.is_restore_of(version):
+        return replace(change, author=arrival.recorded_by)
+    return replace(change, author=dots.NO_AUTHOR)
 
 
 def merge_change(key: bytes, version: Version, when: int) -> FileChange:
@@ -255,11 +267,9 @@ def _classify_arrival(
     """Return the change that introduced a version, or None if the content is unchanged."""
     version = one.version
     if version.base == RESTORED_BASE:
-        return arrival_change(key, version, when, "restored")
+        return restore_change(key, version, when, _own_arrival(one))
     if previous is None:
-        if _is_first_version(one):
-            return arrival_change(key, version, when, "added")
-        return arrival_change(key, version, when, "changed", "overwritten")
+        return _classify_oldest(key, one, when)
     old = previous.version
     is_same = fingerprint(old) == fingerprint(version)
     if (
@@ -269,7 +279,9 @@ def _classify_arrival(
     ):
         # In a private folder the client performs the restore, so the file gets a new identity.
         is_back = is_same and (old.created == version.created or old.content_type == SEALED_TYPE)
-        return arrival_change(key, version, when, "restored" if is_back else "added")
+        if is_back:
+            return restore_change(key, version, when, _own_arrival(one))
+        return arrival_change(key, version, when, "added")
     if old.content.hash == version.content.hash and not _has_thinned_version_between(
         previous, one
     ):
@@ -282,9 +294,23 @@ def _classify_arrival(
     return replace(change, author=dots.NO_AUTHOR) if is_repeated else change
 
 
+def _classify_oldest(key: bytes, one: PastVersion, when: int) -> FileChange:
+    """Return the change that introduced the oldest retained version of a path."""
+    if _is_first_version(one):
+        return arrival_change(key, one.version, when, "added")
+    return arrival_change(key, one.version, when, "changed", "overwritten")
+
+
+def _own_arrival(one: PastVersion) -> ArrivalTime | None:
+    """Return the arrival that was recorded with a version, and not when it was removed."""
+    return one.arrival if one.end == "replaced" else None
+
+
 def _is_first_version(one: PastVersion) -> bool:
     """Whether the oldest retained version of a path was also its first version."""
-    if one.arrival is not None:
+    own_arrival = _own_arrival(one)
+    is_restored = own_arrival is not None and own_arrival.is_restore_of(one.version)
+    if one.arrival is not None and not is_restored:
         return one.arrival.is_first
     return not one.version.base or one.arrived_ms - one.version.created < _SAME_COMMIT_MS
 

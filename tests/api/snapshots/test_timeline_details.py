@@ -229,3 +229,56 @@ def test_the_rename_of_an_emptied_file_stays_a_rename(call: NodeClient, people: 
     assert who_did_what(call) == ["bob renamed", "ada changed", "ada added"]
     write(call, "/b.txt", key=ada)
     assert who_did_what(call) == ["ada changed", "bob renamed", "ada changed", "ada added"]
+
+
+def test_only_the_changes_that_make_up_a_burst_are_marked_as_damage(
+    call: NodeClient, people: list[str]
+) -> None:
+    ada, bob, _ = people
+    for name in ("old", "notes", *"123456"):
+        write(call, f"/{name}", key=ada)
+    call.here.wait(HOUR_MS)
+    for name in "123":
+        call.json("DELETE", f"/files/{name}", token=ada)
+    write(call, "/notes", "edited", bob)
+    call.json("PATCH", "/files/old", json={"to": "/new"}, token=bob)
+    write(call, "/fresh", key=ada)
+    for name in "456":
+        call.json("DELETE", f"/files/{name}", token=ada)
+    marks = dict(zip(who_did_what(call), (one["is_damage"] for one in details(call)), strict=True))
+    assert marks == {
+        "ada deleted": True,
+        "ada added": False,
+        "bob renamed": False,
+        "bob changed": False,
+    }
+
+
+@pytest.mark.parametrize("source", ["trash", "time", "snapshot"])
+def test_a_restore_is_attributed_to_who_restored_not_to_who_wrote(
+    call: NodeClient, people: list[str], source: str
+) -> None:
+    ada, bob, cy = people
+    for name in "abc":
+        write(call, f"/docs/{name}", key=ada)
+    call.json("POST", "/versions/snapshots", json={"name": "good"})
+    good_ms = details(call)[0]["ended_at"] + 1000
+    call.here.wait(HOUR_MS)
+    call.json("DELETE", "/files/docs?recursive=true", token=bob)
+    if source != "trash":
+        write(call, "/docs/a", "spoiled", bob)
+    call.here.wait(HOUR_MS)
+    url, body = {
+        "trash": ("/files/restore", {"path": "/docs", "recursive": True}),
+        "time": ("/versions/restore/docs", {"at": good_ms}),
+        "snapshot": ("/versions/restore/docs", {"snapshot": "good"}),
+    }[source]
+    call.json("POST", url, json=body, token=cy)
+    assert (who_did_what(call)[0], details(call)[0]["count"]) == ("cy restored", 3)
+    call.here.wait(HOUR_MS)
+    write(call, "/docs/a", "later", ada)
+    assert who_did_what(call)[:2] == ["ada changed", "cy restored"]
+    call.here.wait(HOUR_MS)
+    call.json("DELETE", "/files/docs/b", token=bob)
+    restorers = {one for one in who_did_what(call) if one.endswith("restored")}
+    assert restorers - {"None restored"} == {"cy restored"}

@@ -13,7 +13,7 @@ from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.core.timeline.grouping import ChangeGroup
 from aeorsync.runtime import randomness
 from aeorsync.storage.changes import moves
-from aeorsync.storage.changes.operations import FileState, delete, put_file, rename
+from aeorsync.storage.changes.operations import FileState, delete, put_file, rename, undelete
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.maintenance.thinning import remove_surplus_versions
 from aeorsync.storage.repository import Repository
@@ -442,3 +442,12 @@ def test_a_few_backdated_files_are_damage_in_a_large_folder(node, clock) -> None
     Writer(node, clock).write([f"/d/7/{n}" for n in range(6)], "older", mtime=1)
     with node.view() as view:
         assert timeline_page(view, parse("/d"), EVERYTHING, 1).groups[0].damage == "backdated"
+
+
+def test_undeleting_files_without_earlier_versions_is_not_damage(node, clock, ada) -> None:
+    node.policies.update(parse("/"), {"keep_versions": 0}).result(30)
+    for operation in (delete, undelete):
+        clock.now += HOUR_MS
+        for path in NAMES:
+            ada.run(operation, path)
+    assert summary(node) == [(None, {"added": 12})]
