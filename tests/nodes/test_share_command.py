@@ -56,3 +56,19 @@ def test_an_assigned_folder_can_be_shared_and_the_output_says_where_it_appears(
     assert "Flo now owns /Club." in server.run("users", "set", "Flo", "--folder", "Club")
     output = flo.run("share", "/Club", "--with", "Gus", "--edit")
     assert 'Gus can edit it, in "Shared with me/Club".' in output
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        ["share", "/", "--with", "Jerome"],
+        ["users", "set", "Jerome", "--folder", "Club"],
+        ["invite", "--person", "Jerome", "--existing"],
+    ],
+    ids=lambda command: command[0],
+)
+def test_a_name_without_its_accents_suggests_the_person(machine, node, command):
+    node.post("/invitations", person="Jérôme", sign_in=True)
+    server = machine("server")
+    server.run("login", node.url, "--key", node.key)
+    assert "Jérôme" in server.run(*command, code=Exit.NOT_FOUND)

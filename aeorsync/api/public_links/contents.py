@@ -93,6 +93,7 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         title: The title that the link's creator chose.
+        sender: The name of the person who made the link. Null if a guest or an API key made it.
         hand_in: Whether this is an upload link, which shows no files.
         expires_at: When the link expires.
         entry_type: 2 if the path is a file, which is then the only item. 3 for a folder.
@@ -112,6 +113,7 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
     has_previews: bool = False
     downloads_left: int | None = None
     space: int | None = None
+    sender: str | None = None
     next: str | None = None
 
 
@@ -129,6 +131,14 @@ def _note_view(visit: LinkVisit) -> None:
         node.limits.link_usage.note_view(visit.key, node.wall.now_ms(), node.wall.monotonic())
 
 
+def _sender_name(visit: LinkVisit) -> str | None:
+    """Return the person on whose login the link was made. Its user may be a guest's host."""
+    accounts = visit.call.node.accounts
+    login = accounts.by_id(visit.key.made_on) if visit.key.made_on else None
+    person = None if login is None else accounts.users.get(login.user_id)
+    return None if person is None else person.username
+
+
 def _build_listing(visit: LinkVisit) -> SharedReply:
     """Build the listing of the visited path. Blocking."""
     link = visit.link
@@ -141,6 +151,7 @@ def _build_listing(visit: LinkVisit) -> SharedReply:
         has_previews=not link.hand_in and link.downloads is None,
         downloads_left=visit.downloads_left,
         space=link.space if link.hand_in else None,
+        sender=_sender_name(visit),
     )
     if link.hand_in:
         return reply

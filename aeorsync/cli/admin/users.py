@@ -29,6 +29,7 @@ from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.runtime.redact import escape_unprintable
 
 if TYPE_CHECKING:
     from aeorsync.api.accounts.replies import KeyMade, UserNames, UserReply, UsersReply
@@ -241,7 +242,17 @@ def find_user_id(node: TargetNode, name: str) -> str:
         return ids[0]
     if ids:
         raise CommandError(f"{len(ids)} users are called {name}; give an id: {', '.join(ids)}")
-    raise CommandError(f"there is no user {name}; see aeorsync users list", Exit.NOT_FOUND)
+    hint = suggest_user(node, name)
+    raise CommandError(f"there is no user {name}{hint}; see aeorsync users list", Exit.NOT_FOUND)
+
+
+def suggest_user(node: TargetNode, name: str) -> str:
+    """Return the `suggest_username` hint for a name that no user of the node has."""
+    from aeorsync.core.auth.users import suggest_username  # noqa: PLC0415  # loads the rules
+
+    reply: JsonOf[UserNames] = send_request(node, "GET", "/auth/keys/users")
+    names = (escape_unprintable(user["username"]) for user in reply["items"])
+    return suggest_username(name, names)
 
 
 def _request_fields(details: UserDetails, rules: list[dict[str, str]] | None) -> dict[str, object]:

@@ -23,6 +23,7 @@ from aeorsync.core.unicode import normalize
 from aeorsync.errors import BadRequestError
 
 ROOT_NAME = "root"
+_PLAIN_LETTERS = str.maketrans("øłđ", "old")  # Unicode does not decompose these
 MAX_NAME = 64  # characters
 MAX_EMAIL = 254  # characters
 MAX_TAGS = 32
@@ -125,6 +126,18 @@ def check_username(name: str) -> str:
 def normalize_username(name: str) -> str:
     """Return a form that is equal for all spellings of one name, such as in another case."""
     return normalize("NFKC", name).casefold().replace("\u2019", "'")
+
+
+def suggest_username(name: str, known: Iterable[str]) -> str:
+    """Return a hint to append to an unknown name, if a known one differs only in its accents."""
+    wanted = _without_accents(name)
+    meant = next((other for other in known if _without_accents(other) == wanted), None)
+    return "" if meant is None else f" (did you mean {meant}?)"
+
+
+def _without_accents(name: str) -> str:
+    letters = normalize("NFD", normalize_username(name)).translate(_PLAIN_LETTERS)
+    return "".join(letter for letter in letters if not unicodedata.combining(letter))
 
 
 def are_confusable(name: str, other: str) -> bool:

@@ -7,7 +7,7 @@ from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.versions import Kind
 from tests.support.api.dav import create_as_other_node
 from tests.support.api.people import Login, sign_in
-from tests.support.api.public_links import CURL
+from tests.support.api.public_links import CURL, JSON, request_as_visitor
 
 DAY_MS = 86_400_000
 PLAN = "/ada/trip/plan"
@@ -256,3 +256,27 @@ def test_an_emergency_reset_makes_administrators_ordinary_members(call):
     admin = sign_in(call, "grace", is_admin=True)
     call.here.node.accounts.reset_root(call.repository.now_ms())
     assert (admin.can_read(PLAN), admin.can_write("/grace/note")) == (False, True)
+
+
+def test_a_link_names_the_person_who_made_it_but_never_the_host_of_a_guest(call, ada):
+    def sender(login):
+        return request_as_visitor(call, make_link(login, "/ada/trip"), JSON).json()["sender"]
+
+    assert sender(ada) == "ada"
+    assert sender(ada.invite(path="/ada/trip", person="Mira")) is None
+    assert sender(call) is None
+
+
+def test_a_link_names_its_sender_only_after_the_password(call, bob):
+    body = {"public_link": {"path": "/bob", "hand_in": True, "password": "sesame"}}
+    link = "/s/" + bob.json("POST", "/auth/keys", json=body)["url"].rpartition("/")[2]
+    assert "bob" not in request_as_visitor(call, link, JSON).text
+    assert request_as_visitor(call, link, JSON, password="sesame").json()["sender"] == "bob"
+
+
+def test_a_name_without_its_accents_suggests_a_person_but_no_unlisted_user(call, ada):
+    sign_in(call, "Jérôme")
+    call.json("POST", "/system/users", json={"username": "Zoë"})
+    refusal = ada.share("/ada/trip", "jerome")
+    assert (refusal.status_code, "Jérôme" in refusal.json()["error"]) == (404, True)
+    assert "Zoë" not in ada.share("/ada/trip", "Zoe").json()["error"]
