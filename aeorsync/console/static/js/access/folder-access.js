@@ -10,7 +10,7 @@ import { icon } from "../parts/icons.js";
 import { busyButton, showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession, isAdministrator, userLabel } from "../session.js";
-import { ROLE_LABELS, describeExpiry, endShare, otherNodesNote, roleChanger } from "../sharing/shares.js";
+import { EVERYONE, ROLE_LABELS, describeExpiry, endShare, otherNodesNote, roleChanger } from "../sharing/shares.js";
 
 /**
  * @typedef {object} FolderAccess
@@ -39,7 +39,7 @@ export function folderAccessList(onRemoved) {
     const content = await getJson(`/auth/access?path=${encodeURIComponent(path)}`).then(
       (/** @type {{items: FolderAccess[], links?: FolderAccess[], is_complete?: boolean}} */ { items, links = [], is_complete: isComplete }) => {
         const sorted = [...items, ...links].sort((a, b) => Number(b.folder === path) - Number(a.folder === path));
-        const list = lineList(sorted.map((item) => accessRow(item, path, refresh)));
+        const list = lineList(groupByHolder(sorted).map((routes) => accessRow(routes, path, refresh)));
         return isComplete ? list : h("div", null, list, smallText(t`Only the folder's owner sees everyone who has access.`));
       },
       (error) => h("p", { class: "refused" }, error.message),
@@ -48,6 +48,33 @@ export function folderAccessList(onRemoved) {
     replaceContent(element, subheading(t`Who has access`), content);
   };
   return { element, show };
+}
+
+/** @param {FolderAccess} item */
+const isOfPerson = ({ role, through }) => !!role || through === "rules";
+
+/**
+ * Groups the routes of each person, device, key and link. Administrators stand for the node's first root key.
+ *
+ * @param {FolderAccess[]} items @returns {FolderAccess[][]}
+ */
+function groupByHolder(items) {
+  const hasAdministrator = items.some((item) => isOfPerson(item) && item.through === "administrator");
+  /** @type {Map<string | null, FolderAccess[]>} */
+  const groups = new Map();
+  for (const item of items) {
+    const isFirstRootKey = item.through === "administrator" && item.username === "root" && item.label === "root";
+    if (isFirstRootKey && hasAdministrator && !item.is_current) continue;
+    const holder = isOfPerson(item) ? item.username : item.key_id;
+    groups.set(holder, [...(groups.get(holder) ?? []), item]);
+  }
+  return [...groups.values()];
+}
+
+/** Whether the caller can end a route in the list of this folder. @param {FolderAccess} item @param {string} path */
+function isRemovable({ may_revoke: mayRevoke, role, folder }, path) {
+  if (!mayRevoke || role === "own") return false;
+  return folder ? isWithin(folder, path) : !isAdministrator();
 }
 
 /** @param {FolderAccess} item @param {string} path */
@@ -64,16 +91,17 @@ function describeAccess({ through, folder, may_read: mayRead, may_write: mayWrit
   return facts.filter(Boolean).join(" · ");
 }
 
-/** @param {FolderAccess} item @param {string} path @param {() => Promise<void>} refresh */
-function accessRow(item, path, refresh) {
+/** @param {FolderAccess[]} routes all of one holder @param {string} path @param {() => Promise<void>} refresh */
+function accessRow(routes, path, refresh) {
+  const item = routes.find((route) => isRemovable(route, path)) ?? routes[0];
+  const descriptions = new Set([item, ...routes].map((route) => describeAccess(route, path)));
   const { key_id: id, username, folder } = item;
   const label = userLabel(item.label) || t`Key ${id.slice(0, 8)}`;
   // Guests of a limited key belong to its user, and their labels name them.
   const isOtherUser = !!username && username !== "root" && username !== currentSession().username;
-  const isPerson = !!item.role || item.through === "rules";
   const isLink = item.through === "link";
-  const name = isPerson ? String(username) : isOtherUser ? `${username} (${label})` : label;
-  const isInside = !!folder && isWithin(folder, path);
+  const name = isOfPerson(item) ? String(username) : isOtherUser ? `${username} (${label})` : label;
+  const isSelf = item.is_current && username !== EVERYONE;
   const canChange = !!item.role && item.role !== "own" && item.through !== "group" && item.may_revoke && isOtherUser && folder === path;
   const remove = async () => {
     if (item.role) return void ((await endShare(folder ?? path, name)) && (await refresh()));
@@ -86,10 +114,8 @@ function accessRow(item, path, refresh) {
   };
   return listItem(
     icon(isLink ? "link" : item.is_device ? "devices" : "person"),
-    rowBody(clippedTitle(isolatedText(name)), smallText(describeAccess(item, path))),
+    rowBody(clippedTitle(isolatedText(name)), [...descriptions].map((text) => smallText(text))),
     canChange && roleChanger(path, name, String(item.role), refresh),
-    item.is_current
-      ? statusTag("good", t`you`)
-      : item.may_revoke && item.role !== "own" && (isInside || (!folder && !isAdministrator())) && busyButton(remove, { class: "quiet", "aria-label": t`Remove ${name}` }, t`Remove`),
+    isSelf ? statusTag("good", t`you`) : isRemovable(item, path) && busyButton(remove, { class: "quiet", "aria-label": t`Remove ${name}` }, t`Remove`),
   );
 }

@@ -6,6 +6,7 @@ import { getJson } from "../parts/api.js";
 import { formField, openDialog } from "../parts/dialogs.js";
 import { choiceGroup, errorAlert, footerRow, h, hiddenLegend, inlineCode, paragraph, plainButton, radioField, replaceContent, selectOption, stack, twoColumns } from "../parts/dom.js";
 import { isWithin } from "../parts/formatting.js";
+import { icon } from "../parts/icons.js";
 import { createInvitation, invitationView, pollInvitation } from "../parts/invitation.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
@@ -24,6 +25,12 @@ const pathLabel = (path) => (path === "/" ? t`all files` : `“${fileName(path)}
 
 /** Whether the user may choose the people who have a path. @param {string} path */
 const isOwned = (path) => !!currentSession().person?.owned.some((folder) => isWithin(path, folder));
+
+/** Finds a name that begins with a text only if accents are ignored. The browser suggests the others. @param {string} typed @param {string[]} names */
+function findAccentedName(typed, names) {
+  const compare = (/** @type {string} */ name, /** @type {"base" | "accent"} */ sensitivity) => name.slice(0, typed.length).localeCompare(typed, "en", { sensitivity });
+  return names.find((name) => compare(name, "base") === 0 && compare(name, "accent") !== 0);
+}
 
 /** @param {Pick<import("../api-types.js").Entry, "path" | "name" | "entry_type">} [entry] without it, the dialog asks for a folder */
 export async function openShareDialog(entry) {
@@ -65,15 +72,22 @@ function personForm(entry, people) {
   const errorMessage = errorAlert();
   const submitButton = h("button", { class: "primary", type: "submit" });
   const hint = h("span");
+  const suggestion = h("div", { class: "row", role: "status" });
   const container = stack();
   let stopPolling = () => {};
 
   const knownNames = [...people.map((person) => person.name), EVERYONE];
-  const isGuest = () => {
-    const isKnown = knownNames.some((known) => known.toLowerCase() === typedName(name).toLowerCase());
-    return (entry?.entry_type ?? 3) === 3 && !(isOwned(chosenPath()) && (isKnown || (people.length > 0 && !name.value)));
+  const isKnown = () => knownNames.some((known) => known.toLowerCase() === typedName(name).toLowerCase());
+  const isGuest = () => (entry?.entry_type ?? 3) === 3 && !(isOwned(chosenPath()) && (isKnown() || (people.length > 0 && !name.value)));
+  const choose = (/** @type {string} */ person) => {
+    name.value = person;
+    explain();
+    name.focus();
   };
   const explain = () => {
+    const meant = !isKnown() && findAccentedName(typedName(name), knownNames);
+    suggestion.hidden = !meant;
+    replaceContent(suggestion, meant && h("button", { type: "button", onclick: () => choose(meant) }, icon("person"), t`Did you mean ${meant}?`));
     submitButton.textContent = isGuest() ? t`Create invitation` : t`Share`;
     hint.textContent = isGuest() ? t`A guest gets a code for this folder, on one device.` : t`They get it on all of their devices at once. Enter “everyone” for all people, also those added later.`;
   };
@@ -120,6 +134,7 @@ function personForm(entry, people) {
     { onsubmit: submit },
     choice?.element,
     formField(t`Person`, name, hint),
+    suggestion,
     h("datalist", { id: "known-people" }, knownNames.map((value) => h("option", { value }))),
     twoColumns(formField(t`Access level`, level), formField(t`Valid for`, lifetime)),
     errorMessage,

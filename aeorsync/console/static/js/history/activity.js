@@ -66,7 +66,8 @@ function activityView({ entries, next }, loadEarlier, privateRoot) {
   for (const { details, damage } of entries)
     for (const detail of details) {
       const day = formatDay(detail.ended_at);
-      days.set(day, [...(days.get(day) ?? []), { detail, isDamage: !!damage && detail.action !== "added" }]);
+      const isDamage = detail.is_damage ?? (!!damage && detail.action !== "added");
+      days.set(day, [...(days.get(day) ?? []), { detail, isDamage }]);
     }
   return [
     ...[...days].map(([day, rows]) =>
@@ -134,7 +135,7 @@ function describeAction(who, { action, author, count, folder, renamed_to: toFold
   const where = isolate(folderName(folder));
   if (action === "added") return t`${who} added ${what} in ${where}`;
   if (action === "deleted") return t`${who} deleted ${what} from ${where}`;
-  if (action === "restored") return t`${who} restored ${what} in ${where}`;
+  if (action === "restored") return author ? t`${who} restored ${what} in ${where}` : t`Restored ${what} in ${where}`;
   if (action === "merged") return author ? t`${who} merged edits to ${what} in ${where}` : t`Edits to ${what} in ${where} were merged automatically`;
   if (action !== "renamed") return t`${who} changed ${what} in ${where}`;
   const destination = file?.renamed_to ? parentPath(file.renamed_to) : toFolder;

@@ -45,12 +45,25 @@ export async function fetchFileHistory(path, signal) {
   return { current, previousVersions, isTruncated: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
 }
 
+/**
+ * Names who wrote a version, and on which device. The node stands in for a key that identifies nobody.
+ *
+ * @param {HistoryEntry["author"]} author @param {string | null} [nodeName]
+ */
+function describeAuthor(author, nodeName) {
+  const name = authorName({ author });
+  const isAnonymous = !name || name === "root";
+  const node = isMember() ? null : nodeName;
+  const device = author?.is_link ? null : author?.label;
+  return [...new Set([name, isAnonymous ? node : device].map(userLabel))].filter(Boolean).join(t` on `);
+}
+
 /** @param {HistoryEntry} step @returns {FileVersion} */
 const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_hash: hash = "", timestamp, ...entry }) => ({
   version, kind: type === 8 ? "symlink" : "file", size, hash: hash || version, end: "unknown", until: timestamp,
   isMerged: entry.is_merge === true,
   writtenAt: entry.updated_at ?? timestamp,
-  author: [...new Set([authorName(entry), isMember() ? entry.author?.label : entry.node_name].map(userLabel))].filter(Boolean).join(t` on `),
+  author: describeAuthor(entry.author, entry.node_name),
   snapshots: entry.snapshot === "HEAD" || entry.snapshot === entry.id ? [] : [snapshotDisplayName(entry.snapshot)],
 });
 
@@ -58,6 +71,6 @@ const fromHistoryEntry = ({ version = "", entry_type: type, size = 0, content_ha
 const fromRetainedVersion = ({ version, kind, size, content_hash: hash, written_at: writtenAt, given_up_at: until, end, author, merged }) => ({
   version, kind, size, hash, writtenAt, until, end,
   isMerged: merged === true,
-  author: authorName({ author }) ?? "",
+  author: describeAuthor(author),
   snapshots: [],
 });

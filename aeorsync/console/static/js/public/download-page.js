@@ -76,7 +76,7 @@ function folderView(listing, names, signal) {
   };
   if (listing.next) finish().catch((error) => isAbortError(error) || (summary.textContent = t`The list is incomplete. Reload the page.`));
   return [
-    pageHeader(names, listing.title, summary, items.length ? t`Download all` : "", layoutCell),
+    pageHeader(names, listing, summary, items.length ? t`Download all` : "", layoutCell),
     downloadLimitNotice(true, signal),
     hiddenSwitch,
     items.length > SEARCH_FIELD_THRESHOLD && h("div", { class: "field" }, searchInput),
@@ -132,7 +132,7 @@ async function fileView(listing, names, signal) {
   const preview = listing.has_previews && (await previewFile({ url, name: item.name, type, size: item.size ?? 0 }, signal));
   const summary = [formatSize(item.size), item.mtime ? formatDate(item.mtime) : ""].filter(Boolean).join(", ");
   return [
-    pageHeader(names, names.length ? item.name : listing.title, summary, t`Download`),
+    pageHeader(names, listing, summary, t`Download`),
     downloadLimitNotice(names.length > 0, signal),
     preview ? h("figure", { class: "preview" }, preview) : softParagraph(t`No preview is available, but you can download the file.`),
     names.length > 0 && asyncPlaceholder(siblingNavigation(names, signal)),
@@ -166,15 +166,16 @@ async function siblingNavigation(names, signal) {
   return h("nav", { class: "row turn", "aria-label": t`Other files` }, siblingLink(files[at - 1], "back"), siblingLink(files[at + 1], "next"));
 }
 
-/** @param {string[]} names @param {string} title @param {Child} summary @param {string} buttonLabel empty for no button @param {Child} [layoutCell] */
-function pageHeader(names, title, summary, buttonLabel, layoutCell) {
+/** @param {string[]} names @param {SharedListing} listing @param {Child} summary @param {string} buttonLabel empty for no button @param {Child} [layoutCell] */
+function pageHeader(names, { title, sender }, summary, buttonLabel, layoutCell) {
   const parentSegments = names.slice(0, -1);
   const back = h("a", { class: "way-back", href: sharedItemUrl(parentSegments), "data-inside": true }, icon("back"), displayName(parentSegments.at(-1) ?? t`All files`));
   const button = busyButton(() => startDownload(names), { class: "primary" }, icon("download"), buttonLabel);
+  const byline = sender && softParagraph(t`Shared by ${sender}`);
   return h(
     "div",
     { class: "page-head" },
-    h("div", null, names.length > 0 && back, h("h1", { dir: "auto", tabindex: -1 }, displayName(names.at(-1) ?? title)), softParagraph(summary)),
+    h("div", null, names.length > 0 && back, h("h1", { dir: "auto", tabindex: -1 }, displayName(names.at(-1) ?? title)), byline, softParagraph(summary)),
     layoutCell,
     buttonLabel && button,
   );

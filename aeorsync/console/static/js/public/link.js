@@ -3,7 +3,7 @@ import { requestJson } from "../parts/api.js";
 
 /**
  * @typedef {{name: string, entry_type: number, size: number | null, files: number | null, mtime: number | null, content_type: string | null}} SharedEntry
- * @typedef {{title: string, hand_in: boolean, expires_at: number, entry_type: number, items: SharedEntry[], has_previews: boolean, downloads_left: number | null, space: number | null, next: string | null}} SharedListing
+ * @typedef {{title: string, sender: string | null, hand_in: boolean, expires_at: number, entry_type: number, items: SharedEntry[], has_previews: boolean, downloads_left: number | null, space: number | null, next: string | null}} SharedListing
  */
 
 /** The path that a proxy puts before the node's own paths, if any. This module is /s/-/js/public/link.js. */

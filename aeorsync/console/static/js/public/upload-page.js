@@ -80,6 +80,7 @@ export function uploadLinkPage(listing) {
         "div",
         null,
         h("h1", { dir: "auto" }, listing.title),
+        listing.sender && softParagraph(t`Requested by ${listing.sender}`),
         softParagraph(t`Upload one or more files. Uploaded files are not visible through this link. The folder’s owner decides who else can see them.`),
       ),
     ),

@@ -26,12 +26,13 @@ export async function show(main, _, signal) {
     /** @type {[{items: Share[]}, import("../api-types.js").ApiKey[]]} */
     const [{ items }, keys] = await Promise.all([getJson("/auth/shares", signal), fetchVisibleKeys(signal)]);
     const shares = items.filter(({ role }) => role !== "own");
-    const received = shares.filter((share) => share.person === person?.name || (share.person === EVERYONE && !share.may_end));
-    const given = shares.filter((share) => !received.includes(share));
+    // An administrator both receives someone else's share with everyone, and can end it.
+    const received = shares.filter((share) => (share.person === EVERYONE ? share.owner !== person?.name : share.person === person?.name));
+    const given = shares.filter((share) => (share.person === EVERYONE ? share.may_end : share.person !== person?.name));
     const links = keys.filter(({ public_link: link }) => link && link.state !== "ended").reverse();
     replaceContent(
       sharesArea,
-      !!person?.name && listSection(t`Shared with you`, received.map((share) => shareRow(share, true)), t`Nothing yet. What others share with you appears in Files.`),
+      !!person?.name && listSection(t`Shared with you`, received.map((share) => shareRow(share, true)), t`Nothing from other people yet. What they share with you appears in Files.`),
       !!person?.owned.length && listSection(t`Shared with people`, given.map((share) => shareRow(share, false)), t`Nothing yet. Guests are listed under Devices.`),
       listSection(t`Links`, links.map((key) => linkRow(key, () => {}, displayName(key.public_link?.path ?? ""))), t`No links. To create one, choose Share in the menu of a file or folder.`),
     );
@@ -56,7 +57,9 @@ export function shareRow({ path, person, owner, role, expires_at: expiresAt, is_
   const isOwn = person === currentSession().person?.name;
   const name = folderTitle(path, displayName(isReceived && owner ? baseName(path) : path.slice(1)));
   const canChange = !isReceived && mayEnd && !isFromGroup && !isSuspended && !isMissing;
-  const facts = [isReceived ? t`From ${owner ?? t`an administrator`}` : person, !canChange && ROLE_LABELS[role], isFromGroup && t`from a group`, describeExpiry(expiresAt)].filter(Boolean);
+  const sender = owner ?? t`an administrator`;
+  const origin = person === EVERYONE ? t`From ${sender}, for everyone` : t`From ${sender}`;
+  const facts = [isReceived ? origin : person, !canChange && ROLE_LABELS[role], isFromGroup && t`from a group`, describeExpiry(expiresAt)].filter(Boolean);
   const label = isOwn ? t`Leave ${name}` : t`Stop sharing ${name} with ${person}`;
   return listItem(
     icon(isReceived ? "files" : "guest"),
