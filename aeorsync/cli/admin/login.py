@@ -1,7 +1,8 @@
 """``aeorsync login`` and ``logout``: stores the URL of a server with its key, or deletes both."""
 
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -125,11 +126,26 @@ def login(
     secret = (key or "").strip()
     is_code = looks_like_code(secret)
     is_api_key = person is None and not is_code
-    node = _obtain_key(given, secret, person, cluster_ca, fingerprint)
+    with _obtain_key(given, secret, person, cluster_ca, fingerprint) as node:
+        _store_login(
+            name, node, is_named=profile is not None, is_api_key=is_api_key, as_json=as_json
+        )
+        if is_code and not as_json:
+            offer_password(node)
+        if sys.stdin.isatty() and not (is_api_key or as_json):
+            from aeorsync.cli.devices.add import offer_home  # noqa: PLC0415
+
+            offer_home(node)
+
+
+def _store_login(
+    name: str, node: TargetNode, *, is_named: bool, is_api_key: bool, as_json: bool
+) -> None:
+    """Check a login, store it as a profile, and print the result."""
     version = _verify_login(node)
     from aeorsync.cli.devices.logins import replace_login  # noqa: PLC0415  # loads much
 
-    file = replace_login(name, node, is_named=profile is not None, is_api_key=is_api_key)
+    file = replace_login(name, node, is_named=is_named, is_api_key=is_api_key)
     if node.cluster_ca is not None:
         with suppress(CommandError):  # this fills the address cache; any later command would too
             send_request(node, "GET", "/addresses")
@@ -139,34 +155,32 @@ def login(
     print_text(f"logged in to {node.url} (aeorsync {version})")
     if name != DEFAULT_PROFILE or is_api_key:
         print_text(f"the key is stored as profile {name} in {file}", "dim")
-    if is_code:
-        offer_password(node)
-    if sys.stdin.isatty() and not is_api_key:
-        from aeorsync.cli.devices.add import offer_home  # noqa: PLC0415
-
-        offer_home(node)
 
 
 def _is_url(address: values.RawValue) -> bool:
     return "://" in address.text or not address.text
 
 
+@contextmanager
 def _obtain_key(
     address: values.RawValue,
     secret: str,
     person: str | None,
     cluster_ca: Path | None,
     fingerprint: str | None,
-) -> TargetNode:
-    """Return the server with the key from a code, from a person's password, or as given."""
+) -> Iterator[TargetNode]:
+    """Yield the server with the key from a code, from a person's password, or as given."""
     from aeorsync.cli.admin import trust  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.devices.redeemed_code import redeeming  # noqa: PLC0415
 
     if looks_like_code(secret):
         others = {"--cluster-ca": cluster_ca, "--fingerprint": fingerprint}
         reject_incompatible_flags(
             "an invitation code, which already authenticates the node,", others
         )
-        return trust.redeem_code(address.text, trust.parse_code(secret)).node
+        with redeeming(address.text, trust.parse_code(secret)) as redeemed:
+            yield redeemed.node
+        return
     if cluster_ca is not None:
         cluster_ca = expand_home(cluster_ca)
         if fingerprint is not None:
@@ -174,7 +188,7 @@ def _obtain_key(
             print_warning(text)
     url = values.parse_url(address) if _is_url(address) else trust.find_https_url(address.text)
     node = _target_from_api_key(url, secret, cluster_ca, fingerprint)
-    return node if person is None else sign_in(url, node.cluster_ca, person)
+    yield node if person is None else sign_in(url, node.cluster_ca, person)
 
 
 def _target_from_api_key(
@@ -218,8 +232,10 @@ def _verify_login(node: TargetNode) -> str:
 @commands.command("logout", epilog=LOGOUT_EPILOG)
 def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> None:
     """Remove a stored login. The key stays valid (see aeorsync keys)."""
+    from aeorsync.cli.devices.redeemed_code import forget_redeemed_code  # noqa: PLC0415
     from aeorsync.service import attention  # noqa: PLC0415  # loads the registry
 
+    forget_redeemed_code()
     name, profiles = _profile_name(profile), Profiles.for_current_user()
     old = profiles.get(name)
     if old is None or not profiles.remove(name):

@@ -3,6 +3,9 @@
 The node stores its data in the user's data directory and serves HTTPS with its own certificate.
 It runs as a service if possible, and otherwise in the foreground of the command. Every step is
 idempotent, so a stopped node is restarted with its existing data.
+
+From the first start of a node until its login is stored, a marker file holds the node's URL. It
+lets the next ``invite`` finish a setup that was interrupted, even if the node is running by then.
 """
 
 import asyncio
@@ -10,7 +13,7 @@ import os
 import re
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -28,10 +31,11 @@ from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.core.auth.fingerprints import fingerprint
-from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
+from aeorsync.errors import AeorError, ResponseTimeoutError, StartupError, UnavailableError
 from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
+from aeorsync.runtime import durable
 from aeorsync.runtime.system import processes, services
 from aeorsync.runtime.system.interface.processes import Signal
 from aeorsync.runtime.system.interface.services import ServiceDefinition
@@ -70,7 +74,9 @@ def ensure_node_running(
     ):
         text = "a server exists already, and -D does not move its data; nothing was changed"
         raise UsageError(text)
-    if is_running:
+    url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
+    is_unfinished = may_start and node.key is None and _is_setup_unfinished(url)
+    if is_running and not is_unfinished:
         yield False
         return
     if is_remote:
@@ -79,7 +85,6 @@ def ensure_node_running(
     if not may_start:
         text = f"no node responds at {address.netloc}; to start one, specify a local folder"
         raise CommandError(text, Exit.NODE_UNREACHABLE)
-    url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
     service, data = _node_service(url), app_directory("XDG_DATA_HOME")
     if os.path.lexists(data):
         DataFolder(data).check_usable()  # its disk may not be mounted
@@ -94,12 +99,12 @@ def ensure_node_running(
     if is_new:
         choose_data_folder(data_folder, may_ask=may_ask)
         is_new = DataFolder(data).is_new
-    elif not (data_folder or find_managers(service)):
+    elif not (is_unfinished or data_folder or find_managers(service)):
         _confirm_old_data(data, may_ask=may_ask, has_service=has_service)
-    text = f"No node is running here yet. Starting one, with its data in {data.resolve()}"
-    if not find_spec("pillow_heif"):
-        text += "\nTo show the photos of iPhones, install aeorsync[heic] here."
-    print_remark(text)
+    if is_new:
+        _mark_setup_unfinished(url)
+    _announce_start(data, is_unfinished=is_unfinished)
+    is_new = is_new or is_unfinished
     if has_service and start_service(url):
         yield is_new
         return
@@ -109,6 +114,31 @@ def ensure_node_running(
         yield is_new
         if process.wait():
             raise CommandError("the node exited with an error", _exit_code_of(process))
+
+
+def _setup_marker() -> Path:
+    return app_directory("XDG_STATE_HOME") / "unfinished-node"
+
+
+def _mark_setup_unfinished(url: str) -> None:
+    durable.make_private_parent(_setup_marker())
+    durable.write_atomically(_setup_marker(), url.encode())
+
+
+def _is_setup_unfinished(url: str) -> bool:
+    with suppress(OSError, StartupError):  # there is no marker, or no home directory
+        return _setup_marker().read_bytes() == url.encode()
+    return False
+
+
+def _announce_start(data: Path, *, is_unfinished: bool) -> None:
+    if is_unfinished:
+        text = f"Finishing the setup of the node, with its data in {data.resolve()}"
+    else:
+        text = f"No node is running here yet. Starting one, with its data in {data.resolve()}"
+    if not find_spec("pillow_heif"):
+        text += "\nTo show the photos of iPhones, install aeorsync[heic] here."
+    print_remark(text)
 
 
 def _confirm_old_data(data: Path, *, may_ask: bool, has_service: bool) -> None:
@@ -168,6 +198,7 @@ def _log_in(
     asyncio.run(_wait_until_ready(url, folder, process, log))
     if stored_key(url) is None:
         store_login(url, folder)
+    _setup_marker().unlink(missing_ok=True)
 
 
 def store_login(url: str, folder: DataFolder) -> None:

@@ -1,0 +1,97 @@
+"""Lets an interrupted ``accept`` or ``login`` be repeated, although its code works only once.
+
+The server's response is stored until the command ends by itself. A command that is given the same
+address and code uses that response, and does not ask the server again.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import typer
+
+from aeorsync.cli.admin.trust import RedeemedCode, redeem_code
+from aeorsync.config.profiles import Profiles
+from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.values import CommandError
+from aeorsync.core.auth.codes import InvitationCode
+from aeorsync.runtime import durable
+from aeorsync.runtime.system import user
+from aeorsync.wire.invitations import InvitationGrant
+
+_FILE_NAME: Final = "redeemed-code"
+
+
+class _StoredResponse(msgspec.Struct, frozen=True):
+    """What the user has typed, and the parts of the `RedeemedCode` that resulted."""
+
+    address: str
+    code: InvitationCode
+    url: str
+    cluster_ca: str | None
+    fingerprint: str | None
+    grant: InvitationGrant
+
+
+@contextmanager
+def redeeming(address: str, code: InvitationCode) -> Iterator[RedeemedCode]:
+    """Redeem a code, and keep the result for the next attempt if the block is interrupted."""
+    redeemed = _load(address, code)
+    if redeemed is None:
+        redeemed = redeem_code(address, code)
+        _store(address, code, redeemed)
+    try:
+        yield redeemed
+    except Exception as error:
+        if not _is_interruption(error):
+            forget_redeemed_code()
+        raise
+    forget_redeemed_code()
+
+
+def forget_redeemed_code() -> None:
+    """Delete the stored response, which contains a key."""
+    if file := _file():
+        with suppress(OSError):
+            file.unlink()
+
+
+def _is_interruption(error: Exception) -> bool:
+    """Whether an error stands for Ctrl-C at a question or during the first sync."""
+    if isinstance(error, CommandError):
+        return error.exit_code == Exit.INTERRUPTED
+    return isinstance(error, typer.Abort)
+
+
+def _file() -> Path | None:
+    logins = Profiles.for_current_user().file
+    return None if logins is None else logins.with_name(_FILE_NAME)
+
+
+def _store(address: str, code: InvitationCode, redeemed: RedeemedCode) -> None:
+    node = redeemed.node
+    ca_file = None if node.cluster_ca is None else str(node.cluster_ca)
+    stored = _StoredResponse(
+        address, code, node.url, ca_file, redeemed.fingerprint, redeemed.grant
+    )
+    if file := _file():
+        # The code is used up, so the command must go on. Storing the login reports a disk error.
+        with suppress(OSError, UnicodeError):
+            durable.make_private_parent(file)
+            durable.write_atomically(file, user.seal(msgspec.json.encode(stored)), mode=0o600)
+
+
+def _load(address: str, code: InvitationCode) -> RedeemedCode | None:
+    if (file := _file()) is None:
+        return None
+    try:
+        stored = msgspec.json.decode(user.unseal(file.read_bytes()), type=_StoredResponse)
+    except (OSError, ValueError, msgspec.DecodeError):
+        return None
+    if (stored.address, stored.code) != (address, code):
+        return None
+    ca_file = None if stored.cluster_ca is None else Path(stored.cluster_ca)
+    node = TargetNode(stored.url, stored.grant.key, ca_file)
+    return RedeemedCode(node, stored.fingerprint, stored.grant)

@@ -1,0 +1,127 @@
+"""A setup command that was interrupted can be repeated as it was typed."""
+
+import signal
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from aeorsync.config.settings import Exit
+from tests.support.commands.machines import SYSTEMCTL, Machine, Make, machine
+from tests.support.commands.processes import COMMAND
+from tests.support.messages import assert_mentions
+from tests.support.nodes import NodeProcess, wait_until
+from tests.support.ports import free_port
+from tests.support.terminal import Terminal
+
+__all__ = ["machine"]
+
+INVITE = ("invite", "--person", "Ada", "--admin")
+# The first call starts the service, and then keeps the command waiting.
+SLOW_SYSTEMCTL = f"""{SYSTEMCTL}
+[ -e started ] && exit
+: > started
+exec sleep 600
+"""
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[NodeProcess]:
+    with NodeProcess(tmp_path / "data") as node:
+        code_for_bo(node)
+        node.put("/Bo/plan.txt", b"plan")
+        yield node
+
+
+def code_for_bo(server: NodeProcess) -> str:
+    return str(server.post("/invitations", person="Bo", sign_in=True)["code"])
+
+
+def interrupt_first_invite(nas: Machine, url: str, stop: signal.Signals) -> None:
+    """Stop ``invite`` when its node is up, but no login is stored yet."""
+    environment = {**nas.environment, "AEORSYNC_URL": url}
+    with subprocess.Popen([*COMMAND, *INVITE], env=environment) as first:
+        try:
+            wait_until((nas.home / ".local/share/aeorsync/root.key").exists)
+        finally:
+            first.send_signal(stop)
+
+
+@pytest.mark.parametrize("stop", [signal.SIGINT, signal.SIGKILL])
+def test_the_first_invite_can_be_repeated_after_its_node_has_started(
+    machine: Make, stop: signal.Signals
+) -> None:
+    nas, url = machine("nas", systemctl=SLOW_SYSTEMCTL), f"https://127.0.0.1:{free_port()}"
+    interrupt_first_invite(nas, url, stop)
+    invitation = nas.ask(*INVITE, AEORSYNC_URL=url)
+    machine("laptop").run("login", url, "--key", invitation["code"])
+    nas.run("logout")
+    nas.run(*INVITE, AEORSYNC_URL=url, code=Exit.NODE_UNREACHABLE)
+
+
+def test_an_interrupted_invite_gives_no_login_to_another_node(
+    machine: Make, server: NodeProcess
+) -> None:
+    nas = machine("nas", systemctl=SLOW_SYSTEMCTL)
+    interrupt_first_invite(nas, f"https://127.0.0.1:{free_port()}", signal.SIGINT)
+    nas.run(*INVITE, AEORSYNC_URL=server.url, code=Exit.NODE_REFUSED)
+    assert nas.ask("login", "--list") == {"items": []}
+
+
+def test_accept_can_be_repeated_with_its_used_code_until_it_has_succeeded(
+    machine: Make, server: NodeProcess
+) -> None:
+    laptop = machine("laptop")
+    accept = ("accept", server.url, code_for_bo(server), "~/All", "--no-service")
+    with Terminal([*COMMAND, *accept], laptop.environment) as terminal:
+        terminal.await_text("Enter skips): ")  # leaving the block kills the command
+    laptop.run("accept", server.url, "1-zoo-zoo", code=Exit.NODE_REFUSED)
+    laptop.run(*accept)
+    assert (laptop.home / "All/plan.txt").read_text() == "plan"
+    laptop.run(*accept, code=Exit.NODE_REFUSED)
+
+
+@pytest.mark.parametrize("logs_out", [False, True])
+def test_login_can_be_repeated_with_its_used_code_until_logout(
+    machine: Make, server: NodeProcess, *, logs_out: bool
+) -> None:
+    laptop = machine("laptop")
+    login = ("login", server.url, "--key", code_for_bo(server))
+    with Terminal([*COMMAND, *login], laptop.environment) as terminal:
+        terminal.await_text("Enter skips): ")
+        terminal.type("\n")
+        terminal.await_text("Keep your files in ~/aeorsync? [Y/n]: ")
+        terminal.process.send_signal(signal.SIGINT)
+        assert terminal.await_end() != 0
+    if logs_out:
+        laptop.run("logout")
+    laptop.run(*login, code=Exit.NODE_REFUSED if logs_out else Exit.OK)
+
+
+def test_a_repeated_login_finishes_a_home_that_is_listed_but_was_never_synced(
+    machine: Make, server: NodeProcess
+) -> None:
+    laptop = machine("laptop")
+    settings = laptop.home / ".config/aeorsync/aeorsync.toml"
+    settings.parent.mkdir(parents=True)
+    settings.write_text(
+        f'[[sync]]\nlocal = "~/aeorsync"\nremote = "{server.url}/Bo"\nhome = true\n'
+    )
+    laptop.run("login", server.url, "--key", code_for_bo(server))
+    login = ("login", server.url, "--key", code_for_bo(server))
+    with Terminal([*COMMAND, *login], laptop.environment) as terminal:
+        for question in ("Enter skips): ", "Keep your files in ~/aeorsync? [Y/n]: "):
+            terminal.await_text(question)
+            terminal.type("\n")
+        assert terminal.await_end() == 0
+    assert (laptop.home / "aeorsync/plan.txt").read_text() == "plan"
+
+
+def test_a_repeated_invite_of_a_new_person_names_the_flag_that_continues(
+    machine: Make, server: NodeProcess
+) -> None:
+    nas, root = machine("nas"), {"AEORSYNC_URL": server.url, "AEORSYNC_KEY": server.key or ""}
+    nas.ask("invite", "--person", "Cy", "--new", **root)
+    refusal = nas.run("invite", "--person", "Cy", "--new", code=Exit.FAILED, **root)
+    assert_mentions(refusal, "Cy", "--existing")
