@@ -47,6 +47,7 @@ def add(file: Path, folder: SyncFolder) -> SyncFolder:
         profile=folder.profile,
         direction=None if folder.direction is Direction.BOTH else folder.direction.value,
         home=folder.home,
+        exclude=list(folder.exclude),
     )
 
     def change(document: Document) -> None:

@@ -30,6 +30,7 @@ from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import (
     AeorError,
+    BusyError,
     NodeChangedError,
     StartupError,
 )
@@ -99,6 +100,7 @@ class SyncOptions(msgspec.Struct, frozen=True, kw_only=True):
     Attributes:
         config: The file that lists the folders. With ``watch``, its changes are applied.
         bandwidth_limit: The limit in kB/s. If given, it overrides that of the file.
+        yields_to_service: Whether to end without a message if another process has the folder.
     """
 
     key: str | None = None
@@ -108,6 +110,7 @@ class SyncOptions(msgspec.Struct, frozen=True, kw_only=True):
     quiet: bool = False
     config: Path | None = None
     bandwidth_limit: int | None = None
+    yields_to_service: bool = False
 
 
 def find_node(folder: SyncFolder, key: str | None) -> TargetNode:
@@ -187,12 +190,18 @@ class FolderRunner:
             is_mistyped = is_mistyped_private_path(error, self._record)
             if not (self._record.is_running or is_mistyped or self._is_private_flag_refused()):
                 await self._record_stopped(reason, code)
-            self._screen.show_ended(self._name, "stopped", code, reason)
+            if not self._has_yielded(error):
+                self._screen.show_ended(self._name, "stopped", code, reason)
             if not isinstance(error, AeorError):
                 raise
         else:
             self._screen.show_ended(self._name, self._status.status_record.state.value, code, "")
         return code
+
+    def _has_yielded(self, error: Exception) -> bool:
+        """Whether the error only means that the service has opened the folder first."""
+        is_taken = isinstance(error, BusyError) and self._record.is_running
+        return is_taken and self._sync_options.yields_to_service
 
     def _is_private_flag_refused(self) -> bool:
         """Whether a command line asked for a private folder, which was never opened."""

@@ -3,7 +3,7 @@
 The service runs in another environment than the command that installs it, so a pass of that
 command proves nothing about it. The evidence is the folder's status note
 (`service.folder_status`): a watching client that started after the installation has completed a
-pass.
+pass, and the transfers of large files that this pass has left running.
 """
 
 import asyncio
@@ -20,7 +20,8 @@ from aeorsync.core.plurals import format_count
 from aeorsync.core.text import on_one_line
 from aeorsync.errors import BusyError
 from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import StatusRecord
+from aeorsync.folder.ledger.registry import FolderState, StatusRecord
+from aeorsync.folder.model.events import DelayReason
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.pace import IDLE_POLL_S
 from aeorsync.runtime.redact import escape_unprintable
@@ -37,6 +38,8 @@ _PAUSE_S: Final = IDLE_POLL_S + 1.0
 """Long enough for a watching client to notice a pause, even if it is idle."""
 _RESUME_GRACE_S: Final = 10.0
 """How long a watching client gets to resume, before it is paused again."""
+_COMMIT_GRACE_S: Final = 10.0
+"""How long to wait for the pass that commits the last transfers. A busy folder is never idle."""
 _FOREGROUND_COMMAND: Final = "aeorsync sync --all --watch"
 
 
@@ -48,6 +51,7 @@ class ServiceCheck:
         self._clock = SystemClock()
         self._started_at = self._clock.now_ms()
         self._may_pause_at = 0.0
+        self._commit_deadline = 0.0
         self._status_before = find_folder_record(folder).read()
 
     def wait(self, manager: ServiceManager) -> None:
@@ -117,7 +121,15 @@ class ServiceCheck:
                 )
         if client is ClientState.WATCHING and stored.url != self._folder.remote.url:
             raise self._other_process_error(stored, manager)
-        return client is ClientState.WATCHING
+        return client is ClientState.WATCHING and self._are_transfers_done(stored)
+
+    def _are_transfers_done(self, stored: StatusRecord) -> bool:
+        """Whether the large files, which are transferred between passes, have arrived."""
+        now = self._clock.monotonic()
+        if any(path.why != DelayReason.WRITING.value for path in stored.late):
+            self._commit_deadline = now + _COMMIT_GRACE_S
+            return False
+        return stored.state is not FolderState.WAITING or now >= self._commit_deadline
 
     def _sync_failed_error(self, reason: str, code: int, advice: str) -> CommandError:
         text = f"the service is installed, but has not synced {self._folder.local}"

@@ -63,14 +63,14 @@ def test_a_renamed_folder_is_taken_over_only_after_the_client_has_left_its_old_n
     assert len(waits) == 1
 
 
-def test_the_id_file_is_not_counted_among_the_files_of_a_folder(
+def test_the_id_file_and_system_files_are_not_counted_among_the_files_of_a_folder(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     monkeypatch.setattr(folder_setup.running, "run", lambda *_: Exit.OK)
     notes = tmp_path / "notes"
     notes.mkdir()
-    for name in ("a.txt", ".hidden", ID_FILE):
+    for name in ("a.txt", ".hidden", ".DS_Store", ID_FILE):
         (notes / name).touch()
     node, path = TargetNode(URL, "key"), parse("/notes")
     assert (

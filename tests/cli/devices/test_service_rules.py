@@ -16,7 +16,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.core import internal_files
 from aeorsync.core.paths import parse
 from aeorsync.folder.ledger import pause
-from aeorsync.folder.ledger.registry import StatusRecord
+from aeorsync.folder.ledger.registry import DelayedPath, FolderState, StatusRecord
 from aeorsync.runtime.concurrency.pace import IDLE_POLL_S
 from aeorsync.runtime.system.interface.services import ManagerKind
 from aeorsync.runtime.system.linux.systemd import Systemd
@@ -179,6 +179,34 @@ def test_the_wait_for_the_service_is_bounded_only_while_it_makes_no_progress(
         with pytest.raises(CommandError, match="no progress for 120 s"):
             check.wait(Systemd())
     assert minutes == [60 if makes_progress else 3]
+
+
+@pytest.mark.parametrize(("last_state", "expected_s"), [("in-sync", 32), ("waiting", 39)])
+def test_the_wait_for_the_service_includes_large_files_but_not_a_file_that_keeps_changing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, last_state: str, expected_s: int
+) -> None:
+    seconds = [0]
+
+    async def sleep(_: float) -> None:
+        seconds[0] += 1
+
+    def status(_: object) -> FolderStatus:
+        late = [DelayedPath("app.log", "writing", 0, 0)]
+        if seconds[0] < 30:
+            late.append(DelayedPath("film.mp4", "fetching", seconds[0], 30))
+        state = FolderState("waiting" if seconds[0] < 32 else last_state)
+        note = StatusRecord(
+            local=str(tmp_path), url=URL, path="/notes", started_at=1, state=state, late=late
+        )
+        return FolderStatus(note, ClientState.WATCHING)
+
+    clock = SimpleNamespace(now_ms=lambda: 1, monotonic=lambda: seconds[0])
+    monkeypatch.setattr(service_check, "SystemClock", lambda: clock)
+    monkeypatch.setattr(service_check, "read_status", status)
+    monkeypatch.setattr(asyncio, "sleep", sleep)
+    folder = SyncFolder(tmp_path, RemoteLocation(URL, parse("/notes")))
+    service_check.ServiceCheck(folder).wait(Systemd())
+    assert seconds == [expected_s]
 
 
 def test_under_cron_an_earlier_watcher_that_takes_the_folder_late_is_restarted(
