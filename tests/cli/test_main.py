@@ -170,6 +170,7 @@ def test_a_bug_shows_its_traceback_in_debug_mode(
 def test_the_help_fits_one_screen_and_help_all_lists_every_command() -> None:
     lines = CliRunner().invoke(app, ["--help"]).output.splitlines()
     assert (lines[0], len(lines) <= 24, max(map(len, lines)) <= 80) == ("Start here:", True, True)
+    assert {"backup", "status"} <= {line.split()[0] for line in lines if line}
     listed = CliRunner().invoke(app, ["help", "all"]).output.split()
     commands = typer.main.get_group(app).commands
     assert [name for name in commands if not commands[name].hidden and name not in listed] == []

@@ -1,6 +1,8 @@
 """Breaks messages between words, so that the terminal does not break them inside one.
 
 A link, a path or a command never gets a line break, however long it is, so that it can be copied.
+A date stays in one piece too. A row of a table is broken only if it has a link, which the
+terminal might otherwise break.
 """
 
 import re
@@ -12,11 +14,14 @@ from rich.text import Text
 
 _UNBREAKABLE: Final = re.compile(
     r"""
-        ^(?:[ ]{4}|.*\S[ ]{2}).*                        # a block to copy, or a row of a table
-      | (?:^[ ]*|(?<=:[ ])(?<!^error:[ ])|(?<=run[ ]))  # a command, to the end of its sentence
+        ^[ ]{4}.*                                       # a block to copy
+      | ^(?!.*https?://).*\S[ ]{2}.*                    # a row of a table, without a link
+      | (?:^[ ]*|(?<=[: ][ ])(?<!^error:[ ])|(?<=run[ ]))  # a command, to the end of its sentence
         (?:aeorsync|sudo|curl|docker|\w+ctl)[ ](?:'[^']*'|"[^"]*"|[^'"])*?
         (?:\w\.(?=[ ][A-Z])|[;,](?=[ ])|$)
       | `[^`]*`\S*
+      | \S*(?:\d{4}-\d\d-\d\d|today|yesterday)[ ]\d\d:\d\d\S*    # 2026-05-04 16:30
+      | \d\d?[ ][A-Z][a-z]+(?:[ ]\d{4}|,[ ]\d\d:\d\d)\S*         # 4 May 2026, or 4 May, 16:30
       | \S+
     """,
     re.VERBOSE,

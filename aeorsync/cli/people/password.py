@@ -40,6 +40,10 @@ Without a terminal, the current password, if one is needed, and then the new one
 are read from standard input, one on each line.
 """
 _NEW_PASSWORD_PROMPT: Final = "New password (at least 12 characters)"  # noqa: S105
+_NO_PASSWORD_ADVICE: Final = (
+    "Without a password, each new device needs a code. So does a browser that you have not used "  # noqa: S105
+    "for 30 days, because it is signed out. To set one: aeorsync password"
+)
 
 commands = Commands()
 
@@ -93,6 +97,8 @@ def offer_password(node: TargetNode) -> None:
         if new := _ask_new_password(f"{action} password (12 characters or more; Enter skips)", ""):
             send_person_request(node, "PUT", "/auth/password", {"password": new})
             print_text("Your password is set.", err=True)
+        elif not person["has_password"]:
+            print_notice(_NO_PASSWORD_ADVICE)
     except typer.Abort:  # the code is used up, so the caller must still store its login
         print_notice("No password was set. To set one: aeorsync password")
     except CommandError as error:

@@ -46,6 +46,15 @@ def test_counts_times_and_sizes_are_human_readable() -> None:
     assert words.format_size(30_000_000) == "30.0 MB"
 
 
+def test_a_command_with_a_url_stays_in_one_piece_after_its_label(monkeypatch, capsys):
+    monkeypatch.setenv("COLUMNS", "40")
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr("rich.console.Console.is_terminal", True)
+    command = "aeorsync accept https://files.example 7-river-lamp ~/notes"
+    print_lines(Text(f"On the other computer:  {command}"))
+    assert capsys.readouterr().out.splitlines() == ["On the other computer:", command]
+
+
 def test_ids_are_not_wrapped_in_tables() -> None:
     table = words.make_table("VERSION", "WHAT")
     table.add_row("29c6cb2987b01ae0-1", "w " * 40)
@@ -62,6 +71,12 @@ def test_ids_are_not_wrapped_in_tables() -> None:
         ["Open", "https://files.example/s/a-long-link", "today."],
         ["To undo, run:", "aeorsync rm -r 'St. Ives in May'"],
         ["Run", "`aeorsync sync forget Photos`.", "Then wait."],
+        ["Bo can edit it until", "4 February 2027."],
+        ["It is open until", "4 May, 16:30."],
+        ["It was saved", "(2027-02-04 16:30)."],
+        ["It is from", "yesterday 16:30."],
+        ["https://a.example/s/x", "view and download,", "until 4 February 2027"],
+        ["Trip  2 downloads", "https://a.example/s/x"],
         ["5 kB  a row with a long file name"],
     ],
 )

@@ -22,6 +22,7 @@ export async function openPasswordDialog({ isOffer, onSet }) {
   const signsOutOthers = checkboxInput();
   const fields = [
     isOffer && paragraph(t`With a password, you can sign in as ${username} on any device without a code.`),
+    isOffer && !person?.has_password && paragraph(t`If you do not use this browser for 30 days, it is signed out. Without a password, you then need a new code.`),
     current && formField(t`Current password`, current),
     formField(t`New password`, password, PASSWORD_HINT),
     h("input", { hidden: true, autocomplete: "username", value: username }), // for password managers
