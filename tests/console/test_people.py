@@ -46,6 +46,7 @@ def test_a_person_is_added_chooses_a_password_and_stays_one_device(
     check_dialog(page, "Sign-in code for Bo")
     signed_out.goto(f"{client.base_url}/console/#{link.partition('#')[2]}")
     signed_out.get_by_label("New password").fill(PASSWORD)
+    expect_text(signed_out, containing("for 30 days, it is signed out"))
     check_dialog(signed_out, "Choose a password")
     press(signed_out, "Save")
     expect_text(signed_out, "Your password is set.")
