@@ -13,9 +13,15 @@ MAX_GAP_MS: Final = 60_000
 
 def series_start(last: int, times: Iterable[int]) -> int:
     """Return the start of the series of deletions that ended at ``last``, in milliseconds."""
+    # No pause fits into a period of `MAX_GAP_MS`, so only its two outer times are kept in memory.
+    periods: dict[int, tuple[int, int]] = {}
+    for when in times:
+        period = when // MAX_GAP_MS
+        earliest, latest = periods.get(period, (when, when))
+        periods[period] = min(earliest, when), max(latest, when)
     first = last
-    for when in sorted(times, reverse=True):
-        if first - when > MAX_GAP_MS:
+    for earliest, latest in sorted(periods.values(), reverse=True):
+        if first - latest > MAX_GAP_MS:
             break
-        first = min(first, when)
+        first = min(first, earliest)
     return first

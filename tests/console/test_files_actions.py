@@ -142,6 +142,23 @@ def test_trash_reaches_older_deletions_by_further_pages_and_by_search(
     assert file_sizes(client, folder).keys() == set(TREE)
 
 
+def test_a_new_search_of_the_trash_cancels_the_previous_request(
+    folder_page: Page, client: httpx.Client, folder: str
+) -> None:
+    for number in range(9):
+        put(client, f"{folder}/{number}.log", b"")
+        delete(client, f"{folder}/{number}.log")
+    press(folder_page, "Trash and versions")
+    folder_page.get_by_role("menuitem", name="Trash").click()
+    search = folder_page.get_by_role("dialog").get_by_role("searchbox")
+    folder_page.route(containing("name=slow"), lambda _: None)
+    with folder_page.expect_request(containing("name=slow")):
+        search.fill("slow")
+    with folder_page.expect_event("requestfailed", lambda request: "name=slow" in request.url):
+        search.fill("3.log")
+    expect(folder_page.get_by_role("button", name=containing("Restore "))).to_have_count(1)
+
+
 def test_a_file_is_listed_before_its_numbered_copy(
     folder_page: Page, client: httpx.Client, folder: str
 ) -> None:

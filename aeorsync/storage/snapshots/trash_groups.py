@@ -7,17 +7,18 @@
     a private folder's store and its marker file       one, under the store's path
     single entries of a store                          none, because their names are encrypted
 
-`core.deletion_series` defines a series. It is the rule by which a folder is restored.
+`core.deletion_series` defines a series. It is the rule by which a folder is restored. The
+deletions below a deleted folder are read twice, to find the series and to count it, so that they
+need not be held in memory.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
-from itertools import groupby
 
 from aeorsync.core import paths
 from aeorsync.core.auth.access import Access
-from aeorsync.core.deletion_series import MAX_GAP_MS, series_start
+from aeorsync.core.deletion_series import series_start
 from aeorsync.core.paths import TreePath
 from aeorsync.core.private.layout import KDF_FILE, SUFFIX, is_marker_type
 from aeorsync.storage.snapshots.trash import Deletion, Trash
@@ -29,9 +30,16 @@ class DeletionGroup:
     """A deleted entry, and a summary of the entries that are restored with it."""
 
     top: Deletion
+    started_ms: int  # when the series began that ended with `top`
     files: int = 0  # files and symlinks, including `top`
     has_match: bool = False  # whether any of its names contains the search text
     marker: TreePath | None = None  # for a store, its deleted marker file
+
+    def includes(self, deletion: Deletion) -> bool:
+        """Whether a deletion below `top` is restored with it."""
+        if not self.top.version.is_folder:
+            return False  # a folder had the file's name at another time
+        return self.started_ms <= deletion.version.updated <= self.top.version.updated
 
 
 class TrashGroups:
@@ -47,40 +55,34 @@ class TrashGroups:
 
     def readable(self, path: TreePath) -> Iterator[DeletionGroup]:
         """Yield the groups at and below a path, in no particular order."""
-        ungrouped: list[Iterable[Deletion]] = [self._trash.readable(path, with_moves=False)]
-        while ungrouped:
-            for top, subtree in _split_into_subtrees(ungrouped.pop()):
-                if self._is_inside_store(top.path) or self._is_marker_of_deleted_store(top):
-                    continue
-                group, others = self._collect(top, subtree)
-                if others:
-                    ungrouped.append(others)
-                if group.has_match:
-                    group.marker = self._deleted_marker_of(top.path)
-                    yield group
+        for group in self._all_groups(path):
+            if group.has_match:
+                group.marker = self._deleted_marker_of(group.top.path)
+                yield group
 
-    def _collect(
-        self, top: Deletion, subtree: Iterable[Deletion]
-    ) -> tuple[DeletionGroup, list[Deletion]]:
-        """Return the group of ``top``, and the deletions of its subtree that are not in it."""
-        group = DeletionGroup(top)
-        first = last = top.version.updated
-        # Count most entries as they arrive, so that a large folder is not held in memory.
-        undecided = []
-        for deletion in subtree:
-            if first - MAX_GAP_MS <= deletion.version.updated <= last:
-                first = min(first, deletion.version.updated)
+    def _all_groups(self, path: TreePath) -> Iterator[DeletionGroup]:
+        """Yield each group once the walk, which is in tree order, has left its path."""
+        enclosing: list[DeletionGroup] = []  # outermost first
+        for deletion in self._trash.readable(path, with_moves=False):
+            while enclosing and not paths.is_inside(deletion.path, enclosing[-1].top.path):
+                yield enclosing.pop()
+            groups = [group for group in enclosing if group.includes(deletion)]
+            if not groups and not self._is_omitted(deletion):
+                groups = [DeletionGroup(deletion, self._series_start(deletion))]
+                enclosing += groups
+            for group in groups:
                 self._count(group, deletion)
-            else:
-                undecided.append(deletion)
-        first = series_start(first, (deletion.version.updated for deletion in undecided))
-        others = []
-        for deletion in undecided:
-            if first <= deletion.version.updated <= last:
-                self._count(group, deletion)
-            else:
-                others.append(deletion)
-        return group, others
+        yield from enclosing
+
+    def _series_start(self, top: Deletion) -> int:
+        """Return when the series of an entry began. As in a restore, a move bridges a pause."""
+        if not top.version.is_folder:
+            return top.version.updated
+        subtree = self._trash.readable(top.path, with_moves=True)
+        return series_start(top.version.updated, (one.version.updated for one in subtree))
+
+    def _is_omitted(self, deletion: Deletion) -> bool:
+        return self._is_inside_store(deletion.path) or self._is_marker_of_deleted_store(deletion)
 
     def _count(self, group: DeletionGroup, deletion: Deletion) -> None:
         if not deletion.version.is_folder:
@@ -115,18 +117,3 @@ class TrashGroups:
     def _deletion_at(self, path: TreePath) -> Deletion | None:
         deletion = self._trash.at(path) if self._access.may_read(path) else None
         return deletion if deletion and deletion.moved_to is None else None
-
-
-def _split_into_subtrees(
-    deletions: Iterable[Deletion],
-) -> Iterator[tuple[Deletion, Iterator[Deletion]]]:
-    """Split deletions in tree order into each outermost one, with itself and those below it."""
-    top: Deletion | None = None
-
-    def find_top(deletion: Deletion) -> Deletion:
-        nonlocal top
-        if top is None or not (top.version.is_folder and paths.is_inside(deletion.path, top.path)):
-            top = deletion
-        return top
-
-    return groupby(deletions, find_top)

@@ -233,3 +233,17 @@ def test_stored_size_counts_only_deleted_files_whose_content_is_still_stored(
     assert call.json("GET", url)["stored_size"] == 210
     lose_chunks(call.repository.store, [chunk_id(b"x" * 200)])
     assert call.json("GET", url)["stored_size"] == 10
+
+
+def test_a_group_counts_what_its_restore_brings_back_when_a_move_bridges_a_pause(
+    call: NodeClient,
+) -> None:
+    put_files(call, "/album/moved")
+    delete(call, "/album/a")
+    advance_clock(call, 40)
+    assert call.status("PATCH", "/files/album/moved", json={"to": "/kept"}) == 200
+    advance_clock(call, 40)
+    assert call.status("DELETE", "/files/album?recursive=true") == 200
+    assert groups(call) == [("/album", 1)]
+    call.json("POST", "/files/restore", json={"path": "/album", "recursive": True})
+    assert listed_paths(call, "/album") == ["/album/a"]
