@@ -72,7 +72,7 @@ _NUMERIC_SORT_FIELDS = {
 _SORTS = ("name", *_NUMERIC_SORT_FIELDS)
 _ORDERS = ("asc", "desc")
 _SORT_PARAMETERS = ("sort", "order", "offset")
-_AFTER_SUBTREE_SUFFIX = b"\0\xff"
+AFTER_SUBTREE_SUFFIX = b"\0\xff"
 """Appended to a folder's key, this sorts after all keys in it. No name starts with it."""
 
 LISTING_PARAMETERS = (
@@ -356,7 +356,7 @@ def _rows_to_depth(view: View, folder: TreePath, depth: int, start: bytes) -> It
         key, data = item
         if depth > 0 and key.count(b"\0") > deepest:
             above = key.split(b"\0")[: deepest + 1]
-            found = view.walk(folder, after=b"\0".join(above) + _AFTER_SUBTREE_SUFFIX)
+            found = view.walk(folder, after=b"\0".join(above) + AFTER_SUBTREE_SUFFIX)
             continue
         entry = decode_entry(data)
         child = Child(paths.from_key(key), entry, visible_versions(entry))

@@ -12,7 +12,13 @@ from typing import Final
 import msgspec
 from starlette.responses import Response
 
-from aeorsync.api.files.listing import MAX_INLINE_ROWS, is_listed, is_selected, listing_item
+from aeorsync.api.files.listing import (
+    AFTER_SUBTREE_SUFFIX,
+    MAX_INLINE_ROWS,
+    is_listed,
+    is_selected,
+    listing_item,
+)
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import limit_rows, page_response
 from aeorsync.api.state.node import Node
@@ -28,9 +34,10 @@ from aeorsync.api.web.endpoint import (
 )
 from aeorsync.api.web.replies import Item
 from aeorsync.core import paths
-from aeorsync.core.auth.access import Access
+from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import TreePath
+from aeorsync.core.private.layout import SUFFIX
 from aeorsync.core.times import NS_PER_MS
 from aeorsync.core.versions import Version, decode_entry
 from aeorsync.runtime import blocking
@@ -88,7 +95,7 @@ async def summarize_folder(call: Call) -> Response:
     limit = min(call.query.integer("limit", 1) or MAX_FILES, MAX_FILES)
 
     def summarize(view: View, max_rows: int | None) -> FolderSummary:
-        entries = view.walk(folder)
+        entries = _walk_outside_forbidden_folders(view, folder, access)
         if max_rows is not None:
             entries = limit_rows(entries, max_rows)
         return _add_up(node, folder, _listed_files(view, entries, access), limit, access)
@@ -98,6 +105,40 @@ async def summarize_folder(call: Call) -> Response:
             return page_response(node, view, summarize, MAX_INLINE_ROWS, (call.memory, access))
 
     return await blocking.run(respond)
+
+
+def _walk_outside_forbidden_folders(
+    view: View, folder: TreePath, access: Access
+) -> Iterator[KeyedEntry]:
+    """Yield the entries below a folder, but at most one from each forbidden subfolder.
+
+    That entry lets `limit_rows` count the work of skipping its folder.
+    """
+    if _is_forbidden(folder, access):
+        return
+    entries = view.walk(folder)
+    checked_parent = paths.to_key(folder)
+    while (entry := next(entries, None)) is not None:
+        yield entry
+        key, _ = entry
+        if access.is_unrestricted or paths.parent_key(key) == checked_parent:
+            continue
+        checked_parent = paths.parent_key(key)
+        above = paths.ancestors(paths.from_key(key))
+        subfolders = [path for path in above if len(path) > len(folder)]
+        forbidden = [path for path in subfolders if _is_forbidden(path, access)]
+        if forbidden:
+            outermost = paths.to_key(forbidden[-1])
+            entries = view.walk(folder, after=outermost + AFTER_SUBTREE_SUFFIX)
+
+
+def _is_forbidden(folder: TreePath, access: Access) -> bool:
+    """Whether the caller may list nothing in a folder, at any depth."""
+    if access.may_inside(folder, Op.LIST):
+        return False
+    # The rules for a private folder also open its store, which has another path.
+    is_in_store = f"{SUFFIX}/" in f"{folder}/"
+    return not (is_in_store and access.may_list(folder))
 
 
 def _listed_files(

@@ -1,11 +1,13 @@
 """The summary of a folder: its totals, its cover, its limit, and what a limited key learns."""
 
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
 from aeorsync.api.files import summary
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.core.private import layout
 from tests.api.api_requests import put, put_symlink, snapshot, status_and_code
 from tests.support.api.nodes import NodeClient
 
@@ -65,3 +67,43 @@ def test_summary_of_a_snapshot_counts_the_files_of_that_time(call: NodeClient) -
     put(call, "/p2/later.txt", b"1")
     assert summarize(call, "/p2", snapshot="before")["files"] == 1
     assert summarize(call, "/p2")["files"] == 2
+
+
+@pytest.mark.parametrize("folder", ["/", "/other"])
+@pytest.mark.parametrize(
+    "rules",
+    [
+        (KeyRule("/p2/**", "-r--l---"),),
+        (
+            KeyRule("/other/**", "--------"),
+            KeyRule("/p/**", "--------"),
+            KeyRule("/**", "-r--l---"),
+        ),
+    ],
+    ids=["granted", "denied"],
+)
+def test_summary_skips_forbidden_folders_without_reading_their_entries(
+    call: NodeClient, folder: str, rules: tuple[KeyRule, ...]
+) -> None:
+    for number in range(20):
+        put(call, f"/other/{number}/a", b"1")
+    key, _ = call.here.make_key(rules=rules)
+    with patch.object(summary, "decode_entry", wraps=summary.decode_entry) as decode:
+        assert summarize(call, folder, key)["files"] == (1 if folder == "/" else 0)
+    assert decode.call_count < 10
+
+
+@pytest.mark.parametrize("glob", ["/p/*/a.jpg", "/**/2026/a.jpg", "!/p2/**"])
+def test_summary_skips_no_folder_that_a_pattern_opens(call: NodeClient, glob: str) -> None:
+    key, _ = call.here.make_key(rules=(KeyRule(glob, "-r--l---"),))
+    assert summarize(call, "/", key)["size"] == (10 if glob.startswith("!") else 2)
+
+
+def test_summary_includes_the_store_of_a_granted_private_folder(call: NodeClient) -> None:
+    marker_type = {"Content-Type": layout.MARKER_TYPE}
+    call("PUT", "/files/diary", content=layout.MARKER_CONTENT, headers=marker_type)
+    for name in layout.KDF_FILE, "AAA/BBB":
+        put(call, f"/diary.private/{name}", b"1")
+    rules = KeyRule("/diary", "-r--l---"), KeyRule("/diary/**", "-r--l---")
+    key, _ = call.here.make_key(rules=rules)
+    assert summarize(call, "/diary.private", key)["files"] == 2
