@@ -129,3 +129,27 @@ def test_a_link_page_names_the_sender(
     link = {"public_link": {"path": path, "hand_in": text.startswith("Requested")}}
     signed_out.goto(laptops["Bo"].post("/auth/keys", json=link).raise_for_status().json()["url"])
     expect_text(signed_out, containing(text))
+
+
+def test_the_share_dialog_says_that_a_link_shows_the_name(
+    ada_page: Page, laptops: dict[str, httpx.Client]
+) -> None:
+    put(laptops["Ada"], "/Ada/poem.txt", b"roses")
+    navigate(ada_page, "files/Ada")
+    choose_row_action(ada_page, "poem.txt", "Share")
+    ada_page.get_by_text("By link").click()
+    expect(ada_page.get_by_text("The page also shows your name, Ada.")).to_be_visible()
+
+
+def test_the_share_dialog_lists_a_later_root_key_whatever_its_label(
+    ada_page: Page, node: NodeProcess, laptops: dict[str, httpx.Client]
+) -> None:
+    put(laptops["Ada"], "/Ada/Keys/list.txt", b"front door")
+    key_id = node.post("/auth/keys", label="root")["key_id"]
+    try:
+        navigate(ada_page, "files/Ada")
+        choose_row_action(ada_page, "Keys", "Share")
+        access = ada_page.get_by_role("region", name="Who has access")
+        expect(access.locator("li strong")).to_have_count(2)
+    finally:
+        laptops["Ada"].delete(f"/auth/keys/{key_id}").raise_for_status()

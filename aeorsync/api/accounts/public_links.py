@@ -151,6 +151,7 @@ async def as_public_link(call: Call, record: KeyRecord, request: PublicLinkReque
         thing_created=created,
         merged=merged,
         title=title,
+        shows_sender=True,
         hand_in=request.hand_in,
         password_hash=await node.limits.hasher.hash(password) if password else None,
         downloads=request.downloads,

@@ -93,7 +93,8 @@ class SharedReply(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         title: The title that the link's creator chose.
-        sender: The name of the person who made the link. Null if a guest or an API key made it.
+        sender: The name of the person who made the link. Null if a guest or an API key made it,
+            or a node before 0.5.0.
         hand_in: Whether this is an upload link, which shows no files.
         expires_at: When the link expires.
         entry_type: 2 if the path is a file, which is then the only item. 3 for a folder.
@@ -151,7 +152,7 @@ def _build_listing(visit: LinkVisit) -> SharedReply:
         has_previews=not link.hand_in and link.downloads is None,
         downloads_left=visit.downloads_left,
         space=link.space if link.hand_in else None,
-        sender=_sender_name(visit),
+        sender=_sender_name(visit) if link.shows_sender else None,
     )
     if link.hand_in:
         return reply

@@ -59,6 +59,9 @@ class PublicLink(msgspec.Struct, frozen=True, kw_only=True):
     # Hash of what the item held when it was deleted, once another item has taken its path.
     deleted_digest: str | UnsetType = UNSET
     title: str
+    # Whether the page names who made the link. Absent in the links of older nodes, whose makers
+    # were not told so.
+    shows_sender: bool | UnsetType = UNSET
     hand_in: bool = False  # whether this is an upload link, which shows no files
     # Hash of the password (`runtime.passwords`); None if there is none.
     password_hash: str | None = None

@@ -1,8 +1,11 @@
 """A share reaches all devices of its person and nobody else, and ends everywhere at once."""
 
+from unittest.mock import patch
+
 import pytest
 
 from aeorsync.core.auth import devices
+from aeorsync.core.auth.public_links import PublicLink
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.versions import Kind
 from tests.support.api.dav import create_as_other_node
@@ -280,3 +283,13 @@ def test_a_name_without_its_accents_suggests_a_person_but_no_unlisted_user(call,
     refusal = ada.share("/ada/trip", "jerome")
     assert (refusal.status_code, "Jérôme" in refusal.json()["error"]) == (404, True)
     assert "Zoë" not in ada.share("/ada/trip", "Zoe").json()["error"]
+
+
+def test_a_link_made_before_0_5_does_not_start_to_name_its_maker(call, ada):
+    def as_older_node(**fields):
+        fields.pop("shows_sender", None)
+        return PublicLink(**fields)
+
+    with patch("aeorsync.api.accounts.public_links.PublicLink", as_older_node):
+        link = make_link(ada, "/ada/trip")
+    assert request_as_visitor(call, link, JSON).json()["sender"] is None

@@ -38,7 +38,7 @@ export function folderAccessList(onRemoved) {
     const refresh = () => (onRemoved(), show(path));
     const content = await getJson(`/auth/access?path=${encodeURIComponent(path)}`).then(
       (/** @type {{items: FolderAccess[], links?: FolderAccess[], is_complete?: boolean}} */ { items, links = [], is_complete: isComplete }) => {
-        const sorted = [...items, ...links].sort((a, b) => Number(b.folder === path) - Number(a.folder === path));
+        const sorted = [...withoutFirstRootKey(items), ...links].sort((a, b) => Number(b.folder === path) - Number(a.folder === path));
         const list = lineList(groupByHolder(sorted).map((routes) => accessRow(routes, path, refresh)));
         return isComplete ? list : h("div", null, list, smallText(t`Only the folder's owner sees everyone who has access.`));
       },
@@ -54,17 +54,24 @@ export function folderAccessList(onRemoved) {
 const isOfPerson = ({ role, through }) => !!role || through === "rules";
 
 /**
- * Groups the routes of each person, device, key and link. Administrators stand for the node's first root key.
+ * Omits the node's first root key once a person is an administrator. Any key can have its label, so it must also be older than
+ * all other routes of administrators.
  *
- * @param {FolderAccess[]} items @returns {FolderAccess[][]}
+ * @param {FolderAccess[]} items oldest first
  */
+function withoutFirstRootKey(items) {
+  const administrators = items.filter((item) => item.through === "administrator");
+  if (!administrators.some(isOfPerson)) return items;
+  const [oldest] = administrators;
+  const isFirstRootKey = oldest.username === "root" && oldest.label === "root";
+  return isFirstRootKey && !oldest.is_current ? items.filter((item) => item !== oldest) : items;
+}
+
+/** Groups the routes of each person, device, key and link. @param {FolderAccess[]} items @returns {FolderAccess[][]} */
 function groupByHolder(items) {
-  const hasAdministrator = items.some((item) => isOfPerson(item) && item.through === "administrator");
   /** @type {Map<string | null, FolderAccess[]>} */
   const groups = new Map();
   for (const item of items) {
-    const isFirstRootKey = item.through === "administrator" && item.username === "root" && item.label === "root";
-    if (isFirstRootKey && hasAdministrator && !item.is_current) continue;
     const holder = isOfPerson(item) ? item.username : item.key_id;
     groups.set(holder, [...(groups.get(holder) ?? []), item]);
   }

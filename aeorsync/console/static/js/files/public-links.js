@@ -8,7 +8,7 @@ import { warningHint } from "../parts/icons.js";
 import { busyButton, showNotice } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/translation.js";
-import { isAdministrator, userLabel } from "../session.js";
+import { currentSession, isAdministrator, userLabel } from "../session.js";
 
 /** @typedef {import("../api-types.js").Entry} Entry @typedef {import("../api-types.js").ApiKey} ApiKey @typedef {import("../api-types.js").PublicLink} PublicLink */
 
@@ -22,6 +22,7 @@ const PRIVATE_NETWORK_HOST = /^(10\.|192\.168\.|172\.(1[6-9]|2\d|3[01])\.|169\.2
 export async function linkForm({ path, name, entry_type: kind }) {
   const links = await fetchActiveLinks(path);
   const isFolder = kind === 3;
+  const senderName = currentSession().person?.name;
   const title = h("input", { name: "title", maxlength: 128, value: name, autocomplete: "off", dir: "auto" });
   const expiryDate = h("input", { name: "last", type: "date", min: dateInputValue(1), max: dateInputValue(3649), "aria-label": t`Expiration date`, hidden: true });
   const lifetime = h(
@@ -58,7 +59,7 @@ export async function linkForm({ path, name, entry_type: kind }) {
           purposeOption("look", t`View and download`, t`Everything in this folder, including files added later`, selectPurpose(false), true),
           purposeOption("hand-in", t`Upload files`, t`The link does not reveal the folder's contents`, selectPurpose(true)),
         ),
-      formField(t`Page title`, title),
+      formField(t`Page title`, title, senderName ? t`The page also shows your name, ${senderName}.` : undefined),
       twoColumns(h("div", null, formField(t`Expires`, lifetime), expiryDate), formField(t`Password`, password)),
       h("details", { class: "limits" }, h("summary", null, t`Limits`), downloadLimitField, sizeLimitField),
       linkList,
