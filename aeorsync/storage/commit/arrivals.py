@@ -37,7 +37,12 @@ class ArrivalTime(NamedTuple):
     recorded_by: int = NO_AUTHOR  # the author of the stored record, see `core.dots`
 
     def is_restore_of(self, version: Version) -> bool:
-        """Whether this recorded arrival of a live version exists only to name who restored it."""
+        """Whether this recorded arrival of a live version exists only to name who restored it.
+
+        Any other record of a live version has a different time than its stamp, or marks the first
+        version of a path. A restore cannot set `is_first`, because a reader would conclude that
+        the file did not exist earlier.
+        """
         return self.when_ms == version.updated and not self.is_first
 
 

@@ -302,7 +302,10 @@ def _classify_oldest(key: bytes, one: PastVersion, when: int) -> FileChange:
 
 
 def _own_arrival(one: PastVersion) -> ArrivalTime | None:
-    """Return the arrival that was recorded with a version, and not when it was removed."""
+    """Return the arrival that was recorded with a version, and not when it was removed.
+
+    A deletion or a move writes a record of its own, whose author did not restore the version.
+    """
     return one.arrival if one.end == "replaced" else None
 
 
@@ -310,6 +313,8 @@ def _is_first_version(one: PastVersion) -> bool:
     """Whether the oldest retained version of a path was also its first version."""
     own_arrival = _own_arrival(one)
     is_restored = own_arrival is not None and own_arrival.is_restore_of(one.version)
+    # The record of a restore never has `is_first`. Trusting it would turn a file that came back
+    # from the trash into an overwritten one, which counts as damage.
     if one.arrival is not None and not is_restored:
         return one.arrival.is_first
     return not one.version.base or one.arrived_ms - one.version.created < _SAME_COMMIT_MS
