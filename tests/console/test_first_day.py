@@ -106,6 +106,22 @@ def test_person_without_a_folder_also_starts_on_the_photos(phone: Page, node: No
     expect_title(phone, ALBUM)
 
 
+@pytest.mark.parametrize(
+    ("person", "newest", "start"),
+    [("Ida", "Papers/scan.png", "Photos"), ("Jo", "Rome/@eaDir/1.png/THUMB.png", "Rome")],
+)
+def test_start_page_is_not_a_folder_of_documents_or_thumbnails(
+    phone: Page, node: NodeProcess, client: httpx.Client, person: str, newest: str, start: str
+) -> None:
+    share = f"/Shared with {person}/Photos"
+    for number in range(6):
+        put_dated(client, f"{share}/Rome/{number}.png", blank_png(8), JUNE_2019_MS)
+        put(client, f"{share}/Papers/{number}.txt", b"text")
+    put(client, f"{share}/{newest}", blank_png(8))
+    sign_in(phone, node, invite(node, person, share))
+    expect_title(phone, start)
+
+
 def test_without_shared_photos_the_start_page_lists_the_shares(
     phone: Page, node: NodeProcess
 ) -> None:

@@ -8,6 +8,8 @@ import { folderHref, ownFolder } from "./places.js";
 /** These limits keep the start fast. */
 const MAX_COMPARED_SHARES = 8;
 const MAX_COUNTED_FILES = 5000;
+/** A Synology NAS stores thumbnails in this subfolder of each album. */
+const SYNOLOGY_THUMBNAILS = /\/@eaDir\/.*/;
 
 /** Returns the address of the shared photos, or else of the shares. Returns null if the usual page is right. @param {AbortSignal} signal */
 export async function findStartPage(signal) {
@@ -18,7 +20,10 @@ export async function findStartPage(signal) {
   const [largest] = albums.sort((a, b) => b.images - a.images);
   if (!largest) return ownFolder() ? "#/shared" : null;
   // The newest photo of a large library may not have been counted.
-  return folderHref(largest.is_complete && largest.cover ? parentPath(largest.cover.path) : largest.path);
+  if (!largest.is_complete || !largest.cover) return folderHref(largest.path);
+  const newestFolder = parentPath(largest.cover.path.replace(SYNOLOGY_THUMBNAILS, "/@eaDir"));
+  const summary = await fetchFolderSummary(newestFolder, { limit: MAX_COUNTED_FILES, signal });
+  return folderHref(isAlbum(summary) ? newestFolder : largest.path);
 }
 
 /** @param {AbortSignal} signal */
