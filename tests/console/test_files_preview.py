@@ -276,6 +276,7 @@ def test_the_preview_and_the_viewer_ask_before_they_decode_too_many_pixels(
     expect(picture).to_have_count(0)
     audit_accessibility(page, "files-viewer-too-many-pixels")
     page.keyboard.press("Escape")
+    expect(page.get_by_role("row").filter(has_text="huge.png")).to_be_focused()
     page.get_by_role("link", name=containing("huge.png")).get_by_text("huge.png").click()
     expect(page.get_by_role("complementary", name="Preview")).to_contain_text("67 megapixels")
     expect(picture).to_have_count(0)

@@ -232,3 +232,29 @@ def test_console_grid_of_10000_photos_keeps_its_position_when_the_layout_changes
     assert page.locator(".tile").count() < 60
     press(page, "Show as list")
     expect(page.locator(".file").get_by_title("5004.png")).to_be_in_viewport()
+
+
+@pytest.mark.parametrize("is_public", [False, True])
+def test_back_closes_the_viewer_and_closing_it_otherwise_leaves_no_history_entry(
+    page: Page, client: httpx.Client, folder: str, is_public: bool
+) -> None:
+    for name in PHOTOS[:2]:
+        put(client, f"{folder}/Summer/{name}", blank_png(8))
+    if is_public:
+        page.goto(share(client, folder))
+    else:
+        navigate(page, f"files{folder}")
+    album_link = page.get_by_role("link", name=containing("Summer"))
+    expect(album_link).to_be_visible()
+    parent_url = page.url
+    album_link.click()
+
+    for close in (page.go_back, lambda: page.keyboard.press("Escape")):
+        tile(page, "IMG_0.jpg").locator("img").click()
+        page.keyboard.press("ArrowRight")
+        expect_image_in_viewer(page, "IMG_1.jpg")
+        close()
+        expect(page.get_by_role("dialog")).to_have_count(0)
+        expect(tile(page, "IMG_1.jpg")).to_be_focused()
+    page.go_back()
+    expect(page).to_have_url(parent_url)

@@ -1,6 +1,6 @@
-/** A full-window image viewer. Arrow keys and swipes move between images, and Escape closes it. */
+/** A full-window image viewer. Arrow keys and swipes move between images, and Escape or Back closes it. */
 import { displayName } from "../files/names.js";
-import { openDialog } from "../parts/dialogs.js";
+import { closeDialogsAndMenus, openDialog } from "../parts/dialogs.js";
 import { flexRow, h, isolatedText, replaceContent, requireElement } from "../parts/dom.js";
 import { formatAbsoluteTime } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
@@ -11,6 +11,28 @@ import { displayUrl, showImage } from "./image.js";
 
 /** The minimum swipe distance, in pixels. */
 const MIN_SWIPE_PIXELS = 50;
+/** The state of the history entry that an open viewer adds. The entry has the URL of the page below. */
+const HISTORY_STATE = "viewer";
+
+/** Leaves the viewer's history entry if no viewer is open: after closing, reloading or going forward. */
+function leaveUnusedHistoryEntry() {
+  if (history.state === HISTORY_STATE && !document.querySelector(".viewer[open]")) history.back();
+}
+addEventListener("popstate", leaveUnusedHistoryEntry);
+leaveUnusedHistoryEntry();
+
+/** @param {HTMLDialogElement} dialog @param {() => void} onReturned called once the page's own history entry is current again */
+function closeOnBack(dialog, onReturned) {
+  const pageUrl = location.href;
+  history.pushState(HISTORY_STATE, "");
+  dialog.addEventListener("close", leaveUnusedHistoryEntry);
+  const onEntryLeft = () => {
+    if (dialog.open) closeDialogsAndMenus();
+    // The browser restores the scroll position after this event.
+    if (location.href === pageUrl) setTimeout(onReturned);
+  };
+  addEventListener("popstate", onEntryLeft, { once: true });
+}
 
 /**
  * @template {{mtime: number | null}} T
@@ -28,7 +50,8 @@ export function openImageViewer(item, { photoOf, findAdjacent, download, actions
     h("button", { class: `only-icon ${direction}`, "aria-label": label, onclick: () => navigate(step) }, icon(direction));
   const arrows = [arrow("back", t`Previous image`, -1), arrow("next", t`Next image`, 1)];
   const [date, buttons] = [h("small"), flexRow()];
-  const dialog = openDialog("", () => [stage, ...arrows], { onclose: () => onClosed(item) });
+  const dialog = openDialog("", () => [stage, ...arrows]);
+  closeOnBack(dialog, () => onClosed(item));
   const title = requireElement("h2", dialog);
   dialog.classList.add("viewer");
   title.setAttribute("aria-live", "polite");

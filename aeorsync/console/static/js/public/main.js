@@ -13,10 +13,12 @@ import { uploadLinkPage } from "./upload-page.js";
 const LOADING_MESSAGE_DELAY_MS = 500;
 
 let pageController = new AbortController();
+let shownPath = location.pathname;
 
 async function showCurrentPath() {
   pageController.abort();
   const { signal } = (pageController = new AbortController());
+  shownPath = location.pathname;
   const names = currentPathSegments();
   const loadingTimer = setTimeout(() => signal.aborted || renderPage([h("p", { class: "soft", role: "status" }, t`Loading…`)]), LOADING_MESSAGE_DELAY_MS);
   try {
@@ -92,7 +94,8 @@ document.addEventListener("click", (event) => {
   history.pushState(null, "", link.href);
   showCurrentPath().then(() => (scrollTo(0, 0), document.querySelector("h1")?.focus()));
 });
-addEventListener("popstate", showCurrentPath);
+// Closing the image viewer also goes back, but to the same path.
+addEventListener("popstate", () => location.pathname !== shownPath && showCurrentPath());
 
 const state = document.body.dataset.state;
 if (state === "open") showCurrentPath();
