@@ -13,7 +13,7 @@ import pytest
 from aeorsync import AsyncClient
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.errors import UnavailableError
-from aeorsync.folder.context import UrgentChanges
+from aeorsync.folder.context import PassStats, UrgentChanges
 from aeorsync.folder.disk.directory import Directory, StagedFile
 from aeorsync.folder.download import pull
 from aeorsync.folder.model.events import (
@@ -27,6 +27,7 @@ from aeorsync.folder.model.events import (
     Waiting,
 )
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.sync_pass import SyncPass
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.progress import REPORT_INTERVAL_S, ProgressMeter
@@ -263,3 +264,43 @@ async def test_a_damaged_download_arrives_even_if_its_retry_ends_within_the_same
     async with b.opened(DamagingClient(b.node.url, b.key())) as folder:
         assert (await folder.run_once()).failures == ()
     assert (b.path / "large").read_bytes() == big
+
+
+class InterruptedClient(AsyncClient):
+    """A client that cannot fetch chunks until `is_down` is cleared."""
+
+    is_down = True
+
+    async def chunks(
+        self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
+    ) -> AsyncGenerator[Chunk | Delta, None]:
+        if self.is_down:
+            raise UnavailableError("no server is listening")
+        async for chunk in super().chunks(ids, bases, checked=checked):
+            yield chunk
+
+
+async def test_one_retry_resumes_all_transfers_that_an_outage_has_interrupted(
+    a: Person, b: Person, big: bytes
+) -> None:
+    for number in range(5):
+        a.write(f"photo {number}", big[number::5])
+    await a.sync_async()
+    client = InterruptedClient(b.node.url, b.key())
+    async with b.opened(client) as folder:
+        pair = folder._open_pair
+
+        async def run_pass(reason: str) -> None:
+            scope = ScanScope(reason, None)
+            await SyncPass(pair, scope, b.events.append, PassStats(), UrgentChanges()).run()
+
+        await run_pass("interval")
+        await until(
+            lambda: all(slot.has_ended for slot in pair.transfers.downloads._slots.values())
+        )
+        with pytest.raises(UnavailableError):
+            await run_pass("local")
+        client.is_down = False
+        await run_pass("retry")
+        await folder.run_once()
+    assert are_equal(a, b)

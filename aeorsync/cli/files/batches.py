@@ -154,6 +154,7 @@ class BatchTransfer:
             except UnavailableError as error:
                 await retry_timer.wait_or_raise(self._client, error, self._steps)
                 left = _planned_paths(plan) - work.stats.synced_paths
+                left |= transfers.discard_interrupted()
             else:
                 transfers.discard_finished(arrived)
                 again = work.remaining.retry_paths - work.conflict_updates
