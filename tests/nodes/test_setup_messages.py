@@ -30,6 +30,14 @@ def find_before_the_service_has_it(folder):
 
 folder_setup.find_folder_record = find_before_the_service_has_it
 """
+ROOM_FOR_5000_BYTES = """
+from aeorsync.cli.devices import large_shares
+from aeorsync.folder.disk.root import SafeRoot
+
+large_shares.LARGE_SHARE_BYTES = 2500
+large_shares._free_space = lambda local: 5000
+SafeRoot.has_free_space = lambda root, size: size <= 5000
+"""
 
 
 @pytest.fixture
@@ -84,6 +92,22 @@ def test_a_large_share_that_is_declined_stays_on_the_server_until_it_is_added(
     assert shares_on(laptop) == ["Films", "Recipes"]
     laptop.run("add", f"~/{SHARED}/Photos [old]")
     assert (laptop.home / SHARED / "Photos [old]/2026/b.jpg").exists()
+
+
+def test_an_accepted_share_is_downloaded_even_if_it_needs_over_half_of_the_free_space(
+    laptop: Machine, server: NodeProcess
+) -> None:
+    accept = ("accept", server.url, code_for_bo(server), "~/aeorsync", "--no-service")
+    environment = laptop.environment | patched(ROOM_FOR_5000_BYTES)
+    with Terminal([*COMMAND, *accept], environment) as terminal:
+        terminal.await_text(PASSWORD_PROMPT)
+        terminal.type("\n")
+        terminal.await_text("[y/N]: ")
+        terminal.type("y\n")
+        assert terminal.await_end() == 0
+    assert shares_on(laptop) == ["Films", "Photos [old]", "Recipes"]
+    assert (laptop.home / SHARED / "Films/a.mp4").read_bytes() == bytes(3000)
+    laptop.run("sync", "--all")
 
 
 def test_without_a_terminal_all_shares_are_downloaded(

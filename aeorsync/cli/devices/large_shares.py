@@ -2,7 +2,7 @@
 
 import os
 import sys
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -22,6 +22,7 @@ from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import volumes
 from aeorsync.service.selection import exclusion_pattern
+from aeorsync.service.user_records import user_registry
 
 if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
@@ -30,11 +31,14 @@ LARGE_SHARE_BYTES: Final = 500_000_000
 
 
 def ask_about_large_shares(node: TargetNode, folder: SyncFolder) -> tuple[str, ...]:
-    """Return ``exclude`` patterns for the large shares that the user at the terminal declines."""
+    """Return ``exclude`` patterns for the large shares that the user at the terminal declines.
+
+    The accepted ones get their directories, so the first pass does not hold them back.
+    """
     shows_shares = folder.home or folder.remote.path == ROOT
     if not (shows_shares and sys.stdin.isatty()):
         return ()
-    patterns = []
+    patterns, accepted = [], []
     free = _free_space(folder.local)
     for share, relative in _find_new_shares(node, folder).items():
         size = _measure(node, share)
@@ -44,14 +48,28 @@ def ask_about_large_shares(node: TargetNode, folder: SyncFolder) -> tuple[str, .
             f"{escape_unprintable(share)} is shared with you, and needs {format_size(size)} of "
             f"{format_size(max(free, 0))} free. Download it to this computer?"
         )
-        # A sync pass holds back a share that needs over half of the free space.
         if ask_yes_no(question, default=2 * size <= free):
             free -= size
+            accepted.append(relative)
         else:
             patterns.append(exclusion_pattern(relative))
             command = command_line("add", folder.local / relative)
             print_notice(f"It stays on the server. To download it later: {command}")
+    if folder.home:
+        _create_directories(folder, accepted)
     return tuple(patterns)
+
+
+def _create_directories(folder: SyncFolder, shares: list[str]) -> None:
+    """Create the directories of shares. If one is missing, the pass explains how to add it."""
+    records = user_registry().records_for(folder.local, folder.remote.path)
+    if any(record.has_ledger for record, _ in records):
+        return  # if the folder was synced before, a new directory could look like an emptied one
+    for relative in shares:
+        with suppress(OSError):
+            directory = (folder.local / relative).resolve()
+            if directory.is_relative_to(folder.local.resolve()):  # the server chose its name
+                directory.mkdir(parents=True)
 
 
 def _find_new_shares(node: TargetNode, folder: SyncFolder) -> dict[TreePath, str]:
