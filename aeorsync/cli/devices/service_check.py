@@ -60,6 +60,7 @@ class ServiceCheck:
             progress, progress_at = None, self._clock.monotonic()
             while True:
                 status = read_status(find_folder_record(self._folder))
+                self._extend_commit_deadline(status)
                 if status is not None and self._has_synced(status, manager):
                     return
                 if status is not None and not manager.replaces_running_process:
@@ -125,11 +126,15 @@ class ServiceCheck:
 
     def _are_transfers_done(self, stored: StatusRecord) -> bool:
         """Whether the large files, which are transferred between passes, have arrived."""
-        now = self._clock.monotonic()
-        if any(path.why != DelayReason.WRITING.value for path in stored.late):
-            self._commit_deadline = now + _COMMIT_GRACE_S
+        if _is_transferring(stored):
             return False
-        return stored.state is not FolderState.WAITING or now >= self._commit_deadline
+        is_grace_over = self._clock.monotonic() >= self._commit_deadline
+        return stored.state is not FolderState.WAITING or is_grace_over
+
+    def _extend_commit_deadline(self, status: FolderStatus | None) -> None:
+        """Count the grace period from the last time that the service was seen transferring."""
+        if status is not None and _is_transferring(status.status_record):
+            self._commit_deadline = self._clock.monotonic() + _COMMIT_GRACE_S
 
     def _sync_failed_error(self, reason: str, code: int, advice: str) -> CommandError:
         text = f"the service is installed, but has not synced {self._folder.local}"
@@ -155,6 +160,10 @@ class ServiceCheck:
         reason = f"it has shown no progress for {_STALL_TIMEOUT_S:.0f} s"
         advice = f"{manager.permission_advice(None)} It keeps trying. {check}".lstrip()
         return self._sync_failed_error(reason, Exit.PROBLEMS, advice)
+
+
+def _is_transferring(stored: StatusRecord) -> bool:
+    return any(path.why != DelayReason.WRITING.value for path in stored.late)
 
 
 def _progress_counters(stored: StatusRecord) -> tuple[int, int, int]:
