@@ -38,7 +38,7 @@ OWN = {
     "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
     "folder.ledger.private_key:read_key": "a file beside our own ledger",
     "folder.local_checks.last_synced:read_last_synced": "our own file; ignored if it is invalid",
-    "cli.devices.redeemed_code:_load": "a file that we wrote in a private directory",
+    "cli.devices.redeemed_code:_read_unexpired": "a file that we wrote in a private directory",
     "desktop.page.links:redeem_link": "a file that we wrote in a private directory",
     "desktop.alerts:AlertHistory.__init__": "a file that we wrote in a private directory",
     "folder.ledger.user_pauses:Pauses._read": "a file beside our own ledger",

@@ -11,6 +11,7 @@ import typer
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, argument, flag, option
+from aeorsync.cli.devices.setup_marker import remove_setup_marker
 from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.node_requests import JsonOption, ProfileOption, error_text, send_request
@@ -146,6 +147,7 @@ def _store_login(
     from aeorsync.cli.devices.logins import replace_login  # noqa: PLC0415  # loads much
 
     file = replace_login(name, node, is_named=is_named, is_api_key=is_api_key)
+    remove_setup_marker()
     if node.cluster_ca is not None:
         with suppress(CommandError):  # this fills the address cache; any later command would too
             send_request(node, "GET", "/addresses")
@@ -240,6 +242,7 @@ def logout(*, profile: ProfileOption = None, as_json: JsonOption = False) -> Non
     old = profiles.get(name)
     if old is None or not profiles.remove(name):
         raise CommandError(f"there is no profile {name}", Exit.NOT_FOUND)
+    remove_setup_marker()  # or the next invite would log in again
     attention.forget_attention(attention.identify_login(old.url, old.key))
     for other in profiles.names_for_key(old.url, old.key) if old.key else ():
         text = f"another profile has the same key; to remove it: aeorsync logout --profile {other}"

@@ -3,9 +3,6 @@
 The node stores its data in the user's data directory and serves HTTPS with its own certificate.
 It runs as a service if possible, and otherwise in the foreground of the command. Every step is
 idempotent, so a stopped node is restarted with its existing data.
-
-From the first start of a node until its login is stored, a marker file holds the node's URL. It
-lets the next ``invite`` finish a setup that was interrupted, even if the node is running by then.
 """
 
 import asyncio
@@ -13,7 +10,7 @@ import os
 import re
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -22,6 +19,7 @@ from urllib.parse import urlsplit
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.devices.data_location import choose_data_folder, other_data_folder
 from aeorsync.cli.devices.service import find_managers, install, node_service, print_service_limits
+from aeorsync.cli.devices.setup_marker import is_setup_unfinished, mark_setup_unfinished
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_remark
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
@@ -31,11 +29,10 @@ from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
 from aeorsync.core.auth.fingerprints import fingerprint
-from aeorsync.errors import AeorError, ResponseTimeoutError, StartupError, UnavailableError
+from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
 from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
-from aeorsync.runtime import durable
 from aeorsync.runtime.system import processes, services
 from aeorsync.runtime.system.interface.processes import Signal
 from aeorsync.runtime.system.interface.services import ServiceDefinition
@@ -62,53 +59,26 @@ def ensure_node_running(
 
     With ``may_start``, an unresponsive local node is started. A new node never replaces one for
     which the user has a key. ``is_named`` tells whether the command specified the node's URL.
-    Without a service, the block ends when the node is stopped. Yields whether the node is new.
+    Without a service, the block ends when the node is stopped. Yields whether the node is new,
+    which it is until the caller removes the `setup_marker`.
     """
-    address = urlsplit(node.url)
-    is_remote = not is_loopback(address.hostname or "")
-    # A cluster has other addresses too, which the command's own requests try.
-    is_remote_cluster = is_remote and node.cluster_ca is not None
-    is_running = is_remote_cluster or asyncio.run(_responds(node.url, ca_file=node.cluster_ca))
-    if other_data_folder(data_folder) and (
-        is_running or not DataFolder(app_directory("XDG_DATA_HOME")).is_new
-    ):
-        text = "a server exists already, and -D does not move its data; nothing was changed"
-        raise UsageError(text)
+    is_running = _is_running(node)
+    _reject_other_data_folder(data_folder, is_running=is_running)
     url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
-    is_unfinished = may_start and node.key is None and _is_setup_unfinished(url)
-    if is_running and not is_unfinished:
-        yield False
+    is_unfinished = may_start and is_setup_unfinished(url)
+    needs_login = is_unfinished and node.key is None
+    if is_running and not needs_login:
+        yield is_unfinished
         return
-    if is_remote:
-        text = f"No response from {address.netloc}. Is that machine on, and in this network?"
-        raise CommandError(text, Exit.NODE_UNREACHABLE)
-    if not may_start:
-        text = f"no node responds at {address.netloc}; to start one, specify a local folder"
-        raise CommandError(text, Exit.NODE_UNREACHABLE)
-    service, data = _node_service(url), app_directory("XDG_DATA_HOME")
-    if os.path.lexists(data):
-        DataFolder(data).check_usable()  # its disk may not be mounted
-    is_new = DataFolder(data).is_new
-    if node.key is not None and is_new:
-        # A new node would refuse the key, and take the port of the old one at every restart.
-        text = (
-            f"the node for your key does not respond at {address.netloc}; start it. To create a "
-            "new node"
-        )
-        raise CommandError(f"{text}, first: aeorsync logout", Exit.NODE_UNREACHABLE)
-    if is_new:
-        choose_data_folder(data_folder, may_ask=may_ask)
-        is_new = DataFolder(data).is_new
-    elif not (is_unfinished or data_folder or find_managers(service)):
-        _confirm_old_data(data, may_ask=may_ask, has_service=has_service)
-    if is_new:
-        _mark_setup_unfinished(url)
+    _require_startable(node, may_start=may_start)
+    data = app_directory("XDG_DATA_HOME")
+    _prepare_data(url, data_folder, may_ask=may_ask, has_service=has_service)
     _announce_start(data, is_unfinished=is_unfinished)
-    is_new = is_new or is_unfinished
+    is_new = is_setup_unfinished(url)
     if has_service and start_service(url):
         yield is_new
         return
-    with _run_node_in_foreground(service) as process:
+    with _run_node_in_foreground(_node_service(url)) as process:
         _log_in(url, data, process, None)
         print_remark("The node runs until this command exits.")
         yield is_new
@@ -116,19 +86,53 @@ def ensure_node_running(
             raise CommandError("the node exited with an error", _exit_code_of(process))
 
 
-def _setup_marker() -> Path:
-    return app_directory("XDG_STATE_HOME") / "unfinished-node"
+def _is_remote(node: TargetNode) -> bool:
+    return not is_loopback(urlsplit(node.url).hostname or "")
 
 
-def _mark_setup_unfinished(url: str) -> None:
-    durable.make_private_parent(_setup_marker())
-    durable.write_atomically(_setup_marker(), url.encode())
+def _is_running(node: TargetNode) -> bool:
+    if _is_remote(node) and node.cluster_ca is not None:
+        return True  # a cluster has other addresses too, which the command's own requests try
+    return asyncio.run(_responds(node.url, ca_file=node.cluster_ca))
 
 
-def _is_setup_unfinished(url: str) -> bool:
-    with suppress(OSError, StartupError):  # there is no marker, or no home directory
-        return _setup_marker().read_bytes() == url.encode()
-    return False
+def _reject_other_data_folder(data_folder: str | None, *, is_running: bool) -> None:
+    if not other_data_folder(data_folder):
+        return
+    if is_running or not DataFolder(app_directory("XDG_DATA_HOME")).is_new:
+        text = "a server exists already, and -D does not move its data; nothing was changed"
+        raise UsageError(text)
+
+
+def _require_startable(node: TargetNode, *, may_start: bool) -> None:
+    """Raise an error unless this command may start a node that does not respond."""
+    address = urlsplit(node.url).netloc
+    if _is_remote(node):
+        text = f"No response from {address}. Is that machine on, and in this network?"
+        raise CommandError(text, Exit.NODE_UNREACHABLE)
+    if not may_start:
+        text = f"no node responds at {address}; to start one, specify a local folder"
+        raise CommandError(text, Exit.NODE_UNREACHABLE)
+    data = app_directory("XDG_DATA_HOME")
+    if os.path.lexists(data):
+        DataFolder(data).check_usable()  # its disk may not be mounted
+    if node.key is not None and DataFolder(data).is_new:
+        # A new node would refuse the key, and take the port of the old one at every restart.
+        text = (
+            f"the node for your key does not respond at {address}; start it. To create a new node"
+        )
+        raise CommandError(f"{text}, first: aeorsync logout", Exit.NODE_UNREACHABLE)
+
+
+def _prepare_data(url: str, data_folder: str | None, *, may_ask: bool, has_service: bool) -> None:
+    """Choose the data folder of a new node, or confirm that the existing one is to be started."""
+    data = app_directory("XDG_DATA_HOME")
+    if DataFolder(data).is_new:
+        choose_data_folder(data_folder, may_ask=may_ask)
+        if DataFolder(data).is_new:  # the chosen folder may have a node
+            mark_setup_unfinished(url)
+    elif not (data_folder or find_managers(_node_service(url))):
+        _confirm_old_data(data, may_ask=may_ask, has_service=has_service)
 
 
 def _announce_start(data: Path, *, is_unfinished: bool) -> None:
@@ -198,7 +202,6 @@ def _log_in(
     asyncio.run(_wait_until_ready(url, folder, process, log))
     if stored_key(url) is None:
         store_login(url, folder)
-    _setup_marker().unlink(missing_ok=True)
 
 
 def store_login(url: str, folder: DataFolder) -> None:

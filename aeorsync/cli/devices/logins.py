@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
+from aeorsync.cli.devices.redeemed_code import forget_code_of_other_key
 from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import confirm_at_terminal
 from aeorsync.cli.people.requests import fetch_person
@@ -47,6 +48,7 @@ def replace_login(name: str, node: TargetNode, *, is_named: bool, is_api_key: bo
             _set_aside(old, urlsplit(old.url).hostname or "node")
     if not is_same_server:
         _confirm_takeover(_folders_of(new))
+    forget_code_of_other_key(new.key)
     return profiles.save(new)
 
 
@@ -151,6 +153,8 @@ def store_login(node: TargetNode, local: Path, entry: SyncFolder | None) -> Prof
     # refused key.
     url = next((one.url for one in elsewhere if one.name == name), node.url)
     login = Profile(name, url, node.key, node.cluster_ca)
+    if not names:
+        forget_code_of_other_key(node.key)
     profiles.save(login)
     return login
 

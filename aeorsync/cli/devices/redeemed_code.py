@@ -1,7 +1,8 @@
 """Lets an interrupted ``accept`` or ``login`` be repeated, although its code works only once.
 
-The server's response is stored until the command ends by itself. A command that is given the same
-address and code uses that response, and does not ask the server again.
+The server's response is stored while the command runs, and remains after an interruption or a
+network error. A command that is given the same address and code uses that response, and does not
+ask the server again. The response expires after a day, or when a login with another key is stored.
 """
 
 from collections.abc import Iterator
@@ -18,10 +19,12 @@ from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.runtime import durable
+from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import user
 from aeorsync.wire.invitations import InvitationGrant
 
 _FILE_NAME: Final = "redeemed-code"
+_LIFETIME_MS: Final = 24 * 3600 * 1000
 
 
 class _StoredResponse(msgspec.Struct, frozen=True):
@@ -33,6 +36,7 @@ class _StoredResponse(msgspec.Struct, frozen=True):
     cluster_ca: str | None
     fingerprint: str | None
     grant: InvitationGrant
+    expires_at: int
 
 
 @contextmanager
@@ -45,7 +49,7 @@ def redeeming(address: str, code: InvitationCode) -> Iterator[RedeemedCode]:
     try:
         yield redeemed
     except Exception as error:
-        if not _is_interruption(error):
+        if not _is_worth_repeating(error):
             forget_redeemed_code()
         raise
     forget_redeemed_code()
@@ -58,10 +62,17 @@ def forget_redeemed_code() -> None:
             file.unlink()
 
 
-def _is_interruption(error: Exception) -> bool:
-    """Whether an error stands for Ctrl-C at a question or during the first sync."""
+def forget_code_of_other_key(key: str | None) -> None:
+    """Delete the stored response unless it contains this key, which is becoming a login."""
+    stored = _read_unexpired()
+    if stored is not None and stored.grant.key != key:
+        forget_redeemed_code()
+
+
+def _is_worth_repeating(error: Exception) -> bool:
+    """Whether an error stands for Ctrl-C, or for a server that could not be reached."""
     if isinstance(error, CommandError):
-        return error.exit_code == Exit.INTERRUPTED
+        return error.exit_code in {Exit.INTERRUPTED, Exit.NODE_UNREACHABLE}
     return isinstance(error, typer.Abort)
 
 
@@ -73,8 +84,9 @@ def _file() -> Path | None:
 def _store(address: str, code: InvitationCode, redeemed: RedeemedCode) -> None:
     node = redeemed.node
     ca_file = None if node.cluster_ca is None else str(node.cluster_ca)
+    expires_at = SystemClock().now_ms() + _LIFETIME_MS
     stored = _StoredResponse(
-        address, code, node.url, ca_file, redeemed.fingerprint, redeemed.grant
+        address, code, node.url, ca_file, redeemed.fingerprint, redeemed.grant, expires_at
     )
     if file := _file():
         # The code is used up, so the command must go on. Storing the login reports a disk error.
@@ -83,14 +95,23 @@ def _store(address: str, code: InvitationCode, redeemed: RedeemedCode) -> None:
             durable.write_atomically(file, user.seal(msgspec.json.encode(stored)), mode=0o600)
 
 
-def _load(address: str, code: InvitationCode) -> RedeemedCode | None:
+def _read_unexpired() -> _StoredResponse | None:
+    """Return the stored response. An expired one is deleted."""
     if (file := _file()) is None:
         return None
     try:
         stored = msgspec.json.decode(user.unseal(file.read_bytes()), type=_StoredResponse)
     except (OSError, ValueError, msgspec.DecodeError):
         return None
-    if (stored.address, stored.code) != (address, code):
+    if SystemClock().now_ms() >= stored.expires_at:
+        forget_redeemed_code()
+        return None
+    return stored
+
+
+def _load(address: str, code: InvitationCode) -> RedeemedCode | None:
+    stored = _read_unexpired()
+    if stored is None or (stored.address, stored.code) != (address, code):
         return None
     ca_file = None if stored.cluster_ca is None else Path(stored.cluster_ca)
     node = TargetNode(stored.url, stored.grant.key, ca_file)
