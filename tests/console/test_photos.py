@@ -236,7 +236,7 @@ def test_console_grid_of_10000_photos_keeps_its_position_when_the_layout_changes
 
 @pytest.mark.parametrize("is_public", [False, True])
 def test_back_closes_the_viewer_and_closing_it_otherwise_leaves_no_history_entry(
-    page: Page, client: httpx.Client, folder: str, is_public: bool
+    page: Page, client: httpx.Client, folder: str, *, is_public: bool
 ) -> None:
     for name in PHOTOS[:2]:
         put(client, f"{folder}/Summer/{name}", blank_png(8))
@@ -258,3 +258,23 @@ def test_back_closes_the_viewer_and_closing_it_otherwise_leaves_no_history_entry
         expect(tile(page, "IMG_1.jpg")).to_be_focused()
     page.go_back()
     expect(page).to_have_url(parent_url)
+
+
+def test_public_folder_of_albums_shows_covers_and_counts_no_download(
+    signed_out: Page, client: httpx.Client, folder: str
+) -> None:
+    page = signed_out
+    for path in ("Rome/a.png", "Oslo/a.png", "Oslo/.hidden.png", "Wien/a.png", "Papers/a.txt"):
+        put(client, f"{folder}/{path}", blank_png(8) if path.endswith("png") else b"text")
+    url = share(client, folder)
+    with requests(page) as requested:
+        page.goto(url)
+        expect(page.locator(".tile img")).to_have_count(3)
+    expect(tile(page, "Papers")).to_be_visible()
+    assert not [one.url for one in requested if ".hidden.png" in one.url]
+    tile(page, "Rome").locator("img").click()
+    expect(page.get_by_role("heading", level=1)).to_have_text("Rome")
+    links = [key.get("public_link") for key in client.get("/auth/keys").json()]
+    assert [link["downloads"] for link in links if link and link["url"] == url] == [0]
+    page.goto(share(client, folder, downloads=2))
+    expect(page.get_by_role("listitem")).to_have_count(4)

@@ -1,7 +1,7 @@
 /** Fetches the size, the date and the cover photo of folders. The node reads a folder for this, so only rows on screen ask. */
 import { getJson } from "../parts/api.js";
 
-/** @typedef {import("../api-types.js").Entry} Entry @typedef {import("../api-types.js").FolderSummary} FolderSummary */
+/** @typedef {import("../api-types.js").FolderSummary} FolderSummary */
 
 /** The number of files that are counted for a row. */
 const MAX_COUNTED_FILES = 20_000;
@@ -22,16 +22,21 @@ export function fetchFolderSummary(path, { limit, snapshot, signal }) {
   return getJson(`/search/summary?${query}`, signal).catch(() => null);
 }
 
-/** Whether over a quarter of a folder's files are photos. A phone may store a video and an edit list beside each. @param {FolderSummary | null} summary */
+/** Whether over a quarter of a folder's files are photos. A phone may store a video and an edit list beside each. @param {{images: number, files: number} | null} summary */
 export const isAlbum = (summary) => !!summary && 4 * summary.images > summary.files;
 
-/** Whether most entries are albums, judging by a sample. @param {Entry[]} entries @param {string | null | undefined} snapshot @param {AbortSignal} signal */
-export async function areMostlyAlbums(entries, snapshot, signal) {
+/**
+ * Whether most entries are albums, judging by a sample.
+ *
+ * @template {{entry_type: number}} T
+ * @param {T[]} entries @param {(folder: T, limit: number) => Promise<{images: number, files: number} | null>} summarize
+ */
+export async function areMostlyAlbums(entries, summarize) {
   const folders = entries.filter(({ entry_type: type }) => type === 3);
   if (folders.length < 2 || 2 * folders.length < entries.length) return false;
   const step = Math.ceil(folders.length / SAMPLED_FOLDERS);
   const sample = folders.filter((_, index) => index % step === 0);
-  const summaries = await Promise.all(sample.map(({ path }) => fetchFolderSummary(path, { limit: SAMPLED_FILES, snapshot, signal })));
+  const summaries = await Promise.all(sample.map((folder) => summarize(folder, SAMPLED_FILES)));
   return 2 * summaries.filter(isAlbum).length > sample.length;
 }
 

@@ -1,4 +1,5 @@
 /** Shows a shared folder or file. */
+import { areMostlyAlbums } from "../files/folder-summaries.js";
 import { hiddenFilesSwitch, isDotFile, showsHiddenFiles } from "../files/hidden.js";
 import { compareNames, displayName, fileIcon } from "../files/names.js";
 import { previewFile } from "../files/preview.js";
@@ -10,7 +11,7 @@ import { busyButton, withBusyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { layoutSwitch, prefersGrid } from "../photos/layout.js";
 import { DOWNLOAD_COUNTED_EVENT, downloadsLeft, fetchRemainingEntries, fetchSharedListing, sharedItemUrl, startDownload } from "./link.js";
-import { sharedPhotoGrid } from "./photo-grid.js";
+import { sharedPhotoGrid, summarizeSharedFolder } from "./photo-grid.js";
 
 /** @typedef {import("./link.js").SharedEntry} SharedEntry @typedef {import("./link.js").SharedListing} SharedListing @typedef {import("../parts/dom.js").Child} Child */
 
@@ -31,14 +32,16 @@ const isListed = (item) => showsHiddenFiles || !isDotFile(item);
 const sortEntries = (items) =>
   [...items].sort((a, b) => b.entry_type - a.entry_type || compareNames(a.name, b.name) || (a.name < b.name ? -1 : 1));
 
-/** @param {SharedListing} listing @param {string[]} names @param {AbortSignal} signal @returns {Child[]} */
-function folderView(listing, names, signal) {
+/** @param {SharedListing} listing @param {string[]} names @param {AbortSignal} signal @returns {Promise<Child[]>} */
+async function folderView(listing, names, signal) {
+  const hasAlbums = listing.has_previews && (await areMostlyAlbums(listing.items.filter(isListed), ({ name }) => summarizeSharedFolder([...names, name])));
+  signal.throwIfAborted();
   let items = sortEntries(listing.items);
   let found = items;
   const rows = lineList();
   const card = h("div", { class: "card" }, rows);
   // A thumbnail is a preview, so a link with a download limit has only the list.
-  let isGrid = listing.has_previews && prefersGrid(sharedItemUrl(names), items.filter(isListed));
+  let isGrid = listing.has_previews && prefersGrid(sharedItemUrl(names), items.filter(isListed), hasAlbums);
   const grid = sharedPhotoGrid(names, signal);
   const [content, layoutCell] = [h("div"), h("span")];
   const setLayout = (/** @type {boolean} */ showsGrid) => {
