@@ -142,6 +142,18 @@ def test_empty_folder_on_a_phone_offers_a_picker_and_own_files_become_the_start_
     phone.goto("about:blank")
     phone.goto(f"{node.url}/console/")
     expect_title(phone, "My files")
+    phone.get_by_role("link", name="See the shared photos").tap()
+    expect_title(phone, ALBUM)
+
+
+def test_shared_file_has_the_icon_of_its_type(
+    phone: Page, node: NodeProcess, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/old.png/a.txt", b"text")
+    sign_in(phone, node, invite(node, "Kim", "/Avatars/newer.png", f"{folder}/old.png"), "shared")
+    for name, icon in (("newer.png", "picture"), ("old.png", "files")):
+        row = phone.get_by_role("listitem").filter(has_text=name)
+        expect(row.locator("svg").first).to_have_attribute("data-type", icon)
 
 
 def test_on_a_phone_the_menu_selects_sorts_and_switches_the_view(

@@ -22,6 +22,7 @@ import { isPrivateMarker, privateFolderPlaceholder, privateStorePath } from "./p
 import { columnHeaders, fileRow, fileTile } from "./row.js";
 import { FileSelection } from "./selection.js";
 import { isShared, watchSharing } from "./shared-marks.js";
+import { findSharedPhotos } from "./start-page.js";
 import { breadcrumbs, bulkMenuItems, renderToolbar, upLink } from "./toolbar.js";
 import { openTrashDialog } from "./trash.js";
 import { virtualList } from "./virtual-list.js";
@@ -48,6 +49,8 @@ const sortOrder = { sort: savedSort === "mtime" || savedSort === "size" ? savedS
  */
 const visitedListings = new Map();
 const MAX_VISITED_LISTINGS = 10;
+/** My files links to the shared photos while it has at most this many entries. */
+const MAX_ENTRIES_WITH_PHOTOS_LINK = 10;
 /** Whether to refocus the previous row, after keyboard navigation or closing a preview. */
 let shouldRestoreFocus = false;
 
@@ -142,6 +145,8 @@ export function showFileBrowser(bar, container, current, signal) {
     const known = new Set(listing.isFullyLoaded ? listing.loadedEntries().map((entry) => entry.path) : []);
     if (listing.isFullyLoaded) selection.deselect(selection.entries.map((entry) => entry.path).filter((one) => !known.has(one)));
     replaceContent(emptyArea, listing.total === 0 && (listing.isMissing && !searchQuery ? folderNotFoundView(current) : emptyListingView(current, listing)));
+    const hasFewOwnFiles = path === ownFolder() && !snapshot && !searchQuery && listing.length > 0 && listing.length <= MAX_ENTRIES_WITH_PHOTOS_LINK;
+    if (hasFewOwnFiles) emptyArea.append((photosLink ??= sharedPhotosLink(signal)));
     update();
     // A shared file, or the marker file of a private folder, is opened by its path as if it were a folder.
     const previewIfFile = (/** @type {Entry} */ entry) => entry.entry_type !== 3 && !signal.aborted && location.replace(link(parentPath(path), { show: entry.name }));
@@ -167,6 +172,8 @@ export function showFileBrowser(bar, container, current, signal) {
     const arrangeItems = [selectItem, layoutMenuItem(path, !!isGrid, setLayout), submenu("sort", t`Sort`, headers.sortMenuItems())];
     return [...(listing.length ? arrangeItems : []), current.hiddenFilesItem];
   };
+  /** @type {HTMLElement | undefined} */
+  let photosLink;
   const emptyArea = document.createElement("div");
   const toggleAll = () => (selectAllBox.checked ? selection.selectAll() : clear());
   const selectAllBox = checkboxInput({ "aria-label": t`Select all`, onclick: toggleAll });
@@ -278,6 +285,13 @@ const emptyListingView = ({ path, searchQuery, snapshot }, { isSearchingContents
           linkButton(`#/history?${new URLSearchParams({ name: searchQuery })}`, t`Search deleted files`),
       )
     : emptyFolderView(path, snapshot);
+
+/** Builds a link that appears if photos are shared with the person. @param {AbortSignal} signal */
+function sharedPhotosLink(signal) {
+  const container = h("div");
+  findSharedPhotos(signal).then((href) => href && container.append(h("div", { class: "empty brief" }, linkButton(href, t`See the shared photos`))));
+  return container;
+}
 
 /** @param {string} path @param {string | null} snapshot */
 function emptyFolderView(path, snapshot) {

@@ -15,10 +15,16 @@ const SYNOLOGY_THUMBNAILS = /\/@eaDir\/.*/;
 export async function findStartPage(signal) {
   const shared = currentSession().person?.shared ?? [];
   if (!shared.length || (await hasOwnFiles(signal))) return null;
+  return (await findSharedPhotos(signal)) ?? (ownFolder() ? "#/shared" : null);
+}
+
+/** Returns the address of the newest album in the share with the most photos, or null. @param {AbortSignal} signal */
+export async function findSharedPhotos(signal) {
+  const shared = currentSession().person?.shared ?? [];
   const requests = shared.slice(0, MAX_COMPARED_SHARES).map((path) => fetchFolderSummary(path, { limit: MAX_COUNTED_FILES, signal }));
   const albums = (await Promise.all(requests)).filter((summary) => summary !== null).filter(isAlbum);
   const [largest] = albums.sort((a, b) => b.images - a.images);
-  if (!largest) return ownFolder() ? "#/shared" : null;
+  if (!largest) return null;
   // The newest photo of a large library may not have been counted.
   if (!largest.is_complete || !largest.cover) return folderHref(largest.path);
   const newestFolder = parentPath(largest.cover.path.replace(SYNOLOGY_THUMBNAILS, "/@eaDir"));

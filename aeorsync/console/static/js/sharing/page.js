@@ -1,6 +1,7 @@
 /** The Sharing page: what is shared with people and by links, and for administrators the people themselves. */
 import { openShareDialog } from "../access/share-dialog.js";
-import { displayName } from "../files/names.js";
+import { fetchEntry } from "../files/details.js";
+import { displayName, fileIcon } from "../files/names.js";
 import { folderTitle } from "../files/places.js";
 import { SHARING_CHANGED_EVENT, fetchVisibleKeys, linkRow } from "../files/public-links.js";
 import { encodePath, getJson } from "../parts/api.js";
@@ -52,6 +53,14 @@ export async function show(main, _, signal) {
 /** @param {string} heading @param {HTMLElement[]} rows @param {string} emptyText */
 const listSection = (heading, rows, emptyText) => cardSection(heading, [], rows.length ? lineList(rows) : softParagraph(emptyText));
 
+/** A share does not state its type, so the node is asked if the name looks like a file's. @param {string} path @param {boolean} [isUnavailable] */
+function receivedIcon(path, isUnavailable) {
+  const folderIcon = fileIcon({ entry_type: 3 });
+  const hasExtension = /.\.\w+$/.test(baseName(path));
+  if (hasExtension && !isUnavailable) fetchEntry(path, null).then((entry) => folderIcon.replaceWith(fileIcon(entry)), () => {});
+  return folderIcon;
+}
+
 /** @param {Share} share @param {boolean} isReceived */
 export function shareRow({ path, person, owner, role, expires_at: expiresAt, is_suspended: isSuspended, is_missing: isMissing, is_blocked: isBlocked, is_from_group: isFromGroup, may_end: mayEnd }, isReceived) {
   const isOwn = person === currentSession().person?.name;
@@ -62,7 +71,7 @@ export function shareRow({ path, person, owner, role, expires_at: expiresAt, is_
   const facts = [isReceived ? origin : person, !canChange && ROLE_LABELS[role], isFromGroup && t`from a group`, describeExpiry(expiresAt)].filter(Boolean);
   const label = isOwn ? t`Leave ${name}` : t`Stop sharing ${name} with ${person}`;
   return listItem(
-    icon(isReceived ? "files" : "guest"),
+    isReceived ? receivedIcon(path, isMissing || isSuspended || isBlocked) : icon("guest"),
     h("a", { class: "grow", href: `#/files${encodePath(path)}` }, strongText(isolatedText(name)), smallText(facts.join(" · "))),
     isSuspended && statusTag("waiting", t`suspended`),
     isMissing && statusTag("waiting", t`deleted`),
