@@ -157,3 +157,13 @@ def test_add_prints_no_error_if_the_service_opens_the_folder_just_before_it(
         assert "stopped" not in add._seen
     refusal = laptop.run("sync", "--all", code=Exit.DATA_LOCKED)
     assert_mentions(refusal, "stopped")
+
+
+def test_add_counts_only_the_files_that_are_synced(laptop: Machine, server: NodeProcess) -> None:
+    laptop.run("login", server.url, "--key", code_for_bo(server))
+    photos = laptop.home / "Photos"
+    for name in ("a.jpg", "2026/b.jpg", "@eaDir/a.jpg", "#recycle/c.jpg", "raw/a.raw"):
+        (photos / name).parent.mkdir(parents=True, exist_ok=True)
+        (photos / name).write_text("photo")
+    (photos / ".aeorsyncignore").write_text("raw/\n")  # the third synced file
+    assert "3 files are here" in laptop.run("add", str(photos), "--yes")
