@@ -226,3 +226,22 @@ def test_node_without_summaries_still_lists_folders(
     navigate(page, "files/Family")
     expect(page.locator(".file")).to_have_text(["2019 Easter", ALBUM, "Weddings"])
     expect(page.get_by_role("alert")).to_have_count(0)
+
+
+def test_trash_offers_restore_only_where_the_member_may_restore(
+    phone: Page, node: NodeProcess, client: httpx.Client, folder: str
+) -> None:
+    put(client, f"{folder}/Drafts/kept.txt", b"text")
+    code = invite(node, "Lea", f"{folder}/Drafts")
+    node.post("/auth/shares", path=folder, person="Lea", role="view")
+    for name in ("seen.txt", "Drafts/draft.txt"):
+        put(client, f"{folder}/{name}", b"text")
+        client.delete(f"/files{folder}/{name}").raise_for_status()
+    sign_in(phone, node, code, f"files{folder}")
+    expect_text(phone, "Drafts")
+    choose(phone, "Trash and versions", "Trash")
+    trash = phone.get_by_role("dialog")
+    expect(trash).to_contain_text("seen.txt")
+    expect(trash.get_by_role("button", name="Restore seen.txt")).to_have_count(0)
+    press(trash, "Restore draft.txt")
+    expect(trash).to_contain_text("Restored draft.txt")

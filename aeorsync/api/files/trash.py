@@ -127,7 +127,7 @@ async def list_deleted(call: Call) -> Json[DeletedListing] | Response:
             trash = Trash(Whereabouts(view, access), entry_name, blocking.raise_if_cancelled)
             if group_paging is not None:
                 groups = TrashGroups(trash, view, access, name).readable(path)
-                listing = _newest_groups(groups, group_paging)
+                listing = _newest_groups(groups, group_paging, access)
             elif paging is None:
                 listing = _newest(trash.readable(path, with_moves=with_moves), limit or 0)
             else:
@@ -221,7 +221,9 @@ def _newest(deletions: Iterator[Deletion], limit: int) -> DeletedListing:
     return DeletedListing(items=list(map(_deleted_item, latest[:limit])), total=total)
 
 
-def _newest_groups(groups: Iterator[DeletionGroup], paging: Paging) -> DeletedListing:
+def _newest_groups(
+    groups: Iterator[DeletionGroup], paging: Paging, access: rules.Access
+) -> DeletedListing:
     if paging.after:
         cursor = _GROUP_CURSOR.fullmatch(paging.after)
         if cursor is None:
@@ -233,7 +235,13 @@ def _newest_groups(groups: Iterator[DeletionGroup], paging: Paging) -> DeletedLi
         iter(newest), lambda group: f"{group.top.version.updated}{group.top.path}"
     )
     items = [
-        replace(_deleted_item(group.top), files=group.files, marker=group.marker) for group in page
+        replace(
+            _deleted_item(group.top),
+            files=group.files,
+            marker=group.marker,
+            may_restore=access.may(group.top.path, Op.CREATE),
+        )
+        for group in page
     ]
     return DeletedListing(items=items, next=last)
 

@@ -322,10 +322,12 @@ class DeletedItem(TrashEntry, frozen=True):
     Attributes:
         files: With ``grouped``, the number of files and symlinks that a restore brings back.
         marker: With ``grouped``, the deleted marker file of a private folder's store, or null.
+        may_restore: With ``grouped``, whether the caller has permission to restore the entry.
     """
 
     files: int | UnsetType = UNSET
     marker: str | UnsetType | None = UNSET
+    may_restore: bool | UnsetType = UNSET
 
 
 class DeletedListing(msgspec.Struct, frozen=True, kw_only=True):
