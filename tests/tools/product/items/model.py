@@ -232,6 +232,10 @@ class ItemModel:
             if not parents:  # its directory was deleted; it stays where that one was
                 places[item] += self.tree.places[item]
                 self._orphans.add(item)
+                # Whoever shares a directory around it from now on sees it there.
+                places[item] += (
+                    Place(outer, name) for outer in _nearest_marked(markers, directory)
+                )
         for items in markers.values():  # directories that were merged stay together
             for item in items[1:] if len(items) > 1 else ():
                 self._merged.setdefault(item, set()).add(items[0])
@@ -300,6 +304,13 @@ def directory_items(files: Mapping[str, str]) -> dict[str, list[str]]:
         if name.startswith(MARKER):
             markers.setdefault(directory, []).append(text)
     return markers
+
+
+def _nearest_marked(markers: Mapping[str, list[str]], directory: str) -> list[str]:
+    """Return the items of the innermost directory with a marker around a path, except the root."""
+    while directory and directory not in markers:
+        directory = directory.rpartition("/")[0]
+    return markers[directory] if directory else []
 
 
 def _locations(files: Mapping[str, str]) -> Iterator[tuple[str, str, str]]:
