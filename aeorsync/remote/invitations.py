@@ -42,6 +42,7 @@ from aeorsync.wire.invitations import (
 
 T = TypeVar("T")
 
+CODE_INVALID_TEXT: Final = "This code has expired, was already used, or was mistyped too often."
 _MAX_ATTEMPTS: Final = 5
 _PAUSE_S: Final = 2.0
 _DEADLINE_S: Final = 15.0
@@ -85,8 +86,10 @@ async def redeem_invitation(
 
 def _rejection_message(address: str, guest: Invitee, tries: int) -> str:
     if not tries:
-        subject = "--node" if guest.is_node else "PATH"
-        return f"This code has expired. On the first machine: aeorsync invite {subject}"
+        advice = "Ask for a new code."
+        if guest.is_node:
+            advice = "On the first machine: aeorsync invite --node"
+        return f"{CODE_INVALID_TEXT} {advice}"
     host = urlsplit(address).hostname
     left = "One more try" if tries == 1 else "Two more tries"
     return f"The code is wrong, or someone is intercepting the connection to {host}. {left}."

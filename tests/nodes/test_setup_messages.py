@@ -167,3 +167,18 @@ def test_add_counts_only_the_files_that_are_synced(laptop: Machine, server: Node
         (photos / name).write_text("photo")
     (photos / ".aeorsyncignore").write_text("raw/\n")  # the third synced file
     assert "3 files are here" in laptop.run("add", str(photos), "--yes")
+
+
+def test_a_used_code_is_explained_and_only_a_signed_in_computer_is_told_so(
+    machine: Make, laptop: Machine, server: NodeProcess
+) -> None:
+    code = code_for_bo(server)
+    login = ("login", server.url, "--key", code)
+    laptop.run(*login)
+    for command in (login, ("accept", server.url, code, "~/aeorsync")):
+        said = laptop.run(*command, code=Exit.NODE_REFUSED)
+        assert_mentions(said, "already used", "already signed in", "aeorsync sync status")
+    said = machine("stranger").run(*login, code=Exit.NODE_REFUSED)
+    assert_mentions(said, "already used", "new code")
+    assert "signed in" not in said
+    assert "invite PATH" not in said

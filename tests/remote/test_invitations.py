@@ -64,7 +64,10 @@ def test_failures_have_user_readable_messages(tmp_path: Path) -> None:
         other = f"{text.partition('-')[0]}-zoo-zoo"
         told = [await refusal(node, one) for one in (other, other, other, text, "9-zoo-zoo")]
         wrong = "The code is wrong, or someone is intercepting the connection to 127.0.0.1."
-        ended = "This code has expired. On the first machine: aeorsync invite PATH"
+        ended = (
+            "This code has expired, was already used, or was mistyped too often. "
+            "Ask for a new code."
+        )
         assert told == [f"{wrong} Two more tries.", f"{wrong} One more try.", ended, ended, ended]
         joining = Invitee("spare", is_node=True)
         with pytest.raises(UnauthorizedError, match="aeorsync invite --node"):

@@ -42,7 +42,7 @@ from aeorsync.remote.ca_bootstrap import (
     trust_prompt,
 )
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.invitations import redeem_invitation
+from aeorsync.remote.invitations import CODE_INVALID_TEXT, redeem_invitation
 from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.invitations import MAX_DEVICE_KEYS, InvitationGrant, Invitee
@@ -188,7 +188,7 @@ async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> Redeeme
             ca_file = logins[0].cluster_ca if logins else None
             grant = await redeem_invitation(url, code, invitee, ca_file)
         except UnauthorizedError as error:
-            raise CommandError(error.message, Exit.NODE_REFUSED) from error
+            raise CommandError(_describe_refusal(url, error), Exit.NODE_REFUSED) from error
         except UnavailableError as error:
             if url == urls[-1]:
                 raise _unreachable_error(url, error) from error
@@ -197,6 +197,18 @@ async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> Redeeme
         else:
             return await _choose_address(url, grant)
     raise AssertionError(urls)
+
+
+def _describe_refusal(url: str, error: UnauthorizedError) -> str:
+    """Explain a refused code, which this computer may have used itself."""
+    has_login = any(login.url == url for login in Profiles.for_current_user().all())
+    if has_login and error.message.startswith(CODE_INVALID_TEXT):
+        return (
+            f"{CODE_INVALID_TEXT} This computer is already signed in to that server. "
+            "If you still need a code, ask for a new one. "
+            "To see what is synced, run: aeorsync sync status"
+        )
+    return error.message
 
 
 def _logins_by_cluster() -> list[list[Profile]]:
