@@ -173,6 +173,8 @@ class PassContext(msgspec.Struct):
         inline_chunks: The verified chunks that arrived with the remote changes, by ID.
         online_downloads: The online-only files that the pass downloads, for example for a pin.
         save_bases: Tracks the versions that downloads replace. None outside of a pass.
+        missing_directories: The synced directories that the last scan found missing. None if
+            nothing scans the folder.
     """
 
     root: SafeRoot
@@ -190,6 +192,7 @@ class PassContext(msgspec.Struct):
     inline_chunks: Mapping[bytes, bytes] = {}
     online_downloads: set[str] = set()
     save_bases: SaveBases | None = None
+    missing_directories: frozenset[str] | None = None
 
     @property
     def request_sizer(self) -> RequestSizer:
@@ -208,7 +211,17 @@ class PassContext(msgspec.Struct):
             self.transfers,
             PassStats(transfers_began=self.request_sizer.start_time()),
             tries=self.tries,
+            missing_directories=self.missing_directories,
         )
+
+    def may_create_directory(self, path: str) -> bool:
+        """Whether a download may create a directory that is not on the disk. Blocking.
+
+        A synced one may have been renamed, so a scan must find it missing first.
+        """
+        if self.missing_directories is None or path in self.missing_directories:
+            return True
+        return not is_folder(self.ledger.synced_state(path))
 
     def keeps_changing(self, path: str) -> bool:
         """Whether a path has changed during `MAX_TRIES` consecutive passes."""

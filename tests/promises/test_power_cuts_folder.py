@@ -34,7 +34,7 @@ def test_download_recovers_when_only_fsynced_data_survives(base: Path) -> None:
 
 def test_parent_folders_of_a_file_are_as_durable_as_the_file(tmp_path: Path) -> None:
     with RecordedDisk(tmp_path) as disk, SafeRoot(tmp_path, "0123abcd") as root:
-        folders = OpenDirectories(root)
+        folders = OpenDirectories(root, may_create=lambda _: True)
         held = folders.open_parent("a/b/c/file")
         os.close(os.open("file", os.O_CREAT | os.O_WRONLY, dir_fd=held.handle))
         folders.sync()

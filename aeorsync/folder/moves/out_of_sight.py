@@ -37,6 +37,10 @@ def needs_full_scan(
     missing = {path for path, change in changes.items() if change.fingerprint is None}
     if not missing.isdisjoint(sent):  # it has moved on during the request
         return True
+    # A download can start a pass before the watcher has reported the rename of its directory.
+    directories = (path for path in missing if is_folder(changes[path].synced))
+    if pair.ledger.has_pending() and any(map(pair.ledger.pending_inside, directories)):
+        return True
     return _has_passed_through(pair, scanned, changes) or _may_have_returned(pair, changes)
 
 
