@@ -1,6 +1,6 @@
 """No data is lost when users and programs change several folders and processes are killed.
 
-This is the short form of ``./scripts/try-folders``, with fixed seeds.
+This is the short form of ``./scripts/try folders``, with fixed seeds.
 """
 
 from pathlib import Path

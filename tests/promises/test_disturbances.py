@@ -14,7 +14,7 @@ from tests.tools.worlds.worlds import Plan, draw, judge
 
 
 class AtOnce(threads.ThreadWorkerPool):
-    """Runs each blocking call inline. `./scripts/try-worlds` uses real threads."""
+    """Runs each blocking call inline. `./scripts/try worlds` uses real threads."""
 
     submit = InlineCrew.submit
 

@@ -14,7 +14,7 @@ from tests.tools.histories.histories import Explanation, judge
 from tests.tools.histories.steps import History, make, shorten
 
 KEPT = sorted((Path(__file__).parent / "histories").glob("*.json"))
-pytestmark = pytest.mark.usefixtures("one_thread")  # `./scripts/try-histories` uses real threads
+pytestmark = pytest.mark.usefixtures("one_thread")  # `./scripts/try histories` uses real threads
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -1,4 +1,4 @@
-"""Renames and reused names leak nothing and lose nothing. See also ``try-product --items``."""
+"""Renames and reused names leak nothing and lose nothing. See also ``try product --items``."""
 
 import pytest
 

@@ -1,6 +1,6 @@
 """Acknowledged data survives a power cut at any operation of a store.
 
-`./scripts/try-crashes` tries every way in which a disk may keep part of the unsynced data. These
+`./scripts/try crashes` tries every way in which a disk may keep part of the unsynced data. These
 tests try one way, at a sample of the operations.
 """
 

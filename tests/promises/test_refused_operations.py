@@ -1,6 +1,6 @@
 """Work continues after any disk operation fails, once or for a while.
 
-`./scripts/try-crashes` fails every operation of every story in every way.
+`./scripts/try crashes` fails every operation of every story in every way.
 """
 
 from collections.abc import Callable, Sequence

@@ -1,6 +1,6 @@
 """Sync the same changes with aeorsync and with other tools, and compare the resulting trees.
 
-usage: try-peers [--runs N] [--seed S] [--rounds N]
+usage: try peers [--runs N] [--seed S] [--rounds N]
 
 Each tool gets a pair of folders, and the same changes are applied to every pair. Files are
 written, appended to, deleted, moved, made executable and given modification times. Directories are
@@ -196,7 +196,7 @@ async def work(sides: list[Path], seed: str, workers: tuple[int, ...]) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-peers",
+        prog="scripts/try peers",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

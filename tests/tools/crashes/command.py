@@ -1,6 +1,6 @@
 """Simulate a power failure or an I/O error at every disk operation, and check the result.
 
-usage: try-crashes [--seed S] [--rounds N] [--only NAME ...] [--no-refusals] [--json]
+usage: try crashes [--seed S] [--rounds N] [--only NAME ...] [--no-refusals] [--json]
 
 Each scenario ("story") in tests/tools/crashes/ runs once on a recorded disk. For every operation,
 the script then reconstructs the folder as a power failure would have left it. It does so for each
@@ -104,7 +104,7 @@ class Teller:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-crashes",
+        prog="scripts/try crashes",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

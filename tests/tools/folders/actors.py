@@ -333,7 +333,7 @@ class Editor:
         if original_of(path) != path:
             # To decide about a copy states the file again: it stays beside a deletion at once.
             self._mark(original_of(path))
-            # If somebody else decides meanwhile, it may stay, too (docs/reference/promises.md).
+            # If someone else decides meanwhile, it may stay too (docs/reference/known-issues.md).
             self._model.touch(content, original_of(path))
         self._model.ended(content, original_of(path))
 

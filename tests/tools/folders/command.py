@@ -1,6 +1,6 @@
 """Change several synced folders concurrently for a long time, and check the result.
 
-usage: try-folders [--minutes N] [--seed S] [--folders N] [--servers N] [--acts N] [--keep FOLDER]
+usage: try folders [--minutes N] [--seed S] [--folders N] [--servers N] [--acts N] [--keep FOLDER]
 
 The test uses real servers and real `aeorsync sync --watch` processes. The workload includes
 editors, git checkout, tar x, renames, deletions, symlinks, conflicts, and kill -9 of clients and
@@ -28,7 +28,7 @@ def say(line: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-folders",
+        prog="scripts/try folders",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

@@ -1,6 +1,6 @@
 """Run random histories of a few files in three folders and two servers, and check each result.
 
-usage: try-histories [--runs N] [--minutes N] [--seed S] [--files N] [--back] [--large]
+usage: try histories [--runs N] [--minutes N] [--seed S] [--files N] [--back] [--large]
 
 tests/tools/histories/histories.py defines a history and its expected result. Unless --files is
 given, half of the runs use one file and half use five. With --back, servers are occasionally
@@ -44,7 +44,7 @@ def shortest(base: Path, history: History, wrong: list[str]) -> History:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-histories",
+        prog="scripts/try histories",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

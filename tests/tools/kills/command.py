@@ -1,6 +1,6 @@
 """Kill real nodes under load with `kill -9`, and check that no acknowledged write is lost.
 
-usage: try-kills [--times N] [--seed S] [--minutes M] [--nodes N] [--json] [--keep FOLDER]
+usage: try kills [--times N] [--seed S] [--minutes M] [--nodes N] [--json] [--keep FOLDER]
 
 The test runs one to three connected nodes, each with writers, readers and event streams. Nodes are
 killed at random times, including during startup, garbage collection, snapshots and shutdown. An
@@ -29,7 +29,7 @@ def say(line: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-kills",
+        prog="scripts/try kills",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

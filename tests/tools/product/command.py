@@ -63,7 +63,7 @@ def _shrunk(base: Path, failed: RunResult) -> RunResult:
 
 
 def _options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="scripts/try-product", description=__doc__)
+    parser = argparse.ArgumentParser(prog="scripts/try product", description=__doc__)
     parser.add_argument("--runs", type=int, default=300, help="number of runs (default: 300)")
     parser.add_argument("--seed", type=int, help="first of consecutive seeds (default: random)")
     parser.add_argument(

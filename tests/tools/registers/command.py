@@ -1,6 +1,6 @@
 """Check that `quorum` reads and writes are linearizable while nodes freeze, crash and restart.
 
-usage: try-registers [--runs N] [--seed S] [--faults N] [--cuts]
+usage: try registers [--runs N] [--seed S] [--faults N] [--cuts]
 
 Five clients use a cluster of three nodes. Their results must be consistent with a single copy of
 each file. See `tests/tools/registers/rounds.py`. If they are not, the script prints all requests
@@ -26,7 +26,7 @@ def say(line: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-registers",
+        prog="scripts/try registers",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

@@ -1,6 +1,6 @@
 """Generate requests from the OpenAPI document for every kind of caller, and check the responses.
 
-usage: try-http [--minutes N] [--seed S] [--json]
+usage: try http [--minutes N] [--seed S] [--json]
 
 The callers are root, peers, API keys with various rules, and unauthenticated callers. The node
 runs in this process with its own data folder, and every round starts with a new node. A request
@@ -34,7 +34,7 @@ CASES = 20
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-http",
+        prog="scripts/try http",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

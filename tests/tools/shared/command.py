@@ -1,6 +1,6 @@
 """Inject faults into a three-process node: into its processes, PostgreSQL and S3.
 
-usage: try-shared [--minutes M] [--seed S] [--keep FOLDER]
+usage: try shared [--minutes M] [--seed S] [--keep FOLDER]
 
 Writers, readers and event streams send requests to any of the processes and check the results. See
 `tests/tools/shared/rounds.py`. If a check fails, the script keeps the logs and exits with code 1.
@@ -27,7 +27,7 @@ def say(line: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-shared",
+        prog="scripts/try shared",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

@@ -1,6 +1,6 @@
 """Run small sync scenarios ("worlds"), each with two faults of different kinds.
 
-usage: try-worlds [--runs N] [--seed S] [--kind NAME]... [--pairs] [--list] [--jobs N]
+usage: try worlds [--runs N] [--seed S] [--kind NAME]... [--pairs] [--list] [--jobs N]
 
 Three simulated users each sync a folder, using the real client and two real nodes. They write,
 edit, rename and delete files and resolve conflicts while faults occur. For example, a disk is
@@ -44,7 +44,7 @@ def say(line: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        prog="scripts/try-worlds",
+        prog="scripts/try worlds",
         description=__doc__,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

@@ -551,7 +551,7 @@ class _Run:
         self._log(f"all have synced: {files}, withheld {withheld}")
         self._check_audiences()
         deselection = self.model.audiences[0]
-        # See the limits in docs/reference/promises.md.
+        # See "Renames" in docs/reference/known-issues.md.
         if "restore" in self.features:  # unsent work may have stayed under the old path
             places = directory_items(files).items()
             inside = tuple(f"{path}/" for path, items in places if deselection.item in items)
