@@ -162,11 +162,12 @@ def test_add_prints_no_error_if_the_service_opens_the_folder_just_before_it(
 def test_add_counts_only_the_files_that_are_synced(laptop: Machine, server: NodeProcess) -> None:
     laptop.run("login", server.url, "--key", code_for_bo(server))
     photos = laptop.home / "Photos"
-    for name in ("a.jpg", "2026/b.jpg", "@eaDir/a.jpg", "#recycle/c.jpg", "raw/a.raw"):
+    synced = ("a.jpg", "2026/b.jpg", ".hidden")
+    for name in (*synced, "@eaDir/a.jpg", "#recycle/c.jpg", "raw/a.raw", ".DS_Store"):
         (photos / name).parent.mkdir(parents=True, exist_ok=True)
         (photos / name).write_text("photo")
-    (photos / ".aeorsyncignore").write_text("raw/\n")  # the third synced file
-    assert "3 files are here" in laptop.run("add", str(photos), "--yes")
+    (photos / ".aeorsyncignore").write_text("raw/\n")  # the fourth synced file
+    assert "4 files are here" in laptop.run("add", str(photos), "--yes")
 
 
 def test_a_used_code_is_explained_and_only_a_signed_in_computer_is_told_so(

@@ -11,7 +11,6 @@ from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import parse
-from aeorsync.folder.disk.temp_names import ID_FILE
 from aeorsync.folder.ledger.registry import StatusRecord
 
 URL = "https://nas.example:6830"
@@ -61,24 +60,6 @@ def test_a_renamed_folder_is_taken_over_only_after_the_client_has_left_its_old_n
     monkeypatch.setattr(nesting.clock, "sleep", reload_settings)
     assert nesting.relist_if_renamed(new)
     assert len(waits) == 1
-
-
-def test_the_id_file_and_system_files_are_not_counted_among_the_files_of_a_folder(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    monkeypatch.setattr(folder_setup.running, "run", lambda *_: Exit.OK)
-    notes = tmp_path / "notes"
-    notes.mkdir()
-    for name in ("a.txt", ".hidden", ".DS_Store", ID_FILE):
-        (notes / name).touch()
-    node, path = TargetNode(URL, "key"), parse("/notes")
-    assert (
-        folder_setup.set_up_folder(
-            node, path, notes, may_write=True, has_service=False, quiet=True
-        ).files
-        == 2
-    )
 
 
 def test_a_listed_folder_that_stays_pull_only_is_reported(
