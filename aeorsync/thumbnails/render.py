@@ -15,8 +15,6 @@ from aeorsync.runtime import worker
 _MAX_MEMORY: Final = 480_000_000
 """Maximum estimated bytes for one image, so that it fits a machine with 1 GB."""
 _FORMATS: Final = ["JPEG", "PNG", "GIF", "WEBP", "AVIF", "BMP"]
-_JPEG_START: Final = b"\xff\xd8"
-_JPEG_END: Final = b"\xff\xd9"
 _QUALITY: Final = 75
 _WHITE: Final = 255, 255, 255
 
@@ -29,8 +27,6 @@ with suppress(ImportError):
 
 def render(data: bytes, side: int) -> bytes | str:
     """Return an image whose longer side has at most ``side`` pixels, or why there is none."""
-    if data.startswith(_JPEG_START) and not data.endswith(_JPEG_END):
-        data += _JPEG_END  # browsers show a JPEG that lacks it, but Pillow does not
     try:
         with Image.open(io.BytesIO(data), formats=_FORMATS) as original:
             full_pixels = original.width * original.height
