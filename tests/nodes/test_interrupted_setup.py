@@ -154,6 +154,9 @@ def interrupt_at_first_question(nas: Machine) -> tuple[str, ...]:
     invite = ("invite", str(nas.with_notes()))
     with Terminal([*COMMAND, *invite], nas.environment) as terminal:
         terminal.await_text(OWN_DEVICE_QUESTION)
+        # Python can miss a signal that arrives between the prompt and the read.
+        status = Path(f"/proc/{terminal.process.pid}/status")
+        wait_until(lambda: "(sleeping)" in status.read_text())
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.await_end() != 0
     return invite
