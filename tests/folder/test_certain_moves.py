@@ -11,7 +11,7 @@ from random import Random
 import pytest
 
 from aeorsync.client.calls.sync import SyncCalls
-from aeorsync.errors import LockedError
+from aeorsync.errors import DiskFullError, LockedError
 from aeorsync.folder.download import large_files
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import ProblemReason
@@ -29,6 +29,7 @@ from tests.folder.scenarios import (
     idle,
     restore_node,
     sync,
+    sync_with_failure,
     watching,
     watching_all,
 )
@@ -221,6 +222,17 @@ def test_a_denied_file_that_is_renamed_and_saved_stays_denied(a, c, to):
     a.delete("zoo.ods")
     sync(a, c)
     assert c.all_contents == ["photo.jpg", "pub/menu"]
+
+
+def test_a_renamed_and_saved_file_is_not_uploaded_before_the_node_has_extended_its_denial(a, c):
+    a.create_files("pay.ods", "menu")
+    a.sync()
+    deny(c, "pay.ods")
+    a.write("wages.ods", "raised")
+    a.delete("pay.ods")
+    sync_with_failure(a, SyncCalls, "announce_copies", DiskFullError("the disk is full"))
+    sync(a, c)
+    assert (a.all_contents, c.all_contents) == (["menu", "raised"], ["menu"])
 
 
 def test_a_deletion_in_a_denied_directory_hides_no_new_file(a, c):

@@ -7,25 +7,23 @@ those who were denied the other.
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from itertools import chain
 from operator import attrgetter
 from posixpath import splitext
 from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.core.dicts import group_pairs
-from aeorsync.errors import DeniedError, DiskFullError, InvalidFieldError, NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChanges
 from aeorsync.folder.model.steps import Plan, Upload, paths_of
+from aeorsync.folder.moves.denials import UNKNOWN_IDENTITY, announce_copies
 from aeorsync.folder.scan.same_file import find_file_moves
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemCopy
 
 _MAX_CANDIDATES: Final = 10
 """A resemblance that more files share is no evidence."""
-_UNKNOWN_IDENTITY: Final = 0
 
 _Guess: TypeAlias = tuple[str, str]
 """A path that a file may have had, and the path at which it is uploaded."""
@@ -82,10 +80,7 @@ async def announce_likely_moves(
             copies += _guess_copies_from_outside(context, configured_path, plan)
         return copies
 
-    # An older node knows no guesses. One that takes no writes refuses the uploads too.
-    with suppress(DeniedError, DiskFullError, InvalidFieldError, NotFoundError):
-        copies = await blocking.run(find_copies)
-        await context.server.announce_copies(copies)
+    await announce_copies(context.server, await blocking.run(find_copies))
 
 
 def _to_item_copies(context: PassContext, guesses: list[_Guess]) -> list[ItemCopy]:
@@ -98,7 +93,7 @@ def _to_item_copies(context: PassContext, guesses: list[_Guess]) -> list[ItemCop
     absolute = context.scope.absolute
     copies = []
     for source, target in guesses:
-        created = known[source].created or former_identities.get(source, _UNKNOWN_IDENTITY)
+        created = known[source].created or former_identities.get(source, UNKNOWN_IDENTITY)
         copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
     return copies
 
@@ -144,7 +139,7 @@ def _guess_copies_from_outside(
             former_scope = remote.RemoteScope.from_path(former_paths[top])
             yield ItemCopy(
                 former_scope.absolute(source.removeprefix(top).removeprefix("/")),
-                _UNKNOWN_IDENTITY,
+                UNKNOWN_IDENTITY,
                 context.scope.absolute(target),
                 is_guess=True,
             )
