@@ -25,7 +25,7 @@ from aeorsync.folder.moves import detection
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.plan.shared_folders import is_outside_shares
 from aeorsync.folder.plan.withheld import withheld_predicate
-from aeorsync.folder.scan.same_file import Match, birth_time_ns, is_backup, match_file
+from aeorsync.folder.scan.same_file import Match, birth_time_ns, match_file
 
 _MAX_ARRIVALS: Final = 10_000
 """How many new entries are looked up in a sibling's ledger, the outermost first."""
@@ -127,13 +127,7 @@ def _has_left(move: SiblingMove) -> bool:
         return False
     if move.synced.is_folder or not source.root.exists(move.old_path):
         return True
-    entry = target.root.fingerprint(move.new_path)
-    successor = source.root.fingerprint(move.old_path)
-    if entry is None or successor is None:
-        return False
-    # Absolute, so that it differs from the old path even if both folders use the same name.
-    moved = target.scope.absolute(move.new_path), entry
-    return not is_backup(source.root, moved=moved, successor=(move.old_path, successor))
+    return source.has_unrelated_successor(move.old_path, target, move.new_path)
 
 
 def _source_may_send(move: SiblingMove) -> bool:

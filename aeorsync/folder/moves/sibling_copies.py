@@ -4,15 +4,14 @@ Such an item is uploaded as a copy (`between_folders`), so nobody may gain acces
 denials are extended to the new path, and a file that takes its old path is a new item.
 """
 
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import WHOLE_FOLDER, SyncedState
+from aeorsync.folder.model.local import WHOLE_FOLDER
+from aeorsync.folder.moves.denials import UNKNOWN_IDENTITY
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
-from aeorsync.folder.scan.same_file import Match, is_backup, match_file
+from aeorsync.folder.scan.same_file import Match
 from aeorsync.wire.items import ItemCopy
-
-_UNKNOWN_IDENTITY: Final = 0
 
 
 class SiblingCopy(NamedTuple):
@@ -52,16 +51,7 @@ def _is_same_item(copy: SiblingCopy) -> bool:
     in_target = copy.target.ledger.synced_state(copy.new_path)
     if in_target is not None and in_target.fingerprint == synced.fingerprint:
         return False  # a hard link that both folders had; a move would have changed the ctime
-    return bool(_match_file(copy, synced))
-
-
-def _match_file(copy: SiblingCopy, synced: SyncedState) -> Match | None:
-    """Return how certain it is that the new path has a synced file."""
-    entry = copy.target.root.fingerprint(copy.new_path)
-    if entry is None:
-        return None
-    old = copy.old_path, synced.fingerprint
-    return match_file(copy.target.root, old=old, new=(copy.new_path, entry))
+    return bool(copy.target.match_file(copy.new_path, (copy.old_path, synced.fingerprint)))
 
 
 def _include_moved_parents(copy: SiblingCopy) -> SiblingCopy:
@@ -89,7 +79,7 @@ def list_items(copy: SiblingCopy) -> list[ItemCopy]:
     return [
         ItemCopy(
             source.scope.absolute(path),
-            identities[path].created or _UNKNOWN_IDENTITY,
+            identities[path].created or UNKNOWN_IDENTITY,
             target.scope.absolute(copy.new_path + path.removeprefix(copy.old_path)),
             is_guess=True,
         )
@@ -98,17 +88,14 @@ def list_items(copy: SiblingCopy) -> list[ItemCopy]:
 
 
 def is_refilled(copy: SiblingCopy) -> bool:
-    """Whether a file has certainly left its old path, and an unrelated file has taken that path.
-
-    The new file is related if it is a save, of which the moved file is the backup.
-    """
-    synced = copy.source.ledger.synced_state(copy.old_path)
-    if synced is None or synced.is_folder or _match_file(copy, synced) is not Match.CERTAIN:
+    """Whether a file has certainly left its old path, and an unrelated file has taken it."""
+    source, old_path, target, new_path = copy
+    synced = source.ledger.synced_state(old_path)
+    if synced is None or synced.is_folder:
         return False
-    successor = copy.source.root.fingerprint(copy.old_path)
-    entry = copy.target.root.fingerprint(copy.new_path)
-    if successor is None or entry is None or successor.is_folder:
+    if target.match_file(new_path, (old_path, synced.fingerprint)) is not Match.CERTAIN:
         return False
-    # Absolute, so that it differs from the old path even if both folders use the same name.
-    moved = copy.target.scope.absolute(copy.new_path), entry
-    return not is_backup(copy.source.root, moved=moved, successor=(copy.old_path, successor))
+    successor = source.root.fingerprint(old_path)
+    if successor is None or successor.is_folder:
+        return False
+    return source.has_unrelated_successor(old_path, target, new_path)
