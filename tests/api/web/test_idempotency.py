@@ -209,6 +209,14 @@ def test_failed_unnamed_or_foreign_commit_is_not_found(call: NodeClient) -> None
     assert call.status("GET", "/blobs/commits/good") == 200
 
 
+def test_the_response_to_another_kind_of_write_is_not_returned_as_a_commit(
+    call: NodeClient,
+) -> None:
+    headers = {"Idempotency-Key": "folder"}
+    assert call("POST", "/files/mkdir", json={"path": "/new"}, headers=headers).is_success
+    assert call.status("GET", "/blobs/commits/folder") == 404
+
+
 # A node that is killed right after the change
 
 
