@@ -125,9 +125,11 @@ def _split_stem_suffix(name: str) -> tuple[str, str]:
 
 def _first_free_name(stem: str, tails: Iterable[str], taken: Container[str]) -> str:
     """Return the first free name, truncating the stem so that the tail fits."""
-    raw = stem.encode()
-    names = (
-        raw[: max(MAX_NAME - len(tail.encode()), 0)].decode(errors="ignore") + tail
-        for tail in tails
-    )
+    names = (append_to_name(stem, tail) for tail in tails)
     return next(name for name in names if name not in taken)
+
+
+def append_to_name(stem: str, tail: str) -> str:
+    """Return a name that ends in ``tail``, truncating the stem so that it fits."""
+    room = max(MAX_NAME - len(tail.encode()), 0)
+    return stem.encode()[:room].decode(errors="ignore") + tail

@@ -698,6 +698,16 @@ class TestNamesakes:
         assert a.texts == b.texts == {"trip/map": "trip/map", "trip (2)/plan": "draft/plan"}
         assert (visit_draft("plan"), visit_trip("plan")) == ("draft/plan", None)
 
+    def test_a_long_name_is_shortened_to_make_room_for_the_number(self, a, b):
+        create_and_sync(a, b, "draft/plan")
+        a.write("文" * 85 + "/map", "map")
+        a.sync()
+        b.move("draft", "文" * 85)
+        assert b.sync().problems == ()
+        a.sync()
+        expected = {"文" * 85 + "/map": "map", "文" * 83 + " (2)/plan": "draft/plan"}
+        assert a.texts == b.texts == expected
+
     def test_a_renamed_directory_keeps_its_deselections_and_new_files(self, a, b, person):
         c = person("c", Options(exclude=("/draft/films/",)))
         create_and_sync(a, b, "draft/films/old")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from itertools import count
 from typing import Final
 
+from aeorsync.core.copy_names import append_to_name
 from aeorsync.errors import AeorError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
@@ -53,9 +54,13 @@ def plan_making_room(
                 and (target in yielding or ledger.synced_state(target) is None)
                 and root.fingerprint(target) is not None
             ):
-                numbered = (f"{target} ({number})" for number in count(2))
+                numbered = (_with_number(target, number) for number in count(2))
                 aside.append(Rename(target, target, next(filter(is_free, numbered))))
     return aside
+
+
+def _with_number(path: str, number: int) -> str:
+    return local.sibling(path, append_to_name(local.name(path), f" ({number})"))
 
 
 def rename_all(context: PassContext, renames: list[Rename]) -> None:
