@@ -224,6 +224,36 @@ def test_a_denied_file_that_is_renamed_and_saved_stays_denied(a, c, to):
     assert c.all_contents == ["photo.jpg", "pub/menu"]
 
 
+@pytest.mark.parametrize("saves", [1, 2])
+@pytest.mark.parametrize("backup", ["wages.ods.bak", "wages.ods~", "wages.ods1"])
+def test_a_denied_file_that_is_renamed_and_saved_with_a_backup_stays_denied(a, c, backup, saves):
+    a.create_files("pay.ods", "menu")
+    a.sync()
+    deny(c, "pay.ods")
+    a.move("pay.ods", "wages.ods")
+    for number in range(saves):
+        a.move("wages.ods", backup)
+        a.write("wages.ods", f"raise {number}")
+    a.create_files("photo.jpg")
+    sync(a, c)
+    assert c.all_contents == ["menu", "photo.jpg"]
+
+
+def test_a_denial_follows_a_file_to_a_path_that_is_longer_than_any_rule_may_be(a, c):
+    a.create_files("work/pay", "menu")
+    a.sync()
+    deny(c, "work/pay")
+    long_path = "/".join(["x" * 250] * 8)
+    (a.path / long_path).parent.mkdir(parents=True)
+    a.move("work", long_path)
+    sync(a, c)
+    assert c.all_contents == ["menu"]
+    a.move(long_path, "work")
+    a.create_files("work/hours")
+    sync(a, c)
+    assert c.all_contents == ["menu", "work/hours"]
+
+
 def test_a_renamed_and_saved_file_is_not_uploaded_before_the_node_has_extended_its_denial(a, c):
     a.create_files("pay.ods", "menu")
     a.sync()
@@ -419,11 +449,12 @@ def test_a_large_reorganisation_reaches_an_exfat_disk(a, b, tmp_path):
         assert not (b.path / "old").exists()
 
 
-def test_a_denial_covers_the_backup_of_a_save_that_was_never_sent(a, b, c):
+@pytest.mark.parametrize("backup", ["pay.txt.old", "pay.txt.bak", "pay.txt~"])
+def test_a_denial_covers_the_backup_of_a_save_that_was_never_sent(a, b, c, backup):
     create_and_sync(a, b, "pay.txt")
     deny(c, "pay.txt")
     for text in ("first", "second"):
-        a.move("pay.txt", "pay.txt.old")
+        a.move("pay.txt", backup)
         a.write("pay.txt", text)
     a.write("payday.txt", "unrelated")
     sync(a, c)

@@ -9,6 +9,8 @@ from aeorsync.errors import BadRequestError, InvalidFieldError, NotFoundError
 from aeorsync.folder.model.remote import Server
 from aeorsync.wire.items import ItemCopy
 
+MAX_CANDIDATES: Final = 10
+"""A resemblance that more files share is no evidence that one is a copy of another."""
 UNKNOWN_IDENTITY: Final = 0
 """Takes the place of the identity of an original, if the ledger has none."""
 

@@ -4,14 +4,19 @@ Such an item is uploaded as a copy (`between_folders`), so nobody may gain acces
 denials are extended to the new path, and a file that takes its old path is a new item.
 """
 
-from typing import NamedTuple
+from collections.abc import Iterable
+from typing import Final, NamedTuple
 
+from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import WHOLE_FOLDER
-from aeorsync.folder.moves.denials import UNKNOWN_IDENTITY
+from aeorsync.folder.moves.denials import MAX_CANDIDATES, UNKNOWN_IDENTITY
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.scan.same_file import Match
 from aeorsync.wire.items import ItemCopy
+
+_MAX_NAMESAKES: Final = 2_000
+"""How many synced files with the names of new ones are looked for on the disk."""
 
 
 class SiblingCopy(NamedTuple):
@@ -21,6 +26,16 @@ class SiblingCopy(NamedTuple):
     old_path: str
     target: SyncedFolder
     new_path: str
+
+    @property
+    def origin(self) -> str:
+        """The old path on the server."""
+        return self.source.scope.absolute(self.old_path)
+
+    @property
+    def destination(self) -> str:
+        """The new path on the server."""
+        return self.target.scope.absolute(self.new_path)
 
 
 def find_outermost(
@@ -66,6 +81,25 @@ def _include_moved_parents(copy: SiblingCopy) -> SiblingCopy:
         if WHOLE_FOLDER in {parent.old_path, parent.new_path} or not _is_same_item(parent):
             return copy
         copy = parent
+
+
+def find_saved(
+    source: SyncedFolder, old_paths: Iterable[str], target: SyncedFolder, new_paths: Iterable[str]
+) -> list[SiblingCopy]:
+    """Return the files that are gone from one folder, with the other's new files of their names.
+
+    An editor gives a file another inode when it saves it, so only the name tells of such a move.
+    """
+    new_by_name = group_pairs((local.name(path), path) for path in new_paths)
+    namesakes = sorted(path for path in old_paths if local.name(path) in new_by_name)
+    copies: list[SiblingCopy] = []
+    for old_path, synced in source.ledger.synced_states(namesakes[:_MAX_NAMESAKES]).items():
+        if not synced.is_file or source.root.exists(old_path):
+            continue
+        candidates = new_by_name[local.name(old_path)]
+        if len(candidates) <= MAX_CANDIDATES:
+            copies += (SiblingCopy(source, old_path, target, path) for path in candidates)
+    return copies
 
 
 def list_items(copy: SiblingCopy) -> list[ItemCopy]:

@@ -10,20 +10,17 @@ from collections.abc import Iterator, Mapping
 from itertools import chain
 from operator import attrgetter
 from posixpath import splitext
-from typing import Final, NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChanges
 from aeorsync.folder.model.steps import Plan, Upload, paths_of
-from aeorsync.folder.moves.denials import UNKNOWN_IDENTITY, announce_copies
+from aeorsync.folder.moves.denials import MAX_CANDIDATES, UNKNOWN_IDENTITY, announce_copies
 from aeorsync.folder.scan.same_file import find_file_moves
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemCopy
-
-_MAX_CANDIDATES: Final = 10
-"""A resemblance that more files share is no evidence."""
 
 _Guess: TypeAlias = tuple[str, str]
 """A path that a file may have had, and the path at which it is uploaded."""
@@ -114,7 +111,7 @@ def _guess_lost_copies(
         if state is None:
             continue
         targets = reuploads.get(state.content, [])
-        if len(targets) <= _MAX_CANDIDATES:
+        if len(targets) <= MAX_CANDIDATES:
             yield from ((source, target) for target in targets if target != source)
 
 
@@ -157,12 +154,12 @@ def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Ite
     if not uploads:
         return
     explained = paths_of(unchanged_moves.values())
+    guesses: list[_Guess] = []
     for source, move in find_file_moves(context.root, changes).items():
         explained.add(source)
         if move.target in uploads:
             del uploads[move.target]
-            yield source, move.target
-    yield from _guess_backups(uploads)
+            guesses.append((source, move.target))
     vanished = []
     for path, change in changes.items():
         if change.fingerprint is not None or path in explained:
@@ -170,7 +167,10 @@ def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Ite
         if change.synced is not None and change.synced.is_file:
             vanished.append(path)
     if vanished:
-        yield from _guess_by_name(vanished, uploads)
+        guesses += _guess_by_name(vanished, uploads)
+    yield from guesses
+    moves = [(delete.path, target) for target, delete in unchanged_moves.items()]
+    yield from _guess_saves([*moves, *guesses], uploads)
 
 
 def _guess_by_name(vanished: list[str], uploads: Mapping[str, Upload]) -> Iterator[_Guess]:
@@ -184,24 +184,39 @@ def _guess_by_name(vanished: list[str], uploads: Mapping[str, Upload]) -> Iterat
         traits = _traits(source)
         groups = [new_files[traits.name], new_files[traits.directory_and_extension]]
         # The extension alone is the weakest evidence, so it is only used if there is no other.
-        if not any(groups) and len(vanished) <= _MAX_CANDIDATES:
+        if not any(groups) and len(vanished) <= MAX_CANDIDATES:
             groups = [new_files[traits.extension]]
         for group in groups:
-            if len(group) <= _MAX_CANDIDATES:
+            if len(group) <= MAX_CANDIDATES:
                 yield from ((source, target) for target in group)
 
 
-def _guess_backups(uploads: Mapping[str, Upload]) -> Iterator[_Guess]:
-    """Yield each edited file with the new files that are named like its backups.
+def _guess_saves(moves: list[_Guess], uploads: Mapping[str, Upload]) -> Iterator[_Guess]:
+    """Yield the new files that a program leaves if it saves a moved or edited file with a backup.
 
-    After two saves, the backup no longer has the inode of the synced file.
+    After one save, the synced file has become the backup, and the document is a new file. After
+    two saves, the backup is a new file too.
     """
     edited = {path for path, upload in uploads.items() if upload.synced and upload.synced.is_file}
-    for backup in uploads.keys() - edited:
-        without_extension = splitext(backup)[0]  # as in ``plan.txt.bak``
-        without_number = backup.rstrip("~0123456789")  # as in ``plan.txt~`` or ``scene.blend1``
-        for source in edited & {without_extension, without_number}:
-            yield source, backup
+    new_files = uploads.keys() - edited
+    documents = [
+        (source, document)
+        for source, backup in moves
+        for document in _possible_documents(backup) & new_files
+    ]
+    yield from documents
+    edits = ((path, path) for path in edited)
+    sources = group_pairs((target, source) for source, target in chain(moves, documents, edits))
+    for backup in new_files:
+        for document in _possible_documents(backup):
+            yield from ((source, backup) for source in sources.get(document, ()))
+
+
+def _possible_documents(backup: str) -> set[str]:
+    """Return the paths of the documents whose backups could have this path."""
+    without_extension = splitext(backup)[0]  # as in ``plan.txt.bak``
+    without_number = backup.rstrip("~0123456789")  # as in ``plan.txt~`` or ``scene.blend1``
+    return {without_extension, without_number} - {backup}
 
 
 def _traits(path: str) -> _Traits:

@@ -38,6 +38,7 @@ from aeorsync.core.auth.api_keys import (
 )
 from aeorsync.core.auth.devices import NO_RIGHTS
 from aeorsync.core.auth.public_links import PublicLink
+from aeorsync.core.globs import MAX_GLOB, beginning_glob
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, name, to_key, to_names
 from aeorsync.core.versions import Kind, Version
@@ -152,6 +153,18 @@ def _globs(path: TreePath) -> list[str]:
     return [glob for glob, _ in subtree_rules(to_names(path), NO_FLAGS)]
 
 
+def _denial_rules(item: BoundItem) -> list[KeyRule]:
+    """Return the rules that deny an item and its contents.
+
+    A glob that is too long would make the whole key unusable. The denial of a long path therefore
+    covers everything that begins like it.
+    """
+    globs = _globs(TreePath(item.path))
+    if any(len(glob.encode()) > MAX_GLOB for glob in globs):
+        globs = [beginning_glob(item.path)]
+    return [KeyRule(glob, NO_FLAGS, item) for glob in globs]
+
+
 def _reference(item: BoundItem) -> Reference | None:
     return None if item.created is None else Reference(TreePath(item.path), item.created)
 
@@ -236,7 +249,9 @@ def _follow_denials(rules: RuleList, tree: TreeReader) -> RuleList:
         return is_free and temporary_names.is_temporary(path)
 
     denials = dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_denial)
-    obsolete = {item for item in denials if not item.bound_at and is_free_temporary(item.path)}
+    # A denial without an identity was announced for an upload that is still to come.
+    followed = (item for item in denials if not item.bound_at and item.created is not None)
+    obsolete = {item for item in followed if is_free_temporary(item.path)}
     denied = {item.path for item in denials if not item.is_released}
     references = dict.fromkeys(filter(None, map(_reference, denials)))
     added = list[KeyRule]()
@@ -244,9 +259,7 @@ def _follow_denials(rules: RuleList, tree: TreeReader) -> RuleList:
         for path, created in items.destinations(tree, reference, known=references):
             if path not in denied and not is_free_temporary(path):
                 denied.add(path)
-                added += (
-                    KeyRule(glob, NO_FLAGS, BoundItem(path, created)) for glob in _globs(path)
-                )
+                added += _denial_rules(BoundItem(path, created))
     return (*added, *(rule for rule in rules if rule.item not in obsolete))
 
 
@@ -260,9 +273,7 @@ def carry_vacant_denials(rules: RuleList, before: TreeReader, after: TreeReader)
             path = items.locate(after, directory).reference.path + item.path[len(directory.path) :]
             if path not in denied:
                 denied.add(path)
-                added += (
-                    KeyRule(glob, NO_FLAGS, BoundItem(path)) for glob in _globs(TreePath(path))
-                )
+                added += _denial_rules(BoundItem(path))
     return (*added, *rules)
 
 
@@ -301,7 +312,7 @@ def deny_strays(
             continue
         if any(map(is_denied, strays[stray])) and not is_denied(stray):
             denied.add(stray)
-            added += (KeyRule(glob, NO_FLAGS, BoundItem(stray)) for glob in _globs(stray))
+            added += _denial_rules(BoundItem(stray))
     return (*added, *rules)
 
 
