@@ -155,11 +155,11 @@ def _exact_path_glob(path: str) -> str:
     glob = f"{{{path_to_literal_glob(path)}}}"
     if len(glob.encode()) <= MAX_GLOB:
         return glob
-    return beginning_glob(path)
+    return prefix_glob(path)
 
 
-def beginning_glob(path: str) -> str:
-    """Return a glob within `MAX_GLOB` for a path, its contents, and all that begins like it."""
+def prefix_glob(path: str) -> str:
+    """Return a glob within `MAX_GLOB` for all paths that start with the first bytes of one."""
     # Escaping at most doubles the length.
     beginning = path.encode()[: MAX_GLOB // 2 - 1].decode(errors="ignore")
     return f"{path_to_literal_glob(beginning)}**"

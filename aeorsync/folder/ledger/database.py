@@ -22,7 +22,7 @@ from aeorsync.runtime.system import files
 
 _BUSY_TIMEOUT_S: Final = 10.0
 _BUSY_RETRY_S: Final = 0.01
-_MAX_CANDIDATES: Final = 500
+MAX_PARAMETERS: Final = 500
 """Values in one ``IN`` list. Older SQLite versions accept at most 999 parameters."""
 
 SCHEMA_VERSION: Final = 1
@@ -338,7 +338,7 @@ class LedgerFile:
         """Return the rows of a query whose text ends in a column that must be a candidate."""
         rows: list[Any] = []
         remaining = iter(candidates)
-        while batch := tuple(islice(remaining, _MAX_CANDIDATES)):
+        while batch := tuple(islice(remaining, MAX_PARAMETERS)):
             rows += self.select(f"{text} IN ({','.join('?' * len(batch))})", values + batch)
         return rows
 

@@ -1,7 +1,8 @@
-"""Has the server extend the denials of items to the paths at which their copies are uploaded."""
+"""Asks the server to extend the denials of items to their copies."""
 
 from collections.abc import Iterable
 from contextlib import suppress
+from posixpath import splitext
 from typing import Final
 
 from aeorsync.core import paths
@@ -10,7 +11,7 @@ from aeorsync.folder.model.remote import Server
 from aeorsync.wire.items import ItemCopy
 
 MAX_CANDIDATES: Final = 10
-"""A resemblance that more files share is no evidence that one is a copy of another."""
+"""Maximum number of files that resemble a vanished one. With more, no guess is made."""
 UNKNOWN_IDENTITY: Final = 0
 """Takes the place of the identity of an original, if the ledger has none."""
 
@@ -20,11 +21,18 @@ async def announce_copies(server: Server, copies: Iterable[ItemCopy]) -> None:
 
     A refusal is raised, and must end the pass, because the copies would not be protected.
     """
-    # One invalid path would make the server refuse all copies. Nothing can be stored at it.
+    # Skip invalid paths: they cannot be uploaded, and one would fail the whole request.
     valid = [copy for copy in copies if _is_valid(copy.path) and _is_valid(copy.to)]
     # An older node lacks the route, or does not know `ItemCopy.is_guess`.
     with suppress(InvalidFieldError, NotFoundError):
         await server.announce_copies(valid)
+
+
+def possible_documents(backup: str) -> set[str]:
+    """Return the paths of the documents whose backups could have this path."""
+    without_extension = splitext(backup)[0]  # as in ``plan.txt.bak``
+    without_number = backup.rstrip("~0123456789")  # as in ``plan.txt~`` or ``scene.blend1``
+    return {without_extension, without_number} - {backup}
 
 
 def _is_valid(path: str) -> bool:

@@ -4,19 +4,19 @@ Such an item is uploaded as a copy (`between_folders`), so nobody may gain acces
 denials are extended to the new path, and a file that takes its old path is a new item.
 """
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from typing import Final, NamedTuple
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import WHOLE_FOLDER
-from aeorsync.folder.moves.denials import MAX_CANDIDATES, UNKNOWN_IDENTITY
+from aeorsync.folder.moves.denials import MAX_CANDIDATES, UNKNOWN_IDENTITY, possible_documents
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.scan.same_file import Match
 from aeorsync.wire.items import ItemCopy
 
 _MAX_NAMESAKES: Final = 2_000
-"""How many synced files with the names of new ones are looked for on the disk."""
+"""How many files of the same names are checked for existence, beyond one for each new file."""
 
 
 class SiblingCopy(NamedTuple):
@@ -83,22 +83,31 @@ def _include_moved_parents(copy: SiblingCopy) -> SiblingCopy:
         copy = parent
 
 
-def find_saved(
-    source: SyncedFolder, old_paths: Iterable[str], target: SyncedFolder, new_paths: Iterable[str]
+def guess_by_name(
+    source: SyncedFolder,
+    old_paths: Iterable[str],
+    target: SyncedFolder,
+    new_paths: Collection[str],
 ) -> list[SiblingCopy]:
-    """Return the files that are gone from one folder, with the other's new files of their names.
+    """Pair each file that is missing from ``source`` with the new files of its name in ``target``.
 
-    An editor gives a file another inode when it saves it, so only the name tells of such a move.
+    An editor gives a file another inode when it saves it, so only the name reveals such a move.
+    The backups that the editor has made of the new file are paired with the missing one too.
     """
     new_by_name = group_pairs((local.name(path), path) for path in new_paths)
     namesakes = sorted(path for path in old_paths if local.name(path) in new_by_name)
+    del namesakes[_MAX_NAMESAKES + len(new_paths) :]
+    backups = group_pairs(
+        (document, path) for path in new_paths for document in possible_documents(path)
+    )
     copies: list[SiblingCopy] = []
-    for old_path, synced in source.ledger.synced_states(namesakes[:_MAX_NAMESAKES]).items():
-        if not synced.is_file or source.root.exists(old_path):
+    for old_path, synced in source.ledger.synced_states(namesakes).items():
+        documents = new_by_name[local.name(old_path)]
+        if not synced.is_file or len(documents) > MAX_CANDIDATES or source.root.exists(old_path):
             continue
-        candidates = new_by_name[local.name(old_path)]
-        if len(candidates) <= MAX_CANDIDATES:
-            copies += (SiblingCopy(source, old_path, target, path) for path in candidates)
+        for document in documents:
+            paths = [document, *backups.get(document, ())]
+            copies += (SiblingCopy(source, old_path, target, path) for path in paths)
     return copies
 
 

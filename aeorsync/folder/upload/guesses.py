@@ -17,7 +17,12 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChanges
 from aeorsync.folder.model.steps import Plan, Upload, paths_of
-from aeorsync.folder.moves.denials import MAX_CANDIDATES, UNKNOWN_IDENTITY, announce_copies
+from aeorsync.folder.moves.denials import (
+    MAX_CANDIDATES,
+    UNKNOWN_IDENTITY,
+    announce_copies,
+    possible_documents,
+)
 from aeorsync.folder.scan.same_file import find_file_moves
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemCopy
@@ -192,7 +197,7 @@ def _guess_by_name(vanished: list[str], uploads: Mapping[str, Upload]) -> Iterat
 
 
 def _guess_saves(moves: list[_Guess], uploads: Mapping[str, Upload]) -> Iterator[_Guess]:
-    """Yield the new files that a program leaves if it saves a moved or edited file with a backup.
+    """Yield moved and edited files with the documents and backups that saving them has created.
 
     After one save, the synced file has become the backup, and the document is a new file. After
     two saves, the backup is a new file too.
@@ -202,21 +207,16 @@ def _guess_saves(moves: list[_Guess], uploads: Mapping[str, Upload]) -> Iterator
     documents = [
         (source, document)
         for source, backup in moves
-        for document in _possible_documents(backup) & new_files
+        for document in possible_documents(backup) & new_files
     ]
     yield from documents
     edits = ((path, path) for path in edited)
     sources = group_pairs((target, source) for source, target in chain(moves, documents, edits))
     for backup in new_files:
-        for document in _possible_documents(backup):
-            yield from ((source, backup) for source in sources.get(document, ()))
-
-
-def _possible_documents(backup: str) -> set[str]:
-    """Return the paths of the documents whose backups could have this path."""
-    without_extension = splitext(backup)[0]  # as in ``plan.txt.bak``
-    without_number = backup.rstrip("~0123456789")  # as in ``plan.txt~`` or ``scene.blend1``
-    return {without_extension, without_number} - {backup}
+        for document in possible_documents(backup):
+            candidates = sources.get(document, [])
+            if len(candidates) <= MAX_CANDIDATES:
+                yield from ((source, backup) for source in candidates)
 
 
 def _traits(path: str) -> _Traits:

@@ -38,7 +38,7 @@ from aeorsync.core.auth.api_keys import (
 )
 from aeorsync.core.auth.devices import NO_RIGHTS
 from aeorsync.core.auth.public_links import PublicLink
-from aeorsync.core.globs import MAX_GLOB, beginning_glob
+from aeorsync.core.globs import MAX_GLOB, prefix_glob
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key, name, to_key, to_names
 from aeorsync.core.versions import Kind, Version
@@ -157,11 +157,11 @@ def _denial_rules(item: BoundItem) -> list[KeyRule]:
     """Return the rules that deny an item and its contents.
 
     A glob that is too long would make the whole key unusable. The denial of a long path therefore
-    covers everything that begins like it.
+    covers every path with the same prefix.
     """
     globs = _globs(TreePath(item.path))
     if any(len(glob.encode()) > MAX_GLOB for glob in globs):
-        globs = [beginning_glob(item.path)]
+        globs = [prefix_glob(item.path)]
     return [KeyRule(glob, NO_FLAGS, item) for glob in globs]
 
 
@@ -249,9 +249,9 @@ def _follow_denials(rules: RuleList, tree: TreeReader) -> RuleList:
         return is_free and temporary_names.is_temporary(path)
 
     denials = dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_denial)
-    # A denial without an identity was announced for an upload that is still to come.
-    followed = (item for item in denials if not item.bound_at and item.created is not None)
-    obsolete = {item for item in followed if is_free_temporary(item.path)}
+    # Keep the denials without an identity, because their uploads may still be pending.
+    identified = (item for item in denials if not item.bound_at and item.created is not None)
+    obsolete = {item for item in identified if is_free_temporary(item.path)}
     denied = {item.path for item in denials if not item.is_released}
     references = dict.fromkeys(filter(None, map(_reference, denials)))
     added = list[KeyRule]()
@@ -342,9 +342,15 @@ def retire_denials(rules: RuleList, draft: Draft) -> RuleList:
             kept.append(rule)
         elif draft.entry_at(TreePath(item.path)) is not None:
             kept.append(replace(rule, item=_retired(item, stated, draft)))
-        elif not item.is_vacated or len(rules) <= MAX_RULES:
+        elif len(rules) <= MAX_RULES or not _is_expendable(item):
             kept.append(rule)
     return tuple(kept)
+
+
+def _is_expendable(item: BoundItem) -> bool:
+    """Whether an added denial of a path that has no entry may be dropped from a long list."""
+    was_never_uploaded = item.created is None and temporary_names.is_temporary(item.path)
+    return item.is_vacated or was_never_uploaded
 
 
 def _retired(item: BoundItem, stated_names: Collection[str], draft: Draft) -> BoundItem:

@@ -56,6 +56,17 @@ def test_a_denial_covers_every_name_of_its_folder_and_the_successors(call):
     assert (eve.read("/docs/open"), suspensions(call)) == ("/docs/open", [])
 
 
+def test_announced_backups_that_are_never_uploaded_do_not_make_a_key_unusable(call):
+    put(call, "/docs/pay", "/docs/open")
+    eve = Holder(call, {"/docs/pay": NONE, "/docs": READ}, ["/docs/pay"])
+    for save in range(12):
+        backups = [f"/docs/pay.{save}.{number}.tmp" for number in range(50)]
+        copies = [{"path": "/docs/pay", "created": 0, "to": backup} for backup in backups]
+        call.json("POST", "/sync/copies", json={"items": copies})
+        call("PUT", "/files/docs/pay", content=f"save {save}").raise_for_status()
+    assert (eve.read("/docs/open"), eve.read("/docs/pay")) == ("/docs/open", None)
+
+
 def test_deleting_and_recreating_a_denied_folder_suspends_nothing(call):
     put(call, "/docs/hr/pay", "/docs/open")
     eve = Holder(call, {"/docs/hr": NONE, "/docs": READ}, ["/docs/hr"])
