@@ -27,6 +27,7 @@ HINT = re.compile("decode|load|unpack|fromhex")
 """One of these is in whatever `CALLS` finds."""
 # Its own bytes, which nobody else could have changed, or no bytes at all.
 OWN = {
+    "api.commits:_is_commit_reply": "a response that a node wrote; only its type is checked",
     "cluster.members.polls:TombstonePolls._read_records": (
         "skips invalid records; see `test_polls`"
     ),

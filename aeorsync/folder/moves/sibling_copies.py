@@ -10,9 +10,9 @@ from typing import Final, NamedTuple
 from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import WHOLE_FOLDER
-from aeorsync.folder.moves.denials import MAX_CANDIDATES, UNKNOWN_IDENTITY, possible_documents
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.scan.same_file import Match
+from aeorsync.folder.upload.denials import MAX_CANDIDATES, UNKNOWN_IDENTITY, possible_documents
 from aeorsync.wire.items import ItemCopy
 
 _MAX_NAMESAKES: Final = 2_000

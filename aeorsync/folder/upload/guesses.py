@@ -17,13 +17,13 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChanges
 from aeorsync.folder.model.steps import Plan, Upload, paths_of
-from aeorsync.folder.moves.denials import (
+from aeorsync.folder.scan.same_file import find_file_moves
+from aeorsync.folder.upload.denials import (
     MAX_CANDIDATES,
     UNKNOWN_IDENTITY,
     announce_copies,
     possible_documents,
 )
-from aeorsync.folder.scan.same_file import find_file_moves
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemCopy
 
