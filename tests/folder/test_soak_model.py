@@ -96,6 +96,24 @@ def test_an_edit_may_follow_another_rename_of_its_folder_only_in_the_same_round(
     assert model.wrong(seen(("later/x", A))) == [f"foreign path: {A} at later/x"]
 
 
+def test_an_edit_in_a_renamed_folder_may_follow_another_rename_of_its_subfolder() -> None:
+    model = Model()
+    model.born(A, "src/lib/x")
+    for source, target, new_path in (
+        ("src", "mine", "mine/lib/x"),
+        ("src/lib", "theirs", "theirs/x"),
+    ):
+        model.moved_folder(source, target)
+        model.ended(A, "src/lib/x")
+        model.born(A, new_path)
+        model.carried(A, "src/lib/x", new_path)
+    assert model.wrong(seen()) == [f"lost: {A} of mine/lib/x", f"lost: {A} of theirs/x"]
+    model.ended(A, "mine/lib/x")
+    model.born(B, "mine/lib/x")
+    assert model.wrong(seen(("theirs/x", B))) == []
+    assert model.wrong(seen(("theirs/x", A))) == [f"lost: {B} of mine/lib/x"]
+
+
 def test_only_an_entry_in_the_way_of_a_rename_may_get_a_number() -> None:
     model = Model()
     model.born(A, "x")

@@ -71,11 +71,23 @@ class Model:
         self.removals[content, source] -= 1
         self.sources[content, target] = source
 
-    def _was_removed_before_a_move(self, content: str, path: str) -> bool:
-        earlier = [path]
-        while (source := self.sources.get((content, earlier[-1]))) and source not in earlier:
-            earlier.append(source)
-        return any(self.removals[content, source] > 0 for source in earlier[1:])
+    def _was_removed_elsewhere(self, content: str, path: str) -> bool:
+        """Whether someone removed this file at an earlier path, or after a rename of their own."""
+        route = self._route(content, path)
+        return any(
+            removed == content
+            and count > 0
+            and other != path
+            and route & self._route(content, other)
+            for (removed, other), count in self.removals.items()
+        )
+
+    def _route(self, content: str, path: str) -> set[str]:
+        """Return a path, and those from which a content was carried to it."""
+        route = [path]
+        while (source := self.sources.get((content, route[-1]))) and source not in route:
+            route.append(source)
+        return set(route)
 
     def touch(self, content: str, path: str) -> None:
         """Somebody changed times or bits of it."""
@@ -90,6 +102,13 @@ class Model:
     def moved_folder(self, source: str, target: str) -> None:
         """Like `moved`. If others rename that folder in the same round, any one name wins."""
         self.moved(source, target)
+        # Work in a renamed folder follows someone else's rename of one of its subfolders.
+        for other, new_names in self.new_names.items():
+            for new_name in new_names:
+                if source.startswith(f"{other}/"):
+                    self.moves.append((new_name + source.removeprefix(other), target))
+                elif other.startswith(f"{source}/"):
+                    self.moves.append((target + other.removeprefix(source), new_name))
         rivals = self.new_names.setdefault(source, [])
         for rival in rivals:
             self.moves += [(rival, target), (target, rival)]
@@ -104,7 +123,7 @@ class Model:
         copies = [(content, path) for path, some in seen.copies.items() for content in some]
         present = {content for content, _ in places} | {content for content, _ in copies}
         lost = {(c, p) for c, p in self.alive if c not in present}
-        lost = {instance for instance in lost if not self._was_removed_before_a_move(*instance)}
+        lost = {instance for instance in lost if not self._was_removed_elsewhere(*instance)}
         return [
             *(f"lost: {content} of {path}" for content, path in sorted(lost)),
             *(f"foreign bytes: {c} at {p}" for c, p in places + copies if c not in self.known),
