@@ -10,7 +10,7 @@ from tests.tools.folders.trees import digest, original_of, walk
 from tests.tools.product.frozen import changing_disk
 from tests.tools.product.laptop import IN_SYNC, PRIVATE_NAME, Laptop
 from tests.tools.product.model import InvariantError, can_create, hashes_of, kind_at, versions_in
-from tests.tools.product.scripts import IGNORE_FILE, SECRET_NAME, is_denied, is_within
+from tests.tools.product.scripts import IGNORE_FILE, SECRET_NAME, VAULT, is_denied, is_within
 from tests.tools.product.site import PASSPHRASE
 from tests.tools.product.world import WITHHELD, World
 
@@ -192,7 +192,12 @@ def backup(world: World, laptop: Laptop) -> None:
     # `put` reads no ignore files, so running it would be a decision to upload ignored files.
     has_secret = any(path.endswith(SECRET_NAME) for path in walk(laptop.folder))
     if world.diary and laptop is diary_laptop(world) and not has_secret:
-        world.model.uploaded_again(versions_in(laptop.tree()))
+        versions = versions_in(laptop.tree())
+        world.model.uploaded_again(versions)
+        # Only the server's folder was converted. On this disk, it is still an ordinary directory.
+        for content, path in versions:
+            if is_within(path, VAULT):
+                world.model.secrets.pop(content, None)
         laptop.account.run("put", laptop.folder, "/backup", **laptop.ordinary_key)
         world.history.add(("backup", ""))
         world.cover("commands", (), "private")
