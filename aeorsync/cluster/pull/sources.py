@@ -31,8 +31,9 @@ from aeorsync.wire.limits import KIB
 
 SMALL_BATCH_BYTES: Final = 256 * KIB
 """Size of the first batch of a divided download, and of all batches of a slow source."""
-MIN_SILENCE_TIMEOUT_S: Final = 0.15
-"""Shortest silence after which a source is replaced."""
+MIN_SILENCE_TIMEOUT_S: Final = 0.4
+"""Shortest silence after which a source is replaced. A healthy node that is busy can pause for
+several tenths of a second, and replacing it costs the writer another copy of its chunks."""
 INITIAL_SILENCE_TIMEOUT_S: Final = 1.0
 """Silence that a source tolerates from others while its own speed is not known yet."""
 MIN_SAVING_S: Final = 0.5

@@ -73,6 +73,20 @@ async def test_bad_relay_makes_a_download_at_most_a_quarter_slower(receiver, tro
     assert requested_share(receiver.writer) == pytest.approx(2 / 3, abs=0.06)
 
 
+async def test_busy_relay_that_pauses_briefly_is_not_replaced(receiver, monkeypatch) -> None:
+    for remote in receiver.remotes.values():
+        remote.throttle.set_rate(FAST * 100)
+    respond = receiver.relay.handle_async_request
+
+    async def respond_late(request):
+        await asyncio.sleep(0.3)
+        return await respond(request)
+
+    monkeypatch.setattr(receiver.relay, "handle_async_request", respond_late)
+    await receiver.pull()
+    assert requested_share(receiver.writer) == pytest.approx(1 / 3, abs=0.06)
+
+
 async def test_writer_whose_line_has_become_free_does_not_wait_for_slow_relays(receiver) -> None:
     receiver.remotes[2].throttle.set_rate(FAST // 4)  # it shares its line with other receivers
     for relay_id in (3, 4):
