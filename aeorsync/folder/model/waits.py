@@ -94,8 +94,9 @@ MOVE_JUST_USED: Final = WaitReason(Step.CHANGE, Until.TIME, ProblemReason.CHANGI
 MOVE_DEPENDS: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.CHANGING)
 MOVE_EXPOSES: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.WITHHELD)
 
-# A move on the disk, which also covers everything below its path
+# Moves on the disk, which also cover everything below their paths
 MOVED_TO_DESELECTED: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.CLASH)
+MOVED_TO_INVALID_NAME: Final = WaitReason(Step.CHANGE, Until.USER, ProblemReason.NAME)
 
 # Deletions beyond the limit
 HELD: Final = WaitReason(Step.DELETE, Until.USER, ProblemReason.HELD)

@@ -20,12 +20,18 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.local_checks.exclusions import remote_private_folders
 from aeorsync.folder.model import local
-from aeorsync.folder.model.local import WHOLE_FOLDER, Fingerprint, LocalChanges, SyncedState
+from aeorsync.folder.model.local import (
+    WHOLE_FOLDER,
+    Fingerprint,
+    LocalChange,
+    LocalChanges,
+    SyncedState,
+)
 from aeorsync.folder.moves import detection
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.plan.shared_folders import is_outside_shares
 from aeorsync.folder.plan.withheld import withheld_predicate
-from aeorsync.folder.scan.same_file import Match, birth_time_ns, match_file
+from aeorsync.folder.scan.same_file import Match, birth_time_ns, find_file_moves
 
 _MAX_ARRIVALS: Final = 10_000
 """How many new entries are looked up in a sibling's ledger, the outermost first."""
@@ -47,15 +53,25 @@ class SiblingMove(NamedTuple):
     new_path: str
 
 
+def has_lost_entry(change: LocalChange) -> bool:
+    """Whether a synced path is vacant, or another entry has taken it. Never blocks."""
+    if change.fingerprint is None:
+        return True
+    return (
+        change.synced is not None and change.synced.fingerprint.inode != change.fingerprint.inode
+    )
+
+
 def find_departed(context: PassContext, changes: LocalChanges) -> dict[DiskId, str]:
     """Return the synced entries that are nowhere in the folder any more."""
-    present = {change.fingerprint.inode for change in changes.values() if change.fingerprint}
+    moved_files = find_file_moves(context.root, changes)
     departed = {
         path: change.synced
         for path, change in changes.items()
         if change.synced is not None
         and not change.synced.is_folder
-        and change.synced.fingerprint.inode not in present
+        and has_lost_entry(change)
+        and path not in moved_files
     }
     directories = detection.find_moved_directories(context, changes)
     gone = [path for path, new_path in directories.items() if new_path is None]
@@ -110,12 +126,11 @@ def select_moves(
 def _is_certain(move: SiblingMove) -> bool:
     """Whether the disk proves that the entry at the new path is the synced item."""
     root = move.target.root
-    entry = root.fingerprint(move.new_path)
-    if entry is None or root.is_on_other_device(local.parent(move.new_path)):
+    if not root.exists(move.new_path) or root.is_on_other_device(local.parent(move.new_path)):
         return False
-    if not entry.is_folder:
+    if not move.synced.is_folder:
         old = move.old_path, move.synced.fingerprint
-        return match_file(root, old=old, new=(move.new_path, entry)) is Match.CERTAIN
+        return move.target.match_file(move.new_path, old) is Match.CERTAIN
     has_birth_time = birth_time_ns(root, move.new_path) is not None
     return root.volume.has_unique_inodes or (root.volume.has_stable_inodes and has_birth_time)
 

@@ -4,19 +4,17 @@ Such an item is uploaded as a copy (`between_folders`), so nobody may gain acces
 denials are extended to the new path, and a file that takes its old path is a new item.
 """
 
-from collections.abc import Collection, Iterable
-from typing import Final, NamedTuple
+from collections.abc import Iterable
+from typing import NamedTuple
 
-from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import WHOLE_FOLDER
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.scan.same_file import Match
-from aeorsync.folder.upload.denials import MAX_CANDIDATES, UNKNOWN_IDENTITY, possible_documents
+from aeorsync.folder.upload import similar_names
+from aeorsync.folder.upload.denials import UNKNOWN_IDENTITY
+from aeorsync.folder.upload.similar_names import Guess
 from aeorsync.wire.items import ItemCopy
-
-_MAX_NAMESAKES: Final = 2_000
-"""How many files of the same names are checked for existence, beyond one for each new file."""
 
 
 class SiblingCopy(NamedTuple):
@@ -83,32 +81,41 @@ def _include_moved_parents(copy: SiblingCopy) -> SiblingCopy:
         copy = parent
 
 
-def guess_by_name(
+def guess_saved(
     source: SyncedFolder,
-    old_paths: Iterable[str],
+    vanished: dict[DiskId, str],
     target: SyncedFolder,
-    new_paths: Collection[str],
+    new_paths: dict[DiskId, str],
+    new_files: Iterable[str],
 ) -> list[SiblingCopy]:
-    """Pair each file that is missing from ``source`` with the new files of its name in ``target``.
+    """Pair the files that have vanished from ``source`` with the ``new_files`` that resemble them.
 
-    An editor gives a file another inode when it saves it, so only the name reveals such a move.
-    The backups that the editor has made of the new file are paired with the missing one too.
+    An editor gives a file another inode when it saves it, so only the path reveals such a move.
+    A file that is found among ``new_paths`` is paired only with its documents and backups.
     """
-    new_by_name = group_pairs((local.name(path), path) for path in new_paths)
-    namesakes = sorted(path for path in old_paths if local.name(path) in new_by_name)
-    del namesakes[_MAX_NAMESAKES + len(new_paths) :]
-    backups = group_pairs(
-        (document, path) for path in new_paths for document in possible_documents(path)
-    )
-    copies: list[SiblingCopy] = []
-    for old_path, synced in source.ledger.synced_states(namesakes).items():
-        documents = new_by_name[local.name(old_path)]
-        if not synced.is_file or len(documents) > MAX_CANDIDATES or source.root.exists(old_path):
-            continue
-        for document in documents:
-            paths = [document, *backups.get(document, ())]
-            copies += (SiblingCopy(source, old_path, target, path) for path in paths)
-    return copies
+    # The server's paths are compared, so that the directories of the two folders differ.
+    sources = {source.scope.absolute(path): path for path in vanished.values()}
+    targets = {target.scope.absolute(path): path for path in new_files}
+    moves = {
+        source.scope.absolute(old_path): target.scope.absolute(new_path)
+        for old_path, new_path in source.find_moved(vanished, target, new_paths).items()
+    }
+    missing, unexplained = sources.keys() - moves.keys(), targets.keys() - moves.values()
+    new_names = set(map(local.name, unexplained))
+    renamed = {path for path in missing if local.name(path) not in new_names}
+    guesses = _guess_with_saves(missing - renamed, unexplained, moves.items())
+    # A renamed file is only looked for among the new files that no name has explained.
+    unexplained.difference_update(new for _, new in guesses)
+    guesses += _guess_with_saves(renamed, unexplained, known_moves=())
+    return [SiblingCopy(source, sources[old], target, targets[new]) for old, new in guesses]
+
+
+def _guess_with_saves(
+    vanished: set[str], new_files: set[str], known_moves: Iterable[Guess]
+) -> list[Guess]:
+    """Return the guessed moves, and the documents and backups of these and the known moves."""
+    guesses = list(similar_names.guess_moves(vanished, new_files))
+    return [*guesses, *similar_names.guess_saves([*known_moves, *guesses], new_files)]
 
 
 def list_items(copy: SiblingCopy) -> list[ItemCopy]:

@@ -114,6 +114,7 @@ def digest(listing: Listing, handle: int, salt: bytes = b"") -> bytes:
     """
     # Change the number when the built-in ignore rules change, to compare everything once more.
     state = hasher().update(b"2" + _join_names(listing.folders))
+    state.update("/".join(listing.non_utf8_names).encode(errors="surrogatepass"))
     if len(listing.non_folders) <= STAT_BATCH_SIZE:
         listing.stats = stat_entries(handle, listing.non_folders)
     for some, seen in listing.stat_batches(handle):

@@ -85,6 +85,7 @@ class Scan:
             `DISK_EXCLUSION`, `PRIVATE_EXCLUSION` or an `InternalFileKind`.
         ignore_texts: The ignore files found. See `Ignore.texts`.
         unread: Paths that could not be read or listed, or that changed while they were read.
+        invalid_name_parents: The directories in which invalid names were skipped.
         refreshed: Paths with a new fingerprint but unchanged content and mtime, each with the new
             fingerprint and whether it is racy.
         remote_names: By directory, the server's spellings of entries that have no synced state.
@@ -112,6 +113,7 @@ class Scan:
         self.temp_files: list[str] = []
         self.exclusions: dict[str, str] = {}
         self.unread: set[str] = set()
+        self.invalid_name_parents: set[str] = set()
         self.refreshed: list[tuple[str, Fingerprint, bool]] = []
         self.remote_names: dict[str, list[str]] = {}
 
@@ -168,6 +170,8 @@ class Scan:
         shown = local.printable(path)
         if reason in {ProblemReason.UNREADABLE, ProblemReason.DISK, ProblemReason.CHANGING}:
             self.unread.add(path)
+        elif reason is ProblemReason.NAME:
+            self.invalid_name_parents.add(local.parent(path))
         self._on_problem(Problem(shown, reason, f"{shown or 'the folder'} {message}"))
 
     def report_os_error(self, path: str, error: OSError) -> None:

@@ -2,16 +2,13 @@
 
 from collections.abc import Iterable
 from contextlib import suppress
-from posixpath import splitext
 from typing import Final
 
-from aeorsync.core import paths
-from aeorsync.errors import BadRequestError, InvalidFieldError, NotFoundError
+from aeorsync.errors import InvalidFieldError, NotFoundError
+from aeorsync.folder.disk import names
 from aeorsync.folder.model.remote import Server
 from aeorsync.wire.items import ItemCopy
 
-MAX_CANDIDATES: Final = 10
-"""Maximum number of files that resemble a vanished one. With more, no guess is made."""
 UNKNOWN_IDENTITY: Final = 0
 """Takes the place of the identity of an original, if the ledger has none."""
 
@@ -28,16 +25,5 @@ async def announce_copies(server: Server, copies: Iterable[ItemCopy]) -> None:
         await server.announce_copies(valid)
 
 
-def possible_documents(backup: str) -> set[str]:
-    """Return the paths of the documents whose backups could have this path."""
-    without_extension = splitext(backup)[0]  # as in ``plan.txt.bak``
-    without_number = backup.rstrip("~0123456789")  # as in ``plan.txt~`` or ``scene.blend1``
-    return {without_extension, without_number} - {backup}
-
-
-def _is_valid(path: str) -> bool:
-    try:
-        paths.parse(path)
-    except (BadRequestError, NotFoundError):
-        return False
-    return True
+def _is_valid(server_path: str) -> bool:
+    return names.server_path_error(server_path.removeprefix("/")) is None

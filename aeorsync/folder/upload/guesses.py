@@ -1,48 +1,24 @@
 """Guesses which uploads continue a synced file, so that the server extends its denials to them.
 
-A file that was renamed and then saved by an editor has another name, inode and content. Any new
-file that resembles a vanished one may therefore be that file. A wrong guess only hides a file from
-those who were denied the other.
+An upload may be a file that was moved and saved (`similar_names`), or one that a restored server
+still has under an earlier path.
 """
 
-from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from itertools import chain
 from operator import attrgetter
-from posixpath import splitext
-from typing import NamedTuple, TypeAlias
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChanges
-from aeorsync.folder.model.steps import Plan, Upload, paths_of
+from aeorsync.folder.model.steps import Plan, paths_of
 from aeorsync.folder.scan.same_file import find_file_moves
-from aeorsync.folder.upload.denials import (
-    MAX_CANDIDATES,
-    UNKNOWN_IDENTITY,
-    announce_copies,
-    possible_documents,
-)
+from aeorsync.folder.upload import similar_names
+from aeorsync.folder.upload.denials import UNKNOWN_IDENTITY, announce_copies
+from aeorsync.folder.upload.similar_names import MAX_CANDIDATES, Guess
 from aeorsync.runtime import blocking
 from aeorsync.wire.items import ItemCopy
-
-_Guess: TypeAlias = tuple[str, str]
-"""A path that a file may have had, and the path at which it is uploaded."""
-
-
-class _Traits(NamedTuple):
-    """The parts of a file's path that survive a move. Files with an equal trait resemble it.
-
-    Attributes:
-        name: Survives a move to another directory.
-        directory_and_extension: Survives a rename.
-        extension: Survives both.
-    """
-
-    name: tuple[str, ...]
-    directory_and_extension: tuple[str, ...]
-    extension: tuple[str, ...]
 
 
 async def announce_likely_moves(
@@ -60,7 +36,7 @@ async def announce_likely_moves(
         return
 
     def find_copies() -> list[ItemCopy]:
-        guesses: list[_Guess] = []
+        guesses: list[Guess] = []
         if reuploads:
             guesses += _guess_lost_copies(context, reuploads)
         if plan.lost_items:
@@ -85,7 +61,7 @@ async def announce_likely_moves(
     await announce_copies(context.server, await blocking.run(find_copies))
 
 
-def _to_item_copies(context: PassContext, guesses: list[_Guess]) -> list[ItemCopy]:
+def _to_item_copies(context: PassContext, guesses: list[Guess]) -> list[ItemCopy]:
     """Return the guesses with the server's paths, and the identities at their old paths."""
     known = context.ledger.items.at(source for source, _ in guesses)
     # A file that has also moved on the server no longer has an identity at its old path. The
@@ -102,7 +78,7 @@ def _to_item_copies(context: PassContext, guesses: list[_Guess]) -> list[ItemCop
 
 def _guess_lost_copies(
     context: PassContext, reuploads: Mapping[bytes, list[str]]
-) -> Iterator[_Guess]:
+) -> Iterator[Guess]:
     """Yield the paths at which a restored server may still have the files that are uploaded again.
 
     ``reuploads`` has the paths of those files, by content hash.
@@ -147,7 +123,7 @@ def _guess_copies_from_outside(
             )
 
 
-def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Iterator[_Guess]:
+def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Iterator[Guess]:
     """Yield the possible old and new paths of files, unless one commit moves them unchanged.
 
     The inode number is the best evidence, so the files that it explains are not matched by name.
@@ -159,7 +135,7 @@ def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Ite
     if not uploads:
         return
     explained = paths_of(unchanged_moves.values())
-    guesses: list[_Guess] = []
+    guesses: list[Guess] = []
     for source, move in find_file_moves(context.root, changes).items():
         explained.add(source)
         if move.target in uploads:
@@ -171,59 +147,13 @@ def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Ite
             continue
         if change.synced is not None and change.synced.is_file:
             vanished.append(path)
-    if vanished:
-        guesses += _guess_by_name(vanished, uploads)
+    new_files = [
+        path
+        for path, upload in uploads.items()
+        if upload.synced is None and upload.fingerprint.is_file
+    ]
+    guesses += similar_names.guess_moves(vanished, new_files)
     yield from guesses
     moves = [(delete.path, target) for target, delete in unchanged_moves.items()]
-    yield from _guess_saves([*moves, *guesses], uploads)
-
-
-def _guess_by_name(vanished: list[str], uploads: Mapping[str, Upload]) -> Iterator[_Guess]:
-    """Yield each vanished file with the new files whose paths resemble its own."""
-    new_files: defaultdict[tuple[str, ...], list[str]] = defaultdict(list)  # by trait
-    for path, upload in uploads.items():
-        if upload.synced is None and upload.fingerprint.is_file:
-            for trait in _traits(path):
-                new_files[trait].append(path)
-    for source in vanished:
-        traits = _traits(source)
-        groups = [new_files[traits.name], new_files[traits.directory_and_extension]]
-        # The extension alone is the weakest evidence, so it is only used if there is no other.
-        if not any(groups) and len(vanished) <= MAX_CANDIDATES:
-            groups = [new_files[traits.extension]]
-        for group in groups:
-            if len(group) <= MAX_CANDIDATES:
-                yield from ((source, target) for target in group)
-
-
-def _guess_saves(moves: list[_Guess], uploads: Mapping[str, Upload]) -> Iterator[_Guess]:
-    """Yield moved and edited files with the documents and backups that saving them has created.
-
-    After one save, the synced file has become the backup, and the document is a new file. After
-    two saves, the backup is a new file too.
-    """
     edited = {path for path, upload in uploads.items() if upload.synced and upload.synced.is_file}
-    new_files = uploads.keys() - edited
-    documents = [
-        (source, document)
-        for source, backup in moves
-        for document in possible_documents(backup) & new_files
-    ]
-    yield from documents
-    edits = ((path, path) for path in edited)
-    sources = group_pairs((target, source) for source, target in chain(moves, documents, edits))
-    for backup in new_files:
-        for document in possible_documents(backup):
-            candidates = sources.get(document, [])
-            if len(candidates) <= MAX_CANDIDATES:
-                yield from ((source, backup) for source in candidates)
-
-
-def _traits(path: str) -> _Traits:
-    """Return the traits of a path. Each has a label, so that different kinds never match."""
-    extension = splitext(path)[1]
-    return _Traits(
-        name=("name", local.name(path)),
-        directory_and_extension=("neighbor", local.parent(path), extension),
-        extension=("extension", extension),
-    )
+    yield from similar_names.guess_saves([*moves, *guesses], uploads.keys() - edited, edited)

@@ -1,0 +1,92 @@
+"""An item that is moved to a name that the server cannot store is neither deleted nor revealed."""
+
+import pytest
+
+from aeorsync.folder.model.events import ProblemReason
+from tests.folder.scenarios import (
+    create_and_sync,
+    create_public_link,
+    deny,
+    idle,
+    paths_and_reasons,
+    sync,
+    wait_for_content,
+    watching_all,
+)
+from tests.support.loops import until
+
+LATIN_1 = "B\udcfcro"
+invalid_names = pytest.mark.parametrize("name", [LATIN_1, "two\nlines"], ids=["bytes", "newline"])
+
+
+@invalid_names
+@pytest.mark.parametrize("below", ["", "/deep/inside"])
+@pytest.mark.parametrize(("item", "file"), [("work", "/pay"), ("work/pay", "")])
+def test_links_denials_and_edits_follow_an_item_once_its_name_is_repaired(
+    a, b, c, name, below, item, file
+):
+    create_and_sync(a, b, "work/pay", "open")
+    visit = create_public_link(a, "work/pay")
+    deny(c, item)
+    (b.path / f"{name}{below}").parent.mkdir(parents=True, exist_ok=True)
+    b.move(item, f"{name}{below}")
+    for text in ("first edit", "second edit"):
+        assert (item, ProblemReason.NAME) in paths_and_reasons(b.sync().problems)
+        a.sync()
+        assert (a.path / "work/pay").exists()
+        a.write("work/pay", text)
+        a.sync()
+    b.move(name, "office")
+    sync(b, a, c)
+    assert a.texts == b.texts == {"open": "open", f"office{below}{file}": "second edit"}
+    assert visit() == "second edit"
+    assert c.all_contents == ["open"]
+
+
+@invalid_names
+def test_deleting_the_item_under_its_invalid_name_deletes_it(a, b, name):
+    create_and_sync(a, b, "work/pay", "open")
+    b.move("work/pay", name)
+    b.delete("work")
+    b.sync()
+    a.sync()
+    assert a.texts.keys() == {"work/pay", "open"}
+    b.delete(name)
+    assert not b.sync().problems
+    a.sync()
+    assert a.texts.keys() == {"open"}
+
+
+def test_an_unrelated_file_with_an_invalid_name_delays_no_deletion(a, b):
+    create_and_sync(a, b, "old", "open")
+    b.delete("old")
+    b.write(LATIN_1, "unrelated")  # most disks give it the inode number of the deleted file
+    assert len(b.sync().problems) == 1
+    a.sync()
+    assert a.texts.keys() == {"open"}
+
+
+def test_a_name_that_is_not_utf_8_is_reported_in_a_directory_that_is_otherwise_unchanged(a):
+    a.create_files("archive/inner/old")
+    a.sync()
+    a.sync()  # records that nothing in the directory needs to be compared
+    a.write(f"archive/{LATIN_1}", "new")
+    assert paths_and_reasons(a.sync().problems) == [("archive/B\\udcfcro", ProblemReason.NAME)]
+
+
+@invalid_names
+async def test_a_watcher_follows_a_directory_through_an_invalid_name(a, b, name):
+    a.create_files("work/pay", "archive/old")
+    async with watching_all(a, b):
+        await wait_for_content(b, "work/pay", "work/pay")
+        await idle(a, b)
+        visit = create_public_link(a, "work")
+        b.move("work", f"archive/{name}")
+        await until(lambda: "work" in {problem.path for problem in b.folder.status().problems})
+        a.create_files("work/new", "later")
+        await wait_for_content(b, "later", "later")
+        b.move(f"archive/{name}", "archive/office")
+        await wait_for_content(b, "archive/office/new", "work/new")
+        await until(lambda: not b.folder.status().problems)
+    assert visit("pay") == "work/pay"
+    assert not (b.path / "work").exists()
