@@ -71,6 +71,7 @@ class Explanation:
     that somebody wanted gone. So nothing is judged to be back at such a path; nothing may be lost.
     The same holds once a folder syncs with a server that has not heard of a version which a
     newcomer stated again to keep it in sight, or of the folder's own commit that got no answer.
+    It also holds for a version that a newcomer states again after another server has replaced it.
 
     Attributes:
         alive: Versions that no other has seen.
@@ -285,6 +286,7 @@ class Folder:
         anywhere = set().union(*map(_stated_again, world.hosts))
         world.truth.contested |= anywhere - _stated_again(self.host)
         before = _shown(self.host)
+        replaced_elsewhere = before & {place for host in world.hosts for place, _ in _kept(host)}
         world.truth.contested |= self._unanswered - before - {one for one, _ in _kept(self.host)}
         moments = itertools.count()
         ours = asyncio.current_task()
@@ -313,6 +315,8 @@ class Folder:
                 self._unanswered |= _shown(self.host) - before
                 self.world.tell(f"folder {self.number}: broke off: {error!r}")
                 return None
+            finally:
+                world.truth.contested |= replaced_elsewhere & _stated_again(self.host)
         self._unanswered.clear()
         self.world.tell(f"folder {self.number}: {outcome}")
         return outcome
