@@ -44,6 +44,17 @@ def move(tmp_path: Path) -> Iterator[SiblingMove]:
         yield SiblingMove(source, "Trip", synced, 7, target, "Trip")
 
 
+@pytest.mark.parametrize("count", [1, 5000])
+def test_a_synced_file_is_found_among_any_number_of_inodes(move: SiblingMove, count: int) -> None:
+    source = move.source
+    for name in ("wanted", "other"):
+        (source.root.path / name).touch()
+        source.ledger.record_synced([(name, SyncedState(source.root.fingerprint(name), 0))])
+    unused = range(2**50, 2**50 + count)
+    inode = (source.root.path / "wanted").stat().st_ino
+    assert source.ledger.find_by_inodes([*unused, inode]) == {"wanted"}
+
+
 def test_a_directory_that_is_still_at_its_old_path_has_not_left(move: SiblingMove) -> None:
     assert between_folders._has_left(move)
     Path(move.target.root.path, "Trip").rename(Path(move.source.root.path, "Trip"))

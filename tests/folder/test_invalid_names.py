@@ -57,6 +57,20 @@ def test_deleting_the_item_under_its_invalid_name_deletes_it(a, b, name):
     assert a.texts.keys() == {"open"}
 
 
+def test_a_file_that_is_saved_under_its_invalid_name_keeps_its_denial(a, b, c):
+    create_and_sync(a, b, "pay.txt", "open")
+    deny(c, "pay.txt")
+    b.move("pay.txt", f"{LATIN_1}.txt")
+    b.sync()
+    b.write("saving", "new pay")
+    b.move("saving", f"{LATIN_1}.txt")
+    assert ("pay.txt", ProblemReason.NAME) in paths_and_reasons(b.sync().problems)
+    b.move(f"{LATIN_1}.txt", "office.txt")
+    sync(b, a, c)
+    assert a.texts == {"open": "open", "office.txt": "new pay"}
+    assert c.all_contents == ["open"]
+
+
 def test_an_unrelated_file_with_an_invalid_name_delays_no_deletion(a, b):
     create_and_sync(a, b, "old", "open")
     b.delete("old")

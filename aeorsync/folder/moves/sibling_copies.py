@@ -91,8 +91,10 @@ def guess_saved(
     """Pair the files that have vanished from ``source`` with the ``new_files`` that resemble them.
 
     An editor gives a file another inode when it saves it, so only the path reveals such a move.
-    A file that is found among ``new_paths`` is paired only with its documents and backups.
+    A file whose inode is among ``new_paths`` is paired only with what saving it has created.
     """
+    waiting = source.ledger.journal.invalid_moves.all().keys()
+    vanished = {key: path for key, path in vanished.items() if not local.is_within(path, waiting)}
     # The server's paths are compared, so that the directories of the two folders differ.
     sources = {source.scope.absolute(path): path for path in vanished.values()}
     targets = {target.scope.absolute(path): path for path in new_files}
@@ -102,11 +104,11 @@ def guess_saved(
     }
     missing, unexplained = sources.keys() - moves.keys(), targets.keys() - moves.values()
     new_names = set(map(local.name, unexplained))
-    renamed = {path for path in missing if local.name(path) not in new_names}
-    guesses = _guess_with_saves(missing - renamed, unexplained, moves.items())
-    # A renamed file is only looked for among the new files that no name has explained.
+    without_namesake = {path for path in missing if local.name(path) not in new_names}
+    guesses = _guess_with_saves(missing - without_namesake, unexplained, moves.items())
+    # The others may have been renamed, but only to a path that no name has explained.
     unexplained.difference_update(new for _, new in guesses)
-    guesses += _guess_with_saves(renamed, unexplained, known_moves=())
+    guesses += _guess_with_saves(without_namesake, unexplained, known_moves=())
     return [SiblingCopy(source, sources[old], target, targets[new]) for old, new in guesses]
 
 
@@ -121,7 +123,7 @@ def _guess_with_saves(
 def list_items(copy: SiblingCopy) -> list[ItemCopy]:
     """Return an item and its contents, with their old and new paths on the server.
 
-    They are guesses, so that the item does not keep the denials of the directories that it left.
+    They have ``is_guess``, so that they do not inherit the denials of the item's old parents.
     """
     source, target = copy.source, copy.target
     paths = [copy.old_path, *(path for path, _ in source.ledger.synced_below(copy.old_path))]

@@ -15,7 +15,7 @@ from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.model import local
 
 MAX_CANDIDATES: Final = 10
-"""Maximum number of files that resemble a vanished one. With more, no guess is made."""
+"""Maximum number of files on either side of an ambiguous guess. With more, none is made."""
 
 Guess: TypeAlias = tuple[str, str]
 """A path that a file may have had, and the path at which it is uploaded."""
