@@ -34,7 +34,7 @@ from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.folder.scan.same_file import Match, birth_time_ns, find_file_moves
 
 _MAX_ARRIVALS: Final = 10_000
-"""How many new entries are looked up in a sibling's ledger, the outermost first."""
+"""How many new entries are looked up in a sibling's ledger."""
 
 
 class SiblingMove(NamedTuple):
@@ -80,10 +80,7 @@ def find_departed(context: PassContext, changes: LocalChanges) -> dict[DiskId, s
 
 
 def find_arrived(folder: SyncedFolder, changes: LocalChanges) -> dict[DiskId, str]:
-    """Return the entries that are new or have replaced a file, and may have come from elsewhere.
-
-    A move changes the ctime of a file, so one that was only written is left out.
-    """
+    """Return the entries that may have come from elsewhere: new ones, and replaced files."""
     entries: dict[str, Fingerprint] = {}
     for path, change in changes.items():
         entry = change.fingerprint
@@ -93,10 +90,16 @@ def find_arrived(folder: SyncedFolder, changes: LocalChanges) -> dict[DiskId, st
             has_same_inode = change.synced.fingerprint.inode == entry.inode
             if has_same_inode or entry.is_folder:
                 continue
-        if entry.is_folder or entry.ctime_ns != entry.mtime_ns:
-            entries[path] = entry
-    outermost_first = sorted(entries, key=lambda path: path.count("/"))
-    return folder.read_ids({path: entries[path] for path in outermost_first[:_MAX_ARRIVALS]})
+        entries[path] = entry
+
+    def rank(path: str) -> tuple[bool, int]:
+        # A move changes only the ctime of a file. A write makes both times equal again.
+        entry = entries[path]
+        was_written_last = not entry.is_folder and entry.ctime_ns == entry.mtime_ns
+        return was_written_last, path.count("/")
+
+    likeliest = sorted(entries, key=rank)[:_MAX_ARRIVALS]
+    return folder.read_ids({path: entries[path] for path in likeliest})
 
 
 def select_moves(

@@ -22,9 +22,9 @@ from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.scan.ignore import Ignore
 
 _MESSAGE: Final = (
-    "it was moved to {target}, which is not a valid path, so the server keeps it under its old"
-    " name. Correct the new name, or move it back. To delete it for everyone, delete it at the new"
-    " path"
+    "it was moved to {target}, which is not a valid path. It was not deleted on the server, and"
+    " nothing at its old path is synced. Correct the new name, or move it back. To delete it for"
+    " everyone, delete it at the new path"
 )
 
 
