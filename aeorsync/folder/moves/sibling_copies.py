@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import WHOLE_FOLDER
+from aeorsync.folder.moves import invalid_names
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.scan.same_file import Match
 from aeorsync.folder.upload import similar_names
@@ -93,7 +94,7 @@ def guess_saved(
     An editor gives a file another inode when it saves it, so only the path reveals such a move.
     A file whose inode is among ``new_paths`` is paired only with what saving it has created.
     """
-    waiting = source.ledger.journal.invalid_moves.all().keys()
+    waiting = invalid_names.find_unrepaired(source.ledger.journal)
     vanished = {key: path for key, path in vanished.items() if not local.is_within(path, waiting)}
     # The server's paths are compared, so that the directories of the two folders differ.
     sources = {source.scope.absolute(path): path for path in vanished.values()}
