@@ -80,7 +80,7 @@ def find_departed(context: PassContext, changes: LocalChanges) -> dict[DiskId, s
 
 
 def find_arrived(folder: SyncedFolder, changes: LocalChanges) -> dict[DiskId, str]:
-    """Return the entries that may have come from elsewhere: new ones, and replaced files."""
+    """Return the new entries and the files that have replaced synced ones, up to a limit."""
     entries: dict[str, Fingerprint] = {}
     for path, change in changes.items():
         entry = change.fingerprint

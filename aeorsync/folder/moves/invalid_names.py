@@ -13,7 +13,6 @@ from typing import Final
 
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk import names
-from aeorsync.folder.ledger.journal import Journal
 from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChanges
 from aeorsync.folder.model.waits import Wait
@@ -53,12 +52,6 @@ def record_moves(
     source.ledger.journal.invalid_moves.update(outermost)
 
 
-def find_unrepaired(journal: Journal) -> set[str]:
-    """Return the old paths of the recorded moves whose invalid paths still exist."""
-    moves = journal.invalid_moves.all()
-    return {old_path for old_path, target in moves.items() if os.path.lexists(target)}
-
-
 def find_waits(
     pair: SyncPair, context: PassContext, changes: LocalChanges, rules: Ignore
 ) -> list[Wait]:
@@ -70,9 +63,13 @@ def find_waits(
         folder = SyncedFolder.of_pass(pair, rules)
         listed = folder.search_disk(departed, pair.invalid_name_parents)
         record_moves(folder, departed, folder, listed)
-    records = pair.ledger.journal.invalid_moves
-    waiting = find_unrepaired(pair.ledger.journal).intersection(departed.values())
-    records.update(dict.fromkeys(records.all().keys() - waiting))
+    records, departed_paths = pair.ledger.journal.invalid_moves, set(departed.values())
+    ended = [
+        old_path
+        for old_path, target in records.all().items()
+        if old_path not in departed_paths or not os.path.lexists(target)
+    ]
+    records.update(dict.fromkeys(ended))
     return [
         Wait(waits.MOVED_TO_INVALID_NAME, path, local.printable(_MESSAGE.format(target=target)))
         for path, target in records.all().items()

@@ -9,7 +9,6 @@ from typing import NamedTuple
 
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import WHOLE_FOLDER
-from aeorsync.folder.moves import invalid_names
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
 from aeorsync.folder.scan.same_file import Match
 from aeorsync.folder.upload import similar_names
@@ -92,11 +91,10 @@ def guess_saved(
     """Pair the files that have vanished from ``source`` with the ``new_files`` that resemble them.
 
     An editor gives a file another inode when it saves it, so only the path reveals such a move.
-    A file whose inode is among ``new_paths`` is paired only with what saving it has created.
+    If a file's inode is in ``new_paths``, its move is known, so only the document or the backup
+    beside it is guessed.
     """
-    waiting = invalid_names.find_unrepaired(source.ledger.journal)
-    vanished = {key: path for key, path in vanished.items() if not local.is_within(path, waiting)}
-    # The server's paths are compared, so that the directories of the two folders differ.
+    # Compare the server's paths, so that ``docs`` in both folders is not taken for one directory.
     sources = {source.scope.absolute(path): path for path in vanished.values()}
     targets = {target.scope.absolute(path): path for path in new_files}
     moves = {
