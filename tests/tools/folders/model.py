@@ -65,6 +65,9 @@ class Model:
         if not self.births[content, path]:  # it has followed a rename to this path
             self.alive -= {(content, earlier) for earlier in self._earlier_paths(path)}
             self.touched |= {(content, earlier) for earlier in self._earlier_paths(path)}
+            for earlier in self._earlier_paths(path):
+                if self.births[content, earlier]:
+                    self.sources.setdefault((content, path), earlier)
 
     def carried(self, content: str, source: str, target: str) -> None:
         """The last end of a content was a move to another path."""

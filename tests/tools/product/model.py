@@ -200,6 +200,7 @@ class PublicLink:
         paths: One path as long as the history is unambiguous, none after a deletion, and several
             when a rename or deletion was concurrent with another change.
         former: Paths at which the shared object was deleted, and by whom.
+        renamed_from: Paths from which the shared object was renamed.
         allowed: Contents that have been in the shared object.
         must_work: Whether nothing has happened after which the link may be suspended.
     """
@@ -210,12 +211,14 @@ class PublicLink:
     is_upload: bool
     paths: set[str]
     former: dict[str, str] = field(default_factory=dict)
+    renamed_from: set[str] = field(default_factory=set)
     allowed: set[str] = field(default_factory=set)
     must_work: bool = True
 
     def renamed(self, source: str, target: str, *, is_certain: bool) -> None:
         after = {moved(path, source, target) for path in self.paths}
         self.former |= {moved(path, source, target): who for path, who in self.former.items()}
+        self.renamed_from |= self.paths - after
         self.must_work &= is_certain or after == self.paths
         self.paths = after if is_certain else self.paths | after
 
@@ -238,10 +241,11 @@ class PublicLink:
 
     def revoked(self) -> None:
         self.paths, self.former, self.allowed, self.must_work = set(), {}, set(), False
+        self.renamed_from = set()
 
     def restored(self, path: str) -> None:
         """A restore may delete the shared object, or bring it back where it once was."""
-        self.paths |= {one for one in self.former if touches(one, path)}
+        self.paths |= {one for one in (*self.former, *self.renamed_from) if touches(one, path)}
         self.must_work = False
 
 
