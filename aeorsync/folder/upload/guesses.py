@@ -32,7 +32,8 @@ async def announce_likely_moves(
         for upload in plan.uploads
         if upload.synced and upload.fingerprint.size and upload.path not in changes
     )
-    if not (may_have_moves or reuploads or plan.lost_items or plan.lost_copies):
+    may_be_restored = bool(reuploads) or plan.has_lost_versions
+    if not (may_have_moves or may_be_restored):
         return
 
     def find_copies() -> list[ItemCopy]:
@@ -43,7 +44,7 @@ async def announce_likely_moves(
             guesses += context.ledger.items.guess_earlier_paths(plan.lost_items)
         if may_have_moves:
             guesses += _guess_moves(context, changes, plan)
-        if not (guesses or reuploads or plan.lost_copies):
+        if not (guesses or may_be_restored):
             return []
         if not context.ledger.journal.knows_items:
             return []
@@ -54,8 +55,8 @@ async def announce_likely_moves(
                 ItemCopy(absolute(source), created, absolute(path))
                 for source, created in originals
             )
-        if reuploads:
-            copies += _guess_copies_from_outside(context, configured_path, plan)
+        if may_be_restored:
+            copies += _guess_copies_from_outside(context, configured_path, plan, guesses)
         return copies
 
     await announce_copies(context.server, await blocking.run(find_copies))
@@ -97,11 +98,12 @@ def _guess_lost_copies(
 
 
 def _guess_copies_from_outside(
-    context: PassContext, configured_path: str | None, plan: Plan
+    context: PassContext, configured_path: str | None, plan: Plan, guesses: list[Guess]
 ) -> Iterator[ItemCopy]:
     """Yield where a restored server has the uploads, if that is outside this folder.
 
     It may have lost the move of the synced path itself, or a move from another synced folder.
+    An upload may have been renamed inside this folder since, for example as one of ``guesses``.
     """
     records = context.ledger.journal.former_paths.all()
     former_paths = {path: former.path for path, former in records.items()}
@@ -112,7 +114,8 @@ def _guess_copies_from_outside(
     paths = {WHOLE_FOLDER, *paths_of(plan.uploads)}
     renamed = context.ledger.items.guess_earlier_paths(paths)
     not_renamed = {(path, path) for path in paths}
-    for source, target in renamed | not_renamed:
+    just_renamed = {(source, target) for target, source in plan.repeated_moves.items()}
+    for source, target in {*renamed, *not_renamed, *just_renamed, *guesses}:
         for top in former_paths.keys() & {WHOLE_FOLDER, *local.path_and_ancestors(source)}:
             former_scope = remote.RemoteScope.from_path(former_paths[top])
             yield ItemCopy(
