@@ -1,4 +1,4 @@
-"""Guesses which uploads continue a synced file, so that the server extends its denials to them.
+"""Guesses which uploads are synced files under new paths, so that their denials can follow.
 
 An upload may be a file that was moved and saved (`similar_names`), or one that a restored server
 still has under an earlier path.
@@ -25,8 +25,10 @@ async def announce_likely_moves(
     context: PassContext, changes: LocalChanges, plan: Plan, configured_path: str | None
 ) -> None:
     """Send the guesses to the server, before any of their content arrives."""
+    # A move changes two paths, one of which was synced.
     may_have_moves = len(changes) > 1 and any(change.synced for change in changes.values())
-    # An unchanged file is uploaded if a restored server has lost it. Empty files are all alike.
+    # An unchanged file is uploaded if a restored server has lost it. Empty files are left out,
+    # because their hash identifies nothing.
     reuploads = group_pairs(
         (upload.synced.content, upload.path)
         for upload in plan.uploads
@@ -39,7 +41,7 @@ async def announce_likely_moves(
     def find_copies() -> list[ItemCopy]:
         guesses: list[Guess] = []
         if reuploads:
-            guesses += _guess_lost_copies(context, reuploads)
+            guesses += _guess_reupload_sources(context, reuploads)
         if plan.lost_items:
             guesses += context.ledger.items.guess_earlier_paths(plan.lost_items)
         if may_have_moves:
@@ -66,7 +68,7 @@ def _to_item_copies(context: PassContext, guesses: list[Guess]) -> list[ItemCopy
     """Return the guesses with the server's paths, and the identities at their old paths."""
     known = context.ledger.items.at(source for source, _ in guesses)
     # A file that has also moved on the server no longer has an identity at its old path. The
-    # latest item that has left that path is used instead.
+    # newest item that has left that path is used instead.
     moves = sorted(context.ledger.items.remembered_moves(), key=attrgetter("created"))
     former_identities = {move.source: move.created for move in moves}
     absolute = context.scope.absolute
@@ -77,14 +79,14 @@ def _to_item_copies(context: PassContext, guesses: list[Guess]) -> list[ItemCopy
     return copies
 
 
-def _guess_lost_copies(
+def _guess_reupload_sources(
     context: PassContext, reuploads: Mapping[bytes, list[str]]
 ) -> Iterator[Guess]:
     """Yield the paths at which a restored server may still have the files that are uploaded again.
 
     ``reuploads`` has the paths of those files, by content hash.
     """
-    # A conflict can hold several items, but the upload states the old path of only one.
+    # The versions in a conflict may have come from different paths. The upload states only one.
     conflicts = context.ledger.journal.conflicts
     in_conflict = (path for path in chain.from_iterable(reuploads.values()) if path in conflicts)
     yield from context.ledger.items.guess_earlier_paths(in_conflict)
@@ -102,8 +104,9 @@ def _guess_copies_from_outside(
 ) -> Iterator[ItemCopy]:
     """Yield where a restored server has the uploads, if that is outside this folder.
 
-    It may have lost the move of the synced path itself, or a move from another synced folder.
-    An upload may have been renamed inside this folder since, for example as one of ``guesses``.
+    The backup may predate a move of this whole folder, or a move from another synced folder. An
+    item may have been renamed after it arrived, so its earlier names are tried too, including
+    those in ``guesses``.
     """
     records = context.ledger.journal.former_paths.all()
     former_paths = {path: former.path for path, former in records.items()}
@@ -114,12 +117,12 @@ def _guess_copies_from_outside(
     paths = {WHOLE_FOLDER, *paths_of(plan.uploads)}
     renamed = context.ledger.items.guess_earlier_paths(paths)
     not_renamed = {(path, path) for path in paths}
-    just_renamed = {(source, target) for target, source in plan.repeated_moves.items()}
-    for source, target in {*renamed, *not_renamed, *just_renamed, *guesses}:
-        for top in former_paths.keys() & {WHOLE_FOLDER, *local.path_and_ancestors(source)}:
-            former_scope = remote.RemoteScope.from_path(former_paths[top])
+    sent_as_uploads = {(source, target) for target, source in plan.repeated_moves.items()}
+    for source, target in {*renamed, *not_renamed, *sent_as_uploads, *guesses}:
+        for moved in former_paths.keys() & {WHOLE_FOLDER, *local.path_and_ancestors(source)}:
+            former_scope = remote.RemoteScope.from_path(former_paths[moved])
             yield ItemCopy(
-                former_scope.absolute(source.removeprefix(top).removeprefix("/")),
+                former_scope.absolute(source.removeprefix(moved).removeprefix("/")),
                 UNKNOWN_IDENTITY,
                 context.scope.absolute(target),
                 is_guess=True,
