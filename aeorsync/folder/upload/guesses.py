@@ -10,6 +10,7 @@ from operator import attrgetter
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChanges
 from aeorsync.folder.model.steps import Plan, paths_of
@@ -109,9 +110,9 @@ def _guess_copies_from_outside(
     those in ``guesses``.
     """
     records = context.ledger.journal.former_paths.all()
-    former_paths = {path: former.path for path, former in records.items()}
-    if configured_path and configured_path != context.scope.absolute(WHOLE_FOLDER):
-        former_paths[WHOLE_FOLDER] = configured_path
+    former_paths = {path: [former.path] for path, former in records.items()}
+    if former_synced_paths := _find_former_synced_paths(context, configured_path):
+        former_paths[WHOLE_FOLDER] = former_synced_paths
     if not former_paths:
         return
     paths = {WHOLE_FOLDER, *paths_of(plan.uploads)}
@@ -120,13 +121,23 @@ def _guess_copies_from_outside(
     sent_as_uploads = {(source, target) for target, source in plan.repeated_moves.items()}
     for source, target in {*renamed, *not_renamed, *sent_as_uploads, *guesses}:
         for moved in former_paths.keys() & {WHOLE_FOLDER, *local.path_and_ancestors(source)}:
-            former_scope = remote.RemoteScope.from_path(former_paths[moved])
-            yield ItemCopy(
-                former_scope.absolute(source.removeprefix(moved).removeprefix("/")),
-                UNKNOWN_IDENTITY,
-                context.scope.absolute(target),
-                is_guess=True,
-            )
+            inner_path = source.removeprefix(moved).removeprefix("/")
+            for former_path in former_paths[moved]:
+                yield ItemCopy(
+                    remote.RemoteScope.from_path(former_path).absolute(inner_path),
+                    UNKNOWN_IDENTITY,
+                    context.scope.absolute(target),
+                    is_guess=True,
+                )
+
+
+def _find_former_synced_paths(context: PassContext, configured_path: str | None) -> list[str]:
+    """Return the paths that this whole folder has had on the server before its current one."""
+    status = FolderRecord(context.ledger.path.parent).read()
+    paths = {status.path, *status.former_paths} if status else set()
+    if configured_path:
+        paths.add(configured_path)
+    return sorted(paths - {context.scope.absolute(WHOLE_FOLDER)})
 
 
 def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Iterator[Guess]:
