@@ -1,9 +1,9 @@
-"""Guesses by name where a restored server has the items that are uploaded to it again. Blocking.
+"""Guesses the old paths of the items that are uploaded again after a restore. Blocking.
 
-The server may have lost a move of which this folder has no record. For example, the file was also
-saved, or another computer moved it between two folders. The old path then still has a tombstone,
-in this folder or in a sibling. Only denials follow such a guess, so a wrong one only hides an item
-from those who were denied the other.
+The server may have lost a move of which this folder has no record. For example, a file was moved
+and then saved, or another computer moved it between two folders. The old path then still has a
+tombstone, in this folder or in a sibling. Only denials follow such a guess, so a wrong one only
+hides an item from those who were denied the item that it resembles.
 """
 
 from collections.abc import Collection, Iterable, Iterator
@@ -66,7 +66,10 @@ def _list_deleted(folder: SyncedFolder) -> list[_Entry]:
 
 
 def _list_undone_deletions(folder: SyncedFolder, known_sources: Collection[str]) -> list[_Entry]:
-    """Return the deleted entries that the server has again, unless their new paths are known."""
+    """Return the deleted entries that the server has again.
+
+    Paths that are in use again are left out. So are ``known_sources``, whose moves need no guess.
+    """
     deleted = [entry for entry in _list_deleted(folder) if entry.path not in known_sources]
     paths = [entry.path for entry in deleted]
     identities, reused = folder.ledger.items.at(paths), folder.ledger.synced_states(paths)
@@ -95,8 +98,9 @@ def _guess_namesakes(deleted: Iterable[_Entry], new_entries: Iterable[_Entry]) -
 def _to_item_copies(
     source: SyncedFolder, target: SyncedFolder, guesses: Iterable[Guess]
 ) -> Iterator[ItemCopy]:
-    """Yield guesses with the server's paths. The server must learn no name in a private folder."""
+    """Yield guesses with the server's paths."""
     for old_path, new_path in sorted(guesses):
+        # Send no names from a directory that has since become private or ignored.
         if source.selection.may_sync_inside(local.parent(old_path)):
             yield ItemCopy(
                 source.scope.absolute(old_path),

@@ -120,9 +120,9 @@ def _guess_copies_from_outside(
     not_renamed = {(path, path) for path in paths}
     sent_as_uploads = {(source, target) for target, source in plan.repeated_moves.items()}
     for source, target in {*renamed, *not_renamed, *sent_as_uploads, *guesses}:
-        for moved in former_paths.keys() & {WHOLE_FOLDER, *local.path_and_ancestors(source)}:
-            inner_path = source.removeprefix(moved).removeprefix("/")
-            for former_path in former_paths[moved]:
+        for moved_root in former_paths.keys() & {WHOLE_FOLDER, *local.path_and_ancestors(source)}:
+            inner_path = source.removeprefix(moved_root).removeprefix("/")
+            for former_path in former_paths[moved_root]:
                 yield ItemCopy(
                     remote.RemoteScope.from_path(former_path).absolute(inner_path),
                     UNKNOWN_IDENTITY,
