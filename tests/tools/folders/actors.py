@@ -242,6 +242,7 @@ class Editor:
             if old is not None:
                 self._ended(old.content, original)
             if new is not None:
+                self._model.seen_at(new.content, original_of(original))
                 self._born(new.content, original)
             self._note(f"promote {copy} {new}")
 

@@ -62,7 +62,11 @@ class Model:
         self.note("  ", f"ended: {content} at {path}")
         self.alive.discard((content, path))
         self.removals[content, path] += 1
-        if not self.births[content, path]:  # it has followed a rename to this path
+        self.seen_at(content, path)
+
+    def seen_at(self, content: str, path: str) -> None:
+        """Somebody acted on a content at a path. If nobody put it there, it followed a rename."""
+        if not self.births[content, path]:
             self.alive -= {(content, earlier) for earlier in self._earlier_paths(path)}
             self.touched |= {(content, earlier) for earlier in self._earlier_paths(path)}
             for earlier in self._earlier_paths(path):
