@@ -260,6 +260,16 @@ class TestOpenFiles:
         sync(b, a)
         assert a.texts == {file: "by b"}
 
+    def test_a_move_out_of_a_waiting_directory_causes_no_further_report(self, a, b):
+        create_and_sync(a, b, "d/doc", "d/other", "f/kept")
+        b.move("d", "e")
+        b.sync()
+        with (a.path / "d/doc").open("r+b"):
+            a.move("d/other", "f/other")
+            assert paths_and_reasons(a.sync().problems) == [("d", ProblemReason.CHANGING)]
+        sync(a, b)
+        assert a.texts == b.texts == {"e/doc": "d/doc", "f/kept": "f/kept", "f/other": "d/other"}
+
     @pytest.mark.parametrize("is_edited_by_b", [False, True])
     def test_a_save_during_the_wait_blocks_no_later_file_at_the_old_path(
         self, a, b, is_edited_by_b
