@@ -18,12 +18,12 @@ from aeorsync.storage.repository import Repository
 
 THINNING_INTERVAL_S: Final = 600.0
 _IDLE_FACTOR: Final = 50
-"""The pause after a scan of all replaced versions, as a multiple of the scan's duration."""
+"""The pause after a pass of thinning or purging, as a multiple of the pass's duration."""
 
-MIN_PURGE_PAUSE_S: Final = 2.0
-"""Minimum pause between checks for pending purges."""
+PURGE_POLL_S: Final = 2.0
+"""The interval between checks whether a pass over the pending purges is due."""
 PURGE_RETRY_S: Final = 60.0
-"""Maximum of that pause, and the initial backoff after a failure."""
+"""The longest pause between two passes, and the initial backoff after a failure."""
 _MAX_RETRY_S: Final = 600.0
 
 _log = get_logger(__name__)
@@ -46,12 +46,17 @@ async def thin_versions_periodically(repository: Repository) -> None:
 
 
 async def process_purges_periodically(repository: Repository, purging: PurgeWorker) -> None:
-    """Carry out purges after each change, and while any is pending. Runs until cancelled."""
+    """Carry out purges after each change, and while any is pending. Runs until cancelled.
+
+    A purge stays pending for months if a node is offline, so a slow pass is followed by a long
+    pause. A new purge, or progress on any node, ends that pause, because a user is waiting.
+    """
     done: tuple[bytes, bytes] | None = None
-    failures = 0
+    failures, pause_ends_at = 0, loop_time()
     while True:
-        head, pause_s = repository.head, MIN_PURGE_PAUSE_S
-        if (head.root, head.tombstone_root) != done:
+        head, sleep_s = repository.head, PURGE_POLL_S
+        is_due = purging.has_changed_records or loop_time() >= pause_ends_at
+        if is_due and (head.root, head.tombstone_root) != done:
             began, done = loop_time(), None
             try:
                 if await blocking.run(purging.process_purges):
@@ -59,10 +64,9 @@ async def process_purges_periodically(repository: Repository, purging: PurgeWork
             except AeorError as error:
                 _log.warning("purge failed; will retry", reason=error.message)
                 failures += 1
-                pause_s = backoff(failures, PURGE_RETRY_S, _MAX_RETRY_S, jitter=1)
+                sleep_s = backoff(failures, PURGE_RETRY_S, _MAX_RETRY_S, jitter=1)
             else:
                 failures = 0
-                pause_s = min(
-                    PURGE_RETRY_S, max(MIN_PURGE_PAUSE_S, _IDLE_FACTOR * (loop_time() - began))
-                )
-        await asyncio.sleep(pause_s)
+                ended = loop_time()
+                pause_ends_at = ended + min(PURGE_RETRY_S, _IDLE_FACTOR * (ended - began))
+        await asyncio.sleep(sleep_s)

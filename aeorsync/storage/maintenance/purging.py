@@ -104,6 +104,11 @@ class PurgeWorker:
         # Trees that were incomplete on this node.
         self._awaited: set[tuple[bytes, bytes]] = set()
 
+    @property
+    def has_changed_records(self) -> bool:
+        """Whether a purge, a node's status or a member has changed since the last pass began."""
+        return not self._open.is_fresh
+
     def process_purges(self) -> bool:
         """Perform all currently possible work, and return whether this node is finished.
 

@@ -1,7 +1,9 @@
 """Tests that a purge leaves no content, hash or restorable version on any node."""
 
 import shutil
+import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -315,6 +317,30 @@ def test_purge_is_incomplete_if_the_node_stops_before_compaction(
     with suppress(UnavailableError):
         any(purging.process_purges() for _ in range(4))
     assert run_purge_worker(local_node, clock)
+    assert files_containing_secret(tmp_path, SECRET, OLDER) == []
+
+
+def test_purge_follows_a_running_garbage_collection_instead_of_failing(
+    local_node: Repository, clock: FakeClock, tmp_path: Path
+) -> None:
+    purge(local_node)
+    collector = GarbageCollector(local_node, clock)
+    is_about_to_collect = threading.Event()
+    purging = PurgeWorker(
+        local_node, collector, clock, lambda: None, remove_local_records=is_about_to_collect.set
+    )
+    assert not purging.process_purges()
+    passes = []
+
+    def start_purge_during_compaction(step: str, *_: int) -> None:
+        if step == "compacting":
+            passes.append(pool.submit(purging.process_purges))
+            assert is_about_to_collect.wait(30)
+            assert not wait(passes, timeout=0.2).done
+
+    with ThreadPoolExecutor(1) as pool:
+        collector.run(progress=start_purge_during_compaction)
+    assert [each.result() for each in passes] == [True]
     assert files_containing_secret(tmp_path, SECRET, OLDER) == []
 
 
