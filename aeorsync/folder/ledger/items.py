@@ -11,6 +11,7 @@ server. The synced path itself is the empty path. Older clients ignore both tabl
 row outdated, the server refuses the commit that relies on it. Blocking and thread-safe.
 """
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, NamedTuple
 
@@ -22,6 +23,8 @@ IN_DOUBT: Final = -1
 """The reported identity of a path at which the server has refused the expected one."""
 AS_COPY: Final = -1
 """The later identity of a renamed directory that was uploaded as a new item."""
+_UNMOVED_ITEM: Final = -2
+"""An identity that no remembered move has."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _MOVE_RETENTION_DAYS: Final = 60
 MOVE_RETENTION_NS: Final = _MOVE_RETENTION_DAYS * _DAY_NS
@@ -190,13 +193,32 @@ class ItemRecords:
         """Return the possible earlier paths of all items that came to ``paths``, with those."""
         moves = self.remembered_moves()
         by_target = group_pairs((move.target, move) for move in moves)
-        by_name = group_pairs((local.name(move.target), move.arrived_as) for move in moves)
+        by_name: defaultdict[str, set[int]] = defaultdict(set)
+        for move in moves:
+            by_name[local.name(move.target)].add(move.arrived_as)
         return {
             (source, path)
             for path in paths
-            for created in set(by_name.get(local.name(path), ()))
+            for created in _identities_to_try(path, by_name[local.name(path)], by_target)
             for source, _ in _earlier_references(path, created, by_target)
         }
+
+
+def _identities_to_try(
+    path: str, candidates: set[int], by_target: Mapping[str, list[RememberedMove]]
+) -> set[int]:
+    """Reduce the identities that the item at a path may have to those that make a difference.
+
+    A candidate has earlier paths of its own only if it was moved to this path, or to where the
+    path was before its directories moved. All other candidates have the same earlier paths, so
+    `_UNMOVED_ITEM` stands for them.
+    """
+    if not candidates:
+        return set()
+    before_directory_moves = _earlier_references(path, _UNMOVED_ITEM, by_target)
+    targets = [path, *(earlier for earlier, _ in before_directory_moves)]
+    moved_here = {move.arrived_as for target in targets for move in by_target.get(target, ())}
+    return moved_here if candidates <= moved_here else moved_here | {_UNMOVED_ITEM}
 
 
 def _earlier_references(
