@@ -159,7 +159,7 @@ def begin_fresh_start(ledger: Ledger, *, trusts_dates: bool = True) -> None:
             journal.fresh_start = (journal.last_full_pass_ms or 0) if trusts_dates else 0
         # These paths were created again, so their tombstones do not show that a file was put back.
         gone = journal.tombstones
-        gone.remove(path for path in gone.paths() if ledger.synced_state(path.removesuffix("/")))
+        gone.remove_entries(entry for entry in gone.entries() if ledger.synced_state(entry.path))
 
 
 async def adopt_outdated_files(

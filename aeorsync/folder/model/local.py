@@ -130,6 +130,13 @@ UNKNOWN_FINGERPRINT: Final = Fingerprint(Kind.FILE)
 """Placeholder fingerprint for a file that was never scanned. No file has this inode."""
 
 
+class FolderEntry(NamedTuple):
+    """A file or directory, by its path in a synced folder."""
+
+    path: str
+    is_folder: bool
+
+
 class Content(msgspec.Struct, frozen=True, gc=False):
     """The content of a file, by its hashes.
 

@@ -8,11 +8,11 @@ hides an item from those who were denied the item that it resembles.
 
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack, suppress
-from typing import NamedTuple
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.errors import AeorError
 from aeorsync.folder.model import local
+from aeorsync.folder.model.local import FolderEntry
 from aeorsync.folder.model.steps import Plan, paths_of
 from aeorsync.folder.moves.siblings import SyncedFolder, open_siblings
 from aeorsync.folder.pair import SyncPair
@@ -23,20 +23,13 @@ from aeorsync.folder.upload.similar_names import MAX_CANDIDATES, Guess
 from aeorsync.wire.items import ItemCopy
 
 
-class _Entry(NamedTuple):
-    """A file or directory, by its path in a synced folder."""
-
-    path: str
-    is_folder: bool
-
-
 def guess_copies(pair: SyncPair, rules: Ignore, plan: Plan) -> list[ItemCopy]:
     """Pair the uploads that are new to the server with the deleted items that resemble them."""
     if pair.private is not None or not pair.ledger.journal.knows_items:
         return []
     identities = pair.ledger.items.at(paths_of(plan.uploads))
     new_entries = [
-        _Entry(upload.path, upload.fingerprint.is_folder)
+        FolderEntry(upload.path, upload.fingerprint.is_folder)
         for upload in plan.uploads
         if identities[upload.path].reported is None and upload.path not in plan.repeated_moves
     ]
@@ -52,25 +45,21 @@ def guess_copies(pair: SyncPair, rules: Ignore, plan: Plan) -> list[ItemCopy]:
     with ExitStack() as stack:
         for sibling in open_siblings(pair, stack) if pair.login_id else ():
             with suppress(AeorError, OSError):  # trouble with a sibling must not stop this folder
-                namesakes = _guess_namesakes(_list_deleted(sibling), new_entries)
+                deleted_there = sibling.ledger.journal.tombstones.entries()
+                namesakes = _guess_namesakes(deleted_there, new_entries)
                 copies += _to_item_copies(sibling, own, namesakes)
     return copies
 
 
-def _list_deleted(folder: SyncedFolder) -> list[_Entry]:
-    """Return the entries that have tombstones, without the losing versions of conflicts."""
-    paths = folder.ledger.journal.tombstones.paths()
-    return [
-        _Entry(path.removesuffix("/"), path.endswith("/")) for path in paths if "//" not in path
-    ]
-
-
-def _list_undone_deletions(folder: SyncedFolder, known_sources: Collection[str]) -> list[_Entry]:
+def _list_undone_deletions(
+    folder: SyncedFolder, known_sources: Collection[str]
+) -> list[FolderEntry]:
     """Return the deleted entries that the server has again.
 
     Paths that are in use again are left out. So are ``known_sources``, whose moves need no guess.
     """
-    deleted = [entry for entry in _list_deleted(folder) if entry.path not in known_sources]
+    tombstones = folder.ledger.journal.tombstones
+    deleted = [entry for entry in tombstones.entries() if entry.path not in known_sources]
     paths = [entry.path for entry in deleted]
     identities, reused = folder.ledger.items.at(paths), folder.ledger.synced_states(paths)
     return [
@@ -80,11 +69,13 @@ def _list_undone_deletions(folder: SyncedFolder, known_sources: Collection[str])
     ]
 
 
-def _file_paths(entries: Iterable[_Entry]) -> list[str]:
+def _file_paths(entries: Iterable[FolderEntry]) -> list[str]:
     return [entry.path for entry in entries if not entry.is_folder]
 
 
-def _guess_namesakes(deleted: Iterable[_Entry], new_entries: Iterable[_Entry]) -> Iterator[Guess]:
+def _guess_namesakes(
+    deleted: Iterable[FolderEntry], new_entries: Iterable[FolderEntry]
+) -> Iterator[Guess]:
     """Yield each deleted entry with the new entries of the same name and kind."""
     new_by_name = group_pairs(
         ((local.name(path), is_folder), path) for path, is_folder in new_entries

@@ -1,4 +1,4 @@
-"""A purge does not sit idle while the user waits, and an open one takes little of a node's time."""
+"""A purge does not sit idle while its user waits, and a pending one costs little time."""
 
 import asyncio
 from collections.abc import Iterator
