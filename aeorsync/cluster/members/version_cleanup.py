@@ -21,9 +21,9 @@ _IDLE_FACTOR: Final = 50
 """The pause after a pass of thinning or purging, as a multiple of the pass's duration."""
 
 PURGE_POLL_S: Final = 2.0
-"""The interval between checks whether a pass over the pending purges is due."""
+"""How often the node checks whether to process the pending purges."""
 PURGE_RETRY_S: Final = 60.0
-"""The longest pause between two passes, and the initial backoff after a failure."""
+"""The longest pause after a successful pass, and the initial backoff after a failure."""
 _MAX_RETRY_S: Final = 600.0
 
 _log = get_logger(__name__)
@@ -49,7 +49,8 @@ async def process_purges_periodically(repository: Repository, purging: PurgeWork
     """Carry out purges after each change, and while any is pending. Runs until cancelled.
 
     A purge stays pending for months if a node is offline, so a slow pass is followed by a long
-    pause. A new purge, or progress on any node, ends that pause, because a user is waiting.
+    pause. A new purge, or a change of any node's purge status, ends that pause, because a user may
+    be waiting.
     """
     done: tuple[bytes, bytes] | None = None
     failures, pause_ends_at = 0, loop_time()

@@ -150,15 +150,14 @@ class GarbageCollector:
         With ``deleted``, the chunks of deleted files are also swept, so those files can no longer
         be undeleted on this node. With ``erase_all``, all garbage is erased from the store's files
         regardless of its age, and a client that commits a recently touched chunk must upload it
-        again. Such a collection waits until a running one has ended. For ``backup_days``, see
-        `Store.compact`.
+        again. For ``backup_days``, see `Store.compact`.
 
         ``check`` is called regularly and may raise an exception to end the collection. The
         collection also ends with `BusyError` (another collection is running), `CorruptError` (the
         current trees are damaged; nothing was swept) or `UnavailableError` (the node is stopping,
         or the disk failed; only garbage was swept).
         """
-        if not self._run_lock.acquire(blocking=erase_all):
+        if not self._run_lock.acquire(blocking=False):
             raise BusyError("a garbage collection is already running; wait until it has finished")
         try:
             now_ms, disk_space = self._wall.now_ms(), self._repository.store.disk_space

@@ -19,7 +19,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.core.batches import batched
 from aeorsync.core.paths import TreePath
-from aeorsync.errors import UnavailableError
+from aeorsync.errors import BusyError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.changes.purge import (
     KeyedEntry,
@@ -247,7 +247,11 @@ class PurgeWorker:
             # hashes.
             self._report_status(purge, _COLLECTING)
         self._remove_local_records()
-        held_back = self._collector.run(erase_all=True).held_back
+        try:
+            held_back = self._collector.run(erase_all=True).held_back
+        except BusyError:
+            # Another collection is running. That is no failure, so the next pass needs no backoff.
+            return False
         if held_back is None:
             self._clear_copies()
         for purge in due:

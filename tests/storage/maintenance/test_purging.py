@@ -1,9 +1,7 @@
 """Tests that a purge leaves no content, hash or restorable version on any node."""
 
 import shutil
-import threading
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -325,22 +323,17 @@ def test_purge_follows_a_running_garbage_collection_instead_of_failing(
 ) -> None:
     purge(local_node)
     collector = GarbageCollector(local_node, clock)
-    is_about_to_collect = threading.Event()
-    purging = PurgeWorker(
-        local_node, collector, clock, lambda: None, remove_local_records=is_about_to_collect.set
-    )
-    assert not purging.process_purges()
+    purging = PurgeWorker(local_node, collector, clock, lambda: None)
     passes = []
 
-    def start_purge_during_compaction(step: str, *_: int) -> None:
+    def purge_during_compaction(step: str, *_: int) -> None:
         if step == "compacting":
-            passes.append(pool.submit(purging.process_purges))
-            assert is_about_to_collect.wait(30)
-            assert not wait(passes, timeout=0.2).done
+            passes.extend(purging.process_purges() for _ in range(4))
 
-    with ThreadPoolExecutor(1) as pool:
-        collector.run(progress=start_purge_during_compaction)
-    assert [each.result() for each in passes] == [True]
+    collector.run(progress=purge_during_compaction)
+    assert passes == [False] * 4
+    assert remaining_purge_work(local_node) == [{1: "the content is being removed"}]
+    assert purging.process_purges()
     assert files_containing_secret(tmp_path, SECRET, OLDER) == []
 
 
