@@ -24,7 +24,7 @@ IN_DOUBT: Final = -1
 AS_COPY: Final = -1
 """The later identity of a renamed directory that was uploaded as a new item."""
 _UNMOVED_ITEM: Final = -2
-"""An identity that no remembered move has."""
+"""A placeholder for the identity of any item that has moved only with its directories."""
 _DAY_NS: Final = 86_400 * 1_000_000_000
 _MOVE_RETENTION_DAYS: Final = 60
 MOVE_RETENTION_NS: Final = _MOVE_RETENTION_DAYS * _DAY_NS
@@ -207,11 +207,11 @@ class ItemRecords:
 def _identities_to_try(
     path: str, candidates: set[int], by_target: Mapping[str, list[RememberedMove]]
 ) -> set[int]:
-    """Reduce the identities that the item at a path may have to those that make a difference.
+    """Return the candidates for the item at a path, with one placeholder for the equivalent ones.
 
-    A candidate has earlier paths of its own only if it was moved to this path, or to where the
-    path was before its directories moved. All other candidates have the same earlier paths, so
-    `_UNMOVED_ITEM` stands for them.
+    A candidate has earlier paths of its own only if it was moved to this path, or to a path that
+    became this one when a parent directory moved. All other candidates have the same earlier
+    paths, so `_UNMOVED_ITEM` replaces them.
     """
     if not candidates:
         return set()
