@@ -11,6 +11,7 @@ from pathlib import Path
 import httpx
 import pytest
 
+from aeorsync import Client
 from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
@@ -57,6 +58,29 @@ def test_a_server_restored_to_before_a_rename_keeps_its_only_copy(place, tmp_pat
     place.mount.await_in_sync()
     assert not (top / "new").exists()
     assert place.remote_files() == files_in(top) == {"old": b"only copy"}
+
+
+@pytest.mark.parametrize("denied", ["hr", "hr/pay"])
+def test_a_renamed_directory_keeps_its_denials_on_a_restored_server(place, tmp_path, denied):
+    for path in ("hr/pay", "hr/unread", "open"):
+        place.put(path, path.encode())
+    denied = f"{place.root}/{denied}"
+    rules = [{denied: "--------"}, {f"{denied}/**": "--------"}, {"**": "crudl---"}]
+    key = place.node.post("/auth/keys", rules=rules, follow=[denied])["key"]
+    copy_data(place.node, place.node.data, tmp_path / "backup")
+    top = place.start({})
+    assert (top / "hr/pay").read_bytes() == b"hr/pay"
+    (top / "hr").rename(top / "staff")
+    await_idle(place.mount)
+    assert place.mount.stop() == 0
+    copy_data(place.node, tmp_path / "backup", place.node.data)
+    place.mount.start()
+    place.mount.await_in_sync()
+    assert {b"hr/pay", b"hr/unread"} <= set(place.remote_files().values())
+    with Client(place.node.url, key) as reader:
+        visible = {entry.path.rpartition("/")[2] for entry in reader.walk(place.root)}
+    assert "open" in visible
+    assert "pay" not in visible
 
 
 def test_a_file_stays_listed_if_a_restored_server_has_lost_its_new_mode(place, tmp_path):

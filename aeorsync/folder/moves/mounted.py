@@ -12,6 +12,7 @@ from typing import Final
 from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core.temporary_names import is_in_trash, is_temporary
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.ledger.items import RememberedMove
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.moves import requests
@@ -67,7 +68,12 @@ async def record_rename(context: PassContext, path: str, new_path: str) -> None:
     def mark_as_moved() -> dict[str, int]:
         old = [at for at in items.paths() if local.is_inside(at, path)]
         items.report(dict.fromkeys(old))
-        known = items.at(paths.apply(at) for at in old)
+        known = items.at({path, *map(paths.apply, old)})
+        created, arrived_as = known[path].created, known[new_path].reported
+        if created is not None and arrived_as is not None:
+            # If a restored server loses the move, the item's denials must follow its upload.
+            move = RememberedMove(new_path, path, created, arrived_as)
+            items.remember_moves([move], context.began_ns)
         arrived = ((at, known.get(paths.apply(at))) for at in old)
         return {at: both.reported for at, both in arrived if both and both.reported is not None}
 
