@@ -291,6 +291,24 @@ class TestOpenFiles:
         b.sync()
         assert b.all_contents == ["by a", "by b", "edited" if is_edited_by_b else "saved"]
 
+    def test_a_save_between_two_renames_blocks_no_later_file_at_the_old_path(self, a, b):
+        create_and_sync(a, b, "d/doc")
+        b.move("d", "e")
+        b.sync()
+        with (a.path / "d/doc").open("r+b"):
+            a.write("d/doc", "saved")
+            a.sync()
+            b.sync()
+            b.move("e", "f")
+            b.sync()
+        sync(a, b)
+        b.write("d/doc", "by b")
+        b.sync()
+        a.write("d/doc", "by a")
+        assert not a.sync().problems
+        b.sync()
+        assert b.all_contents == ["by a", "by b", "saved"]
+
     def test_a_save_during_the_wait_reaches_no_successor_and_replaces_no_edit(self, a, b):
         create_and_sync(a, b, "d/doc")
         b.move("d", "e")

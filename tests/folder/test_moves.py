@@ -18,6 +18,7 @@ from aeorsync.folder.plan.withheld import release_withheld
 from tests.folder.scenarios import (
     NO_DELETE_LIMIT,
     Person,
+    back_up_node,
     create_and_sync,
     create_conflict,
     create_public_link,
@@ -27,6 +28,7 @@ from tests.folder.scenarios import (
     names_on_server,
     paths_and_reasons,
     record_calls,
+    restore_node,
     sync,
     watching_all,
 )
@@ -644,6 +646,21 @@ class TestRestoredNode:
         assert a.texts == b.texts == expected
         assert (folder("7"), folder("salaries"), file()) == ("out/7", None, "offer")
         assert "pay" not in c.all_contents
+
+    @pytest.mark.parametrize("text", ["saved", "saved again"])
+    def test_a_save_during_a_lost_rename_is_uploaded_again(self, node, a, b, text):
+        create_and_sync(a, b, "d/doc")
+        backup = back_up_node(node)
+        move_on_server(b, "d", "e")
+        with (a.path / "d/doc").open("r+b"):
+            a.write("d/doc", "saved")
+            a.sync()
+            restore_node(node, backup)
+            if text != "saved":
+                a.write("d/doc", text)
+        assert not a.sync().problems
+        b.sync()
+        assert b.texts["d/doc"] == text
 
     def test_a_lost_restore_that_undid_a_rename_keeps_its_content(self, node, a, b):
         create_and_sync(a, b, "d/f")

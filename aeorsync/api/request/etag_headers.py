@@ -117,6 +117,7 @@ def base_vector(node: Node, path: TreePath, text: str, name: str = "base") -> Ve
         vector = etags.read_etag(node.seal_secret, path, opaque) if opaque else ()
         if vector is not None:
             return vector
+    # Folder clients recognize this error by its beginning (`folder.upload.push`).
     raise BadRequestError(
         f"{name} is not an ETag of {path}; send the ETag that this cluster returned for this "
         "exact path. After its signing key was replaced, read the file again"
