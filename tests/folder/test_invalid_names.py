@@ -71,6 +71,24 @@ def test_a_file_that_is_saved_under_its_invalid_name_keeps_its_denial(a, b, c):
     assert c.all_contents == ["open"]
 
 
+@pytest.mark.parametrize("denied", ["work", "work/pay"])
+@pytest.mark.parametrize("meanwhile", ["renamed", "deleted"])
+def test_a_directory_keeps_its_denials_if_it_leaves_its_path_on_the_server_meanwhile(
+    a, b, c, denied, meanwhile
+):
+    create_and_sync(a, b, "work/pay", "open")
+    deny(c, denied)
+    b.move("work", LATIN_1)
+    b.sync()
+    a.move("work", "jobs") if meanwhile == "renamed" else a.delete("work")
+    a.sync()
+    b.sync()
+    b.move(LATIN_1, "office")
+    sync(b, a, c)
+    assert a.texts == b.texts
+    assert c.all_contents == ["open"]
+
+
 def test_an_unrelated_file_with_an_invalid_name_delays_no_deletion(a, b):
     create_and_sync(a, b, "old", "open")
     b.delete("old")

@@ -1,7 +1,7 @@
 """Guesses which uploads are synced files under new paths, so that their denials can follow.
 
-An upload may be a file that was moved and saved (`similar_names`), or one that a restored server
-still has under an earlier path.
+An upload may be a file that was moved and saved (`similar_names`), or one that a restored or
+lagging server still has under an earlier path.
 """
 
 from collections.abc import Iterator, Mapping
@@ -36,11 +36,11 @@ async def announce_likely_moves(
         if upload.synced and upload.fingerprint.size and upload.path not in changes
     )
     may_be_restored = bool(reuploads) or plan.has_lost_versions
-    if not (may_have_moves or may_be_restored):
+    if not (may_have_moves or may_be_restored or plan.unreceived_moves):
         return
 
     def find_copies() -> list[ItemCopy]:
-        guesses: list[Guess] = []
+        guesses = [(source, target) for target, source in plan.unreceived_moves.items()]
         if reuploads:
             guesses += _guess_reupload_sources(context, reuploads)
         if plan.lost_items:
@@ -51,7 +51,7 @@ async def announce_likely_moves(
             return []
         if not context.ledger.journal.knows_items:
             return []
-        copies = _to_item_copies(context, guesses)
+        copies = to_item_copies(context, guesses)
         absolute = context.scope.absolute
         for path, originals in plan.lost_copies.items():
             copies += (
@@ -65,10 +65,10 @@ async def announce_likely_moves(
     await announce_copies(context.server, await blocking.run(find_copies))
 
 
-def _to_item_copies(context: PassContext, guesses: list[Guess]) -> list[ItemCopy]:
+def to_item_copies(context: PassContext, guesses: list[Guess]) -> list[ItemCopy]:
     """Return the guesses with the server's paths, and the identities at their old paths."""
     known = context.ledger.items.at(source for source, _ in guesses)
-    # A file that has also moved on the server no longer has an identity at its old path. The
+    # An item that has also moved on the server no longer has an identity at its old path. The
     # newest item that has left that path is used instead.
     moves = sorted(context.ledger.items.remembered_moves(), key=attrgetter("created"))
     former_identities = {move.source: move.created for move in moves}

@@ -32,6 +32,7 @@ from tests.folder.scenarios import (
     are_equal,
     create_and_sync,
     create_public_link,
+    deny,
     record_calls,
     sync,
     sync_with_failure,
@@ -386,6 +387,37 @@ def test_the_rename_of_a_directory_waits_until_a_lagging_node_has_received_it(
     b.sync()
     assert b.texts.keys() == {"other", "miller/contract", "client/offer"}
     assert (visit("contract"), visit("offer")) == ("client/contract", None)
+
+
+@pytest.mark.parametrize(
+    ("denied", "new_path", "saved"),
+    [("work/pay", "pay", "pay"), ("work", "jobs", "jobs/pay"), ("work", "jobs", "jobs/new")],
+)
+def test_a_denial_covers_a_save_on_a_node_that_has_not_received_the_rename(
+    a: Person, c: Person, nodes: Nodes, denied: str, new_path: str, saved: str
+) -> None:
+    a.node = c.node = nodes[0]
+    a.consistency = c.consistency = "eventual"
+    a.create_files("work/pay", "open")
+    a.sync()
+    deny(c, denied)
+    await_idle(*nodes)
+    pause(*nodes, is_paused=True)
+    try:
+        a.move(denied, new_path)
+        a.sync()
+        a.node = c.node = nodes[1]
+        a.write(saved, "secret")
+        a.sync()
+        c.sync()
+        assert c.all_contents == ["open"]
+    finally:
+        pause(*nodes, is_paused=False)
+    await_idle(*nodes)
+    assert a.sync().failures == ()
+    c.sync()
+    assert a.texts[saved] == "secret"
+    assert c.all_contents == ["open"]
 
 
 @pytest.mark.parametrize("name", ["contract", "new"])
