@@ -276,7 +276,9 @@ def mount_quirky_disk(base: Path, *quirks: str) -> Iterator[Path]:
         yield mount_point
     finally:
         subprocess.run(["umount", "--lazy", mount_point], check=False, stderr=subprocess.DEVNULL)
-        server.wait(20)
+        # The server would outlast the unmount if a parallel test has copied the mount namespace.
+        server.kill()
+        server.wait()
 
 
 if __name__ == "__main__":
