@@ -71,7 +71,7 @@ async def record_rename(context: PassContext, path: str, new_path: str) -> None:
         known = items.at({path, *map(paths.apply, old)})
         created, arrived_as = known[path].created, known[new_path].reported
         if created is not None and arrived_as is not None:
-            # If a restored server loses the move, the item's denials must follow its upload.
+            # With this record, denials still apply if the item is uploaded again after a restore.
             move = RememberedMove(new_path, path, created, arrived_as)
             items.remember_moves([move], context.began_ns)
         arrived = ((at, known.get(paths.apply(at))) for at in old)

@@ -75,7 +75,9 @@ def to_item_copies(context: PassContext, guesses: list[Guess]) -> list[ItemCopy]
     absolute = context.scope.absolute
     copies = []
     for source, target in guesses:
-        created = known[source].created or former_identities.get(source, UNKNOWN_IDENTITY)
+        created = known[source].created
+        if created is None:
+            created = former_identities.get(source, UNKNOWN_IDENTITY)
         copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
     return copies
 
