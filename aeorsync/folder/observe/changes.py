@@ -409,6 +409,8 @@ class RemoteChangeReader:
         created, reported = self._ledger.items.at([path])[path]
         if created not in {None, reported}:
             return False  # it has yet to be located, and may only have moved on both sides
+        if created and synced.is_folder and state.kind == synced.kind:
+            return False  # a directory has no version, but its identity shows that it is the same
         return self._context.root.fingerprint(path) is None
 
     def _is_unchanged(

@@ -420,6 +420,30 @@ def test_a_denial_covers_a_save_on_a_node_that_has_not_received_the_rename(
     assert c.all_contents == ["open"]
 
 
+def test_a_denial_follows_a_second_rename_that_waited_for_a_lagging_node(
+    a: Person, c: Person, nodes: Nodes
+) -> None:
+    a.node = c.node = nodes[0]
+    a.consistency = c.consistency = "eventual"
+    a.create_files("work/pay", "open")
+    a.sync()
+    deny(c, "work")
+    await_idle(*nodes)
+    pause(*nodes, is_paused=True)
+    a.move("work", "jobs")
+    a.sync()
+    a.node = nodes[1]
+    a.move("jobs", "staff")
+    a.sync()
+    pause(*nodes, is_paused=False)
+    await_idle(*nodes)
+    assert a.sync().failures == ()
+    await_idle(*nodes)
+    c.sync()
+    assert c.all_contents == ["open"]
+    assert a.names == ["open", "staff", "staff/pay"]
+
+
 @pytest.mark.parametrize("name", ["contract", "new"])
 def test_a_write_that_crosses_an_archiving_is_not_served_by_the_new_folders_link(
     a: Person, b: Person, nodes: Nodes, name: str
