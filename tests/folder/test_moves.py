@@ -662,6 +662,28 @@ class TestRestoredNode:
         b.sync()
         assert b.texts["d/doc"] == text
 
+    @pytest.mark.parametrize("is_saved", [False, True])
+    @pytest.mark.parametrize(
+        ("denied", "item", "file"),
+        [("work", "work", "/pay"), ("work/pay", "work", "/pay"), ("work/pay", "work/pay", "")],
+    )
+    def test_a_denial_follows_an_unsent_rename_after_a_lost_one(
+        self, node, a, c, denied, item, file, is_saved
+    ):
+        a.create_files("work/pay", "open")
+        a.sync()
+        deny(c, denied)
+        backup = back_up_node(node)
+        a.move(item, "jobs")
+        a.sync()
+        restore_node(node, backup)
+        a.move("jobs", "staff")
+        if is_saved:
+            a.write(f"staff{file}", "saved")
+        sync(a, c)
+        assert a.texts.keys() == {"open", f"staff{file}"}
+        assert c.all_contents == ["open"]
+
     def test_a_lost_restore_that_undid_a_rename_keeps_its_content(self, node, a, b):
         create_and_sync(a, b, "d/f")
         moment = time.time_ns() // 1_000_000

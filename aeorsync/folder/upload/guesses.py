@@ -47,6 +47,8 @@ async def announce_likely_moves(
             guesses += context.ledger.items.guess_earlier_paths(plan.lost_items)
         if may_have_moves:
             guesses += _guess_moves(context, changes, plan)
+        if plan.has_lost_versions:
+            guesses += _extend_by_lost_moves(context, plan, guesses)
         if not (guesses or may_be_restored):
             return []
         if not context.ledger.journal.knows_items:
@@ -80,6 +82,20 @@ def to_item_copies(context: PassContext, guesses: list[Guess]) -> list[ItemCopy]
             created = former_identities.get(source, UNKNOWN_IDENTITY)
         copies.append(ItemCopy(absolute(source), created, absolute(target), is_guess=True))
     return copies
+
+
+def _extend_by_lost_moves(context: PassContext, plan: Plan, guesses: list[Guess]) -> list[Guess]:
+    """Return where a restored server has the items that the user has moved a second time.
+
+    The server has lost the first move, so the old path of the second one means nothing to it.
+    """
+    moves = {*guesses, *((source, target) for target, source in plan.repeated_moves.items())}
+    server_paths = context.ledger.items.find_server_paths({source for source, _ in moves})
+    return [
+        (server_paths[source], target)
+        for source, target in sorted(moves)
+        if server_paths.get(source, target) != target
+    ]
 
 
 def _guess_reupload_sources(
