@@ -25,7 +25,7 @@ from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord, exclude_from_syncing
 from aeorsync.folder.model.local import printable
 from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.runtime import blocking, durable
@@ -78,6 +78,7 @@ def remember_origin(record: FolderRecord, stored: StatusRecord) -> None:
     if can_be_located or has_moved or origin.is_home:
         file = _origin_file(Path(stored.local))
         durable.make_private_parent(file)
+        exclude_from_syncing(file.parent)
         durable.write_atomically(file, msgspec.json.encode(origin))
 
 

@@ -42,6 +42,15 @@ def test_no_file_is_lost_by_each_kind_of_disturbance(
     assert not verdict.wrong, "\n".join(verdict.log)
 
 
+def test_the_record_of_a_forgotten_folder_is_not_uploaded_with_a_synced_home(
+    addresses: Addresses, base: Path
+) -> None:
+    verdict = judge(addresses, base / "world", draw(954403))
+    assert any("forgets the folder" in line for line in verdict.log)
+    assert any("home lies in the folder" in line for line in verdict.log)
+    assert not verdict.wrong, "\n".join(verdict.log)
+
+
 # Tests of the checker
 
 PLAN = ("1", "plan.txt")
