@@ -667,7 +667,7 @@ class TestRestoredNode:
         ("denied", "item", "file"),
         [("work", "work", "/pay"), ("work/pay", "work", "/pay"), ("work/pay", "work/pay", "")],
     )
-    def test_a_denial_follows_an_unsent_rename_after_a_lost_one(
+    def test_a_denial_follows_a_second_rename_after_a_restore_undid_the_first(
         self, node, a, c, denied, item, file, is_saved
     ):
         a.create_files("work/pay", "open")

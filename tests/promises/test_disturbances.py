@@ -42,9 +42,10 @@ def test_no_file_is_lost_by_each_kind_of_disturbance(
     assert not verdict.wrong, "\n".join(verdict.log)
 
 
-def test_the_record_of_a_forgotten_folder_is_not_uploaded_with_a_synced_home(
+def test_the_record_that_sync_forget_keeps_is_not_uploaded_with_the_state_directory(
     addresses: Addresses, base: Path
 ) -> None:
+    # With this seed, Bob forgets his folder, and then moves his state directory into it.
     verdict = judge(addresses, base / "world", draw(954403))
     assert any("forgets the folder" in line for line in verdict.log)
     assert any("home lies in the folder" in line for line in verdict.log)

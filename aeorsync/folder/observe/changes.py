@@ -409,8 +409,10 @@ class RemoteChangeReader:
         created, reported = self._ledger.items.at([path])[path]
         if created not in {None, reported}:
             return False  # it has yet to be located, and may only have moved on both sides
-        if created and synced.is_folder and state.kind == synced.kind:
-            return False  # a directory has no version, but its identity shows that it is the same
+        # A directory has no version, but an unchanged identity shows that it is the synced one.
+        is_synced_directory = created and synced.is_folder and state.kind == synced.kind
+        if is_synced_directory and path not in self._journal.replacing:
+            return False  # this client has not removed it, so the user has moved or deleted it
         return self._context.root.fingerprint(path) is None
 
     def _is_unchanged(

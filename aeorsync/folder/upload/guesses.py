@@ -45,10 +45,10 @@ async def announce_likely_moves(
             guesses += _guess_reupload_sources(context, reuploads)
         if plan.lost_items:
             guesses += context.ledger.items.guess_earlier_paths(plan.lost_items)
-        if may_have_moves:
-            guesses += _guess_moves(context, changes, plan)
+        local_moves = list(_guess_moves(context, changes, plan)) if may_have_moves else []
+        guesses += local_moves
         if plan.has_lost_versions:
-            guesses += _extend_by_lost_moves(context, plan, guesses)
+            guesses += _guess_sources_before_lost_moves(context, plan, local_moves)
         if not (guesses or may_be_restored):
             return []
         if not context.ledger.journal.knows_items:
@@ -84,17 +84,24 @@ def to_item_copies(context: PassContext, guesses: list[Guess]) -> list[ItemCopy]
     return copies
 
 
-def _extend_by_lost_moves(context: PassContext, plan: Plan, guesses: list[Guess]) -> list[Guess]:
-    """Return where a restored server has the items that the user has moved a second time.
+def _guess_sources_before_lost_moves(
+    context: PassContext, plan: Plan, local_moves: list[Guess]
+) -> list[Guess]:
+    """Return the server's path and the new path of each item that was moved after a lost move.
 
-    The server has lost the first move, so the old path of the second one means nothing to it.
+    A restored server still has such an item, and its denials, at the path before both moves.
     """
-    moves = {*guesses, *((source, target) for target, source in plan.repeated_moves.items())}
+    # Other repeated moves begin at the server's paths, where this folder may have other items.
+    gone_on_both_sides = {path for path, state in plan.state_updates.items() if state is None}
+    moves = set(local_moves)
+    for target, source in plan.repeated_moves.items():
+        if source in gone_on_both_sides:
+            moves.add((source, target))
     server_paths = context.ledger.items.find_server_paths({source for source, _ in moves})
     return [
         (server_paths[source], target)
         for source, target in sorted(moves)
-        if server_paths.get(source, target) != target
+        if source in server_paths and server_paths[source] != target
     ]
 
 

@@ -468,6 +468,30 @@ def test_a_write_that_crosses_an_archiving_is_not_served_by_the_new_folders_link
     assert "for Miller" in a.all_contents
 
 
+def test_a_directory_returns_if_it_is_restored_after_an_unrecorded_removal(
+    a: Person, b: Person
+) -> None:
+    a.write("other", "other")
+    (a.path / "empty").mkdir()
+    sync(a, b)
+    (a.path / "empty").rmdir()
+    a.sync()
+    sync_with_failure(b, LocalWriter, "delete_entries")
+    (b.path / "empty").rmdir()  # as if the client had been killed just after this
+    a.root_request("POST", "/files/restore", json={"path": f"{a.remote}/empty"})
+    # The scan, which cleans up after the crash, may end after the remote changes are stored.
+    scan = ChangeCollector.scan
+
+    def slow_scan(collector: ChangeCollector):
+        time.sleep(0.3)
+        return scan(collector)
+
+    with patch.object(ChangeCollector, "scan", slow_scan):
+        b.sync()
+    a.sync()
+    assert a.names == b.names == ["empty", "other"]
+
+
 @pytest.mark.parametrize("is_recreated", [False, True])
 def test_an_interrupted_removal_applies_only_to_the_deleted_directory(
     a: Person, b: Person, *, is_recreated: bool

@@ -215,8 +215,8 @@ class World:
         if VAULT in laptop.private and versions_in(laptop.tree(), VAULT) & unchanged:
             found[f"{VAULT}.plaintext"] = f"{VAULT}: unchanged copies are still on the disk"
         # The disk may be newer than a lagging node, but new changes must still be uploaded.
-        edited = {path for _, path in laptop.unsent | laptop.removed}
-        lagging = self.missed_paths(laptop) - edited
+        changed_locally = {path for _, path in laptop.unsent | laptop.removed}
+        lagging = self.missed_paths(laptop) - changed_locally
         # A node may merge a conflict just after a sync. `syncing` then lets the client run again.
         for draft in self.model.contents.due_merges():
             if (draft.merge, draft.path) in versions_in(server):
@@ -224,7 +224,7 @@ class World:
         return {
             path: text
             for path, text in found.items()
-            if path in edited or not any(touches(path, one) for one in lagging)
+            if path in changed_locally or not any(touches(path, one) for one in lagging)
         }
 
     def missed_paths(self, laptop: Laptop) -> set[str]:
