@@ -2,7 +2,6 @@
 
 import os
 import shutil
-from collections.abc import Iterator
 from pathlib import Path
 from unittest.mock import patch
 
@@ -192,11 +191,12 @@ async def test_a_directory_that_replaces_an_outside_link_is_synced_immediately(
 
 # The data, keys and ledgers of aeorsync itself
 @pytest.fixture(scope="module")
-def data(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    """The data folder of a running node."""
+def data(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The data folder of a killed node: it has the files of a running one, but never changes."""
     with NodeProcess(tmp_path_factory.mktemp("own") / "node") as node:
         wait_until(lambda: not (node.data / "root.key.new").exists())  # removed once shown
-        yield node.data
+        node.kill()
+    return node.data
 
 
 def test_the_data_keys_and_ledgers_of_aeorsync_are_never_uploaded(
