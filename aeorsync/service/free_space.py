@@ -5,9 +5,12 @@ A client that watches the folder closes it meanwhile (`folder.ledger.pause`).
 
 import asyncio
 import dataclasses
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Final
+
+from msgspec.structs import replace
 
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.client.private.server import PrivateServer
@@ -18,7 +21,7 @@ from aeorsync.core.private.keys import FolderKey
 from aeorsync.errors import BusyError, ConflictError, FolderMismatchError
 from aeorsync.folder.disk import identity
 from aeorsync.folder.disk.root import SafeRoot
-from aeorsync.folder.download.free_space import FreedSpace, SpaceFreer
+from aeorsync.folder.download.free_space import FreedSpace, KeptFile, SpaceFreer
 from aeorsync.folder.ledger import pause
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_path
@@ -40,6 +43,22 @@ async def free_space(folder: SyncFolder, *, dry_run: bool = False) -> FreedSpace
         AeorError: The folder or its server cannot be used now. Files that were already removed
             are on the server.
     """
+    async with _open_freer(folder, dry_run=dry_run) as freer:
+        return await freer.run()
+
+
+async def find_local_only(folder: SyncFolder) -> list[KeptFile]:
+    """Return the paths in a whole folder that the server does not hold unchanged.
+
+    Raises:
+        AeorError: The folder or its server cannot be used now.
+    """
+    async with _open_freer(replace(folder, exclude=("*",)), dry_run=True) as freer:
+        return await freer.find_local_only()
+
+
+@asynccontextmanager
+async def _open_freer(folder: SyncFolder, *, dry_run: bool) -> AsyncIterator[SpaceFreer]:
     record, inner_folders = await blocking.run(_find_record, folder)
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(await blocking.run(create_client, folder))
@@ -54,7 +73,7 @@ async def free_space(folder: SyncFolder, *, dry_run: bool = False) -> FreedSpace
             ledger.journal.moved_to or folder.remote.path, is_home=folder.home
         )
         options = folder.options(folder.max_delete, dry_run=dry_run)
-        return await SpaceFreer(root, ledger, server, scope, options, inner_folders).run()
+        yield SpaceFreer(root, ledger, server, scope, options, inner_folders)
 
 
 def _find_record(folder: SyncFolder) -> tuple[FolderRecord, set[str]]:
@@ -68,7 +87,7 @@ def _find_record(folder: SyncFolder) -> tuple[FolderRecord, set[str]]:
     record = record_of(registry, folder)
     stored = record.read()
     if stored is None or not record.has_ledger:
-        raise ConflictError(f"{folder.local} has never been synced, so nothing was removed")
+        raise ConflictError(f"{folder.local} has never been synced, so no file was removed")
     here = folder.local.resolve()
     inner_folders = set()
     for other, status in registry.all():
@@ -81,7 +100,7 @@ def _find_record(folder: SyncFolder) -> tuple[FolderRecord, set[str]]:
         elif here == there or (is_outer and not stored.is_private):
             raise ConflictError(
                 f"these files are also synced with {status.url}{status.current_path}, and would "
-                "be deleted there. Nothing was removed"
+                "be deleted there. No file was removed"
             )
     return record, inner_folders
 
@@ -104,7 +123,7 @@ async def _lock_when_closed(record: FolderRecord) -> PairLock:
             await asyncio.sleep(_POLL_S)
     raise BusyError(
         "another aeorsync process is still syncing this folder. Wait for it or restart it, then "
-        "try again. Nothing was removed"
+        "try again. No file was removed"
     )
 
 
@@ -116,7 +135,7 @@ def _open_server(
         return PrivateServer(client, key.root, secret, writer=key.writer, part=folder.remote.path)
     if ledger.is_private:
         raise FolderMismatchError(
-            "this folder is private, but its key is missing. Nothing was removed"
+            "this folder is private, but its key is missing. No file was removed"
         )
     return client
 

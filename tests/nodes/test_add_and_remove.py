@@ -10,6 +10,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from tests.support.command_runner import commands_in_one_process, runner
 from tests.support.commands.machines import SYSTEMCTL, Machine, Make, machine
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 
 __all__ = ["commands_in_one_process", "machine", "runner"]
@@ -352,6 +353,97 @@ def test_remove_without_a_server_says_how_to_finish(laptop: Machine, server: Nod
     output = laptop.run("remove", "~/All/Work", code=Exit.NODE_UNREACHABLE)
     assert "run aeorsync remove" in " ".join(output.split())
     assert places(laptop) == ["All/Work"]
+
+
+ALL_ON_SERVER = "The server has all"
+
+
+def remove(laptop: Machine, folder: str) -> str:
+    return " ".join(laptop.run_process("remove", folder, code=0).stderr.split())
+
+
+@pytest.mark.parametrize("words", [("~/All", "/Bo"), ("~/All", "--home")])
+def test_remove_confirms_that_the_server_has_a_synced_folder(
+    laptop: Machine, words: tuple[str, ...]
+) -> None:
+    (laptop.home / "All/Empty").mkdir(parents=True)
+    (laptop.home / "All/.aeorsyncignore").write_text("*.log\n")
+    (laptop.home / "All/.DS_Store").write_text("view")
+    (laptop.home / "All/link").symlink_to("Work")
+    add(laptop, *words, "--yes")
+    (laptop.home / "All/Work/plan.txt").touch()
+    assert ALL_ON_SERVER in remove(laptop, "~/All")
+    assert places(laptop) == ["All/Work"]
+
+
+def test_remove_names_unsent_ignored_and_refused_files(
+    laptop: Machine, server: NodeProcess
+) -> None:
+    server.put("/Bo/.aeorsyncignore", b"*.log\n")
+    server.put("/Bo/deleted.txt", b"deleted")
+    server.put("/Bo/same.txt", b"same")
+    add(laptop, "~/All", "--home")
+    home = laptop.home / "All"
+    (home / "Shared with me/Photos/refused.jpg").write_text("Bo may only view")
+    (home / "ignored.log").write_text("ignored")
+    with (home / "huge.iso").open("wb") as huge:
+        huge.truncate(200 << 30)
+    laptop.run("sync", "--all", code=Exit.PROBLEMS)
+    (home / "new.txt").write_text("new")
+    (home / "Work/plan.txt").write_text("PLAN")
+    server.delete("/Bo/deleted.txt")
+    output = remove(laptop, "~/All")
+    names = "refused.jpg", "ignored.log", "huge.iso", "new.txt", "Work/plan.txt", "deleted.txt"
+    assert_mentions(output, "Do not delete", "6 paths", *names)
+    assert ALL_ON_SERVER not in output
+    assert (home / "same.txt").exists()
+
+
+def test_remove_names_withheld_files(laptop: Machine, server: NodeProcess) -> None:
+    server.post("/auth/shares", path="/Photos", person="Bo", role="edit")
+    photos = laptop.home / "All/Shared with me/Photos"
+    photos.mkdir(parents=True)
+    (photos / "secret.txt").write_text("secret")
+    add(laptop, "~/All", "--home", "--yes")
+    assert_mentions(remove(laptop, "~/All"), "1 path", "secret.txt")
+
+
+def test_remove_without_a_server_stops_the_sync_and_says_that_it_could_not_check(
+    laptop: Machine, server: NodeProcess
+) -> None:
+    add(laptop, "~/Work")
+    server.stop()
+    output = remove(laptop, "~/Work")
+    assert_mentions(output, "check failed", "Do not delete")
+    assert ALL_ON_SERVER not in output
+    assert "No synced folders" in laptop.run("sync", "status")
+
+
+@pytest.mark.real_processes
+def test_remove_checks_a_folder_that_the_service_syncs(laptop: Machine) -> None:
+    laptop.run("add", "~/All", "--home")
+    wait_until(lambda: places(laptop, "cake.jpg"))
+    (laptop.home / "All/Shared with me/Photos/refused.jpg").write_text("Bo may only view")
+    assert_mentions(remove(laptop, "~/All"), "1 path", "refused.jpg")
+
+
+@pytest.mark.parametrize("is_sent", [True, False])
+def test_remove_checks_a_private_folder(
+    laptop: Machine, server: NodeProcess, *, is_sent: bool
+) -> None:
+    laptop.environment["AEORSYNC_PASSPHRASE"] = "correct horse battery staple"
+    (laptop.home / "diary").mkdir()
+    (laptop.home / "diary/monday.txt").write_text("monday")
+    laptop.run("sync", "~/diary", f"{server.url}/Bo/diary", "--private")
+    add(laptop, "~/Work")
+    settings = laptop.home / ".config/aeorsync/aeorsync.toml"
+    settings.write_text(settings.read_text().replace("Work", "diary") + "private = true\n")
+    laptop.run("sync", "--all")
+    if is_sent:
+        assert ALL_ON_SERVER in remove(laptop, "~/diary")
+    else:
+        (laptop.home / "diary/tuesday.txt").write_text("tuesday")
+        assert_mentions(remove(laptop, "~/diary"), "1 path", "tuesday.txt")
 
 
 def test_sharing_a_private_folder_says_how_to_open_it(

@@ -8,7 +8,7 @@ alone, because they are deliberate copies.
 
 import asyncio
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import permutations
 from pathlib import Path
@@ -29,6 +29,7 @@ from aeorsync.core.plurals import format_count
 from aeorsync.core.reconcile import Direction
 from aeorsync.errors import AeorError
 from aeorsync.folder.disk.identity import is_same_folder_at_new_path
+from aeorsync.folder.download.free_space import KeptFile
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.runtime import clock
 from aeorsync.service.free_space import create_client, free_space
@@ -86,8 +87,15 @@ class Subfolder(NamedTuple):
             print_notice(
                 f"Kept there, and no longer synced: {format_count(len(freed.kept), 'path')}"
             )
-        for kept in freed.kept[:_MAX_SHOWN]:
-            print_notice(f"  {kept.path}: {kept.why}")
+        print_kept_files(freed.kept)
+
+
+def print_kept_files(kept: Sequence[KeptFile]) -> None:
+    """Print the first few paths, each with the reason why the server's copy cannot replace it."""
+    for one in kept[:_MAX_SHOWN]:
+        print_notice(f"  {one.path}: {one.why}")
+    if len(kept) > _MAX_SHOWN:
+        print_notice(f"  and {len(kept) - _MAX_SHOWN:,} more")
 
 
 def wait_for_client(is_done: Callable[[], bool]) -> None:

@@ -7,9 +7,11 @@
 
 A crash at any point leaves some files removed and the others in place. Other disks, private
 folders, other synced folders and everything that an ignore file matches are never touched.
+
+`SpaceFreer.find_local_only` makes the comparison of steps 2 and 3, and removes nothing.
 """
 
-from collections.abc import Container, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from typing import Final
 
@@ -93,18 +95,39 @@ class SpaceFreer:
         paths = [one for one in paths if local.name(one) != IGNORE_FILE_NAME] + rules[::-1]
         for batch in batched(paths, _FILES_PER_CHECK):
             some = {path: states.get(path) for path in batch}
-            await blocking.run(self._remove_files, some, await self._find_missing_chunks(some))
+            missing = await self._find_missing_chunks(some)
+            await blocking.run(self._remove_files, some, missing)
         if not self._options.dry_run:
             await blocking.run(self._remove_empty_directories, states)
         kept = sorted(self._kept, key=lambda one: one.path)
         return FreedSpace(self._files, self._size, tuple(kept))
+
+    async def find_local_only(self) -> list[KeptFile]:
+        """Return the excluded paths that the server does not hold unchanged. Needs a dry run.
+
+        The server's listing is compared page by page, so only the local paths stay in memory.
+        """
+        await self._require_same_cluster()
+        reasons = await blocking.run(dict.fromkeys, self._find_excluded_files(), _NOT_ON_SERVER)
+        async for page in diff_pages(self._server.diff, None, self._scope.globs):
+            if page.begins:
+                reasons = dict.fromkeys(reasons, _NOT_ON_SERVER)
+            found = remote.read_page(page, self._scope)
+            for batch in batched([path for path in found if path in reasons], _FILES_PER_CHECK):
+                some = {path: found[path] for path in batch}
+                missing = await self._find_missing_chunks(some)
+                reasons |= await blocking.run(self._compare_files, some, missing)
+        for path, why in reasons.items():
+            if why:
+                self._keep(path, why)
+        return sorted(self._kept, key=lambda one: one.path)
 
     async def _require_same_cluster(self) -> None:
         known = await blocking.run(lambda: self._ledger.journal.cluster)
         found = await self._server.blob_config()
         if known and known not in {found.cluster, *found.formerly}:
             raise OtherClusterError(
-                "the server is not the one that this folder was synced with. Nothing was removed"
+                "the server is not the one that this folder was synced with. No file was removed"
             )
 
     def _record_exclusion(self) -> None:
@@ -196,32 +219,58 @@ class SpaceFreer:
     def _remove_files(self, states: RemoteStates, missing: set[bytes]) -> None:
         self._root.require_present()
         for path, state in states.items():
-            blocking.raise_if_cancelled()
-            if state is None:
-                why = _NOT_ON_SERVER
-            elif state.losers:
-                why = "it is in conflict"
-            elif not missing.isdisjoint(split_chunk_ids(state.chunks)):
-                why = "some of its content is missing on the server"
-            elif local.name(path) == IGNORE_FILE_NAME and any(
-                local.is_inside(one.path, local.parent(path)) for one in self._kept
-            ):
-                why = "its rules apply to files that were kept"
-            elif self._root.is_cloud_placeholder(path):
-                why = "another program keeps its content"
-            else:
-                try:
-                    with self._root.open_parent(path) as (folder, name):
-                        why = self._remove_if_equal(folder, name, state)
-                except StaleError:
-                    why = "it changed just now, or another program is using it"
-                except AeorError as error:
-                    why = error.message
-            if why:
+            if why := self._check_file(path, state, missing, self._remove_if_equal):
                 self._keep(path, why)
+
+    def _compare_files(self, states: RemoteStates, missing: set[bytes]) -> dict[str, str]:
+        """Return how each file differs from the server's; an empty string if it does not."""
+        self._root.require_present()
+        return {
+            path: self._check_file(path, state, missing, self._compare)
+            for path, state in states.items()
+        }
+
+    def _check_file(
+        self,
+        path: str,
+        state: RemoteState | None,
+        missing: set[bytes],
+        compare: Callable[[Directory, str, RemoteState], str],
+    ) -> str:
+        """Return why the server's copy cannot replace a file, or the result of ``compare``."""
+        blocking.raise_if_cancelled()
+        if state is None:
+            return _NOT_ON_SERVER
+        if why := _find_server_problem(state, missing):
+            return why
+        if self._root.is_cloud_placeholder(path):
+            return "another program keeps its content"
+        try:
+            with self._root.open_parent(path) as (folder, name):
+                return compare(folder, name, state)
+        except StaleError:
+            return "it changed just now, or another program is using it"
+        except AeorError as error:
+            return error.message
+
+    def _compare(self, folder: Directory, name: str, state: RemoteState) -> str:
+        """Return how a file differs from the server's. Only a changed file is read."""
+        found = folder.fingerprint(name)
+        if found is None or found.kind != state.kind:
+            return _DIFFERS
+        synced = self._ledger.synced_state(local.join(folder.path, name))
+        if synced is not None and synced.fingerprint == found and not synced.is_racy:
+            content = synced.content
+        else:
+            content = file_content.read_hash_or_target(folder, name, found.kind)
+        return "" if content == state.content else _DIFFERS
 
     def _remove_if_equal(self, folder: Directory, name: str, state: RemoteState) -> str:
         """Remove a file that equals the server's. Otherwise return why it is kept."""
+        if name == IGNORE_FILE_NAME and any(
+            local.is_inside(one.path, folder.path) for one in self._kept
+        ):
+            return "its rules apply to files that were kept"
         found = folder.fingerprint(name)
         if found is None or found.kind != state.kind:
             return _DIFFERS
@@ -243,3 +292,12 @@ class SpaceFreer:
             if remote.is_folder(states.get(path)):
                 with suppress(AeorError), self._root.open_parent(path) as (folder, name):
                     folder.remove_folder(name)
+
+
+def _find_server_problem(state: RemoteState, missing: set[bytes]) -> str:
+    """Return why the server's version of a file is not a reliable copy, or an empty string."""
+    if state.losers:
+        return "it is in conflict"
+    if not missing.isdisjoint(split_chunk_ids(state.chunks)):
+        return "some of its content is missing on the server"
+    return ""

@@ -77,6 +77,13 @@ class Machine:
 
     def run(self, *words: str, code: int = 0, **variables: str) -> str:
         """Run a command and return its output, including stderr if it is expected to fail."""
+        done = self.run_process(*words, code=code, **variables)
+        return done.stdout + (done.stderr if code else "")
+
+    def run_process(
+        self, *words: str, code: int = 0, **variables: str
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a command, and check its exit code."""
         done = subprocess.run(
             [*COMMAND, *words],
             capture_output=True,
@@ -87,7 +94,7 @@ class Machine:
             timeout=120,
         )
         assert done.returncode == code, done.stdout + done.stderr
-        return done.stdout + (done.stderr if code else "")
+        return done
 
     def ask(self, *words: str, **variables: str) -> Any:
         """Run a command with ``--json`` and return the object that it prints."""
