@@ -9,17 +9,25 @@ periodically to stop early.
 import asyncio
 import contextvars
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError, Future
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial
 from typing import Any, Generic, ParamSpec, TypeVar
 
 from aeorsync.errors import UnavailableError
+from aeorsync.runtime import clock
 from aeorsync.runtime.concurrency import threads
 
 P = ParamSpec("P")
 T = TypeVar("T")
+
+
+class ProcessorMeter:
+    """Adds up the processor time of blocking calls. See `metered`."""
+
+    def __init__(self) -> None:
+        self.seconds = 0.0
 
 
 class ThreadCall(Generic[T]):
@@ -38,10 +46,15 @@ class ThreadCall(Generic[T]):
 
     def _call_in_context(self) -> T:
         token = _current_call.set(self)
+        meter = _current_meter.get()
+        began_s = 0.0 if meter is None else clock.thread_processor_seconds()
         try:
             return _call_wrapping_stop_iteration(self._function)
         finally:
             _current_call.reset(token)  # the context must not refer to its owner
+            if meter is not None:
+                used_s = clock.thread_processor_seconds() - began_s
+                meter.seconds += used_s
 
 
 class Completion:
@@ -79,6 +92,22 @@ class Completion:
 _current_call: contextvars.ContextVar[ThreadCall[Any] | None] = contextvars.ContextVar(
     "current_call", default=None
 )
+_current_meter: contextvars.ContextVar[ProcessorMeter | None] = contextvars.ContextVar(
+    "current_meter", default=None
+)
+
+
+@contextmanager
+def metered(meter: ProcessorMeter | None) -> Iterator[None]:
+    """Count each `run` in the block, and in the tasks that it starts, on ``meter``.
+
+    The innermost block decides, so None excludes a part of an outer block.
+    """
+    token = _current_meter.set(meter)
+    try:
+        yield
+    finally:
+        _current_meter.reset(token)
 
 
 def raise_if_cancelled() -> None:

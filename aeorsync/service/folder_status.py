@@ -19,7 +19,7 @@ from aeorsync.folder.ledger.heartbeat import Liveness
 from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
 from aeorsync.folder.ledger.user_pauses import Pause, PauseReason, Pauses
 from aeorsync.folder.model.events import Cause, Paused
-from aeorsync.folder.model.options import Options
+from aeorsync.folder.model.options import USUAL_RESCAN_S
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import find_mount, forget_command
 from aeorsync.runtime.system import processes, volumes
@@ -118,8 +118,8 @@ def read_status(record: FolderRecord) -> FolderStatus | None:
         stored = replace(stored, settings_problem="")
     if client is ClientState.WATCHING and stored.state is not FolderState.WAITING:
         # An idle client does not record its periodic passes, but it would record a late or failed
-        # one. So its last pass was at most one rescan interval ago.
-        earliest_ms = SystemClock().now_ms() - int(Options().rescan_s * 1000)
+        # one. So it counts as having made one within the usual interval.
+        earliest_ms = SystemClock().now_ms() - int(USUAL_RESCAN_S * 1000)
         stored = replace(stored, last_pass=max(stored.last_pass, earliest_ms))
     is_silent = client in {ClientState.NONE, ClientState.NOT_RESPONDING}
     if is_silent and not stored.exit_code and not _is_writable(record):

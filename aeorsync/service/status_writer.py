@@ -153,7 +153,7 @@ class StatusWriter:
                 events.NOT_ALL_WATCHED
             ):
                 # No pass reports this. The folder is still synced, so it is not counted.
-                self._warnings[message] = StoredProblem(
+                self._warnings[events.NOT_ALL_WATCHED] = StoredProblem(
                     "", events.ProblemReason.DISK.value, message
                 )
             case events.PassEnded(outcome):

@@ -1,10 +1,11 @@
 """Watch mode: an edit in one watched folder reaches the other folder shortly afterwards."""
 
 import asyncio
+import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import pytest
 from msgspec.structs import replace
@@ -25,8 +26,12 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import DeleteLimit, Options
 from aeorsync.folder.plan.holds import release_deletions
+from aeorsync.folder.scan.scan import Scan
+from aeorsync.folder.stages import execute
+from aeorsync.folder.stages.collect import ChangeCollector
 from aeorsync.folder.watch.triggers import PassTriggers
 from aeorsync.folder.watch.watch import FolderWatcher
+from aeorsync.runtime import blocking, clock
 from aeorsync.wire.blobs import CommitReply, CommitRequest
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.sync import DiffReply
@@ -216,6 +221,50 @@ async def test_the_watcher_runs_a_full_scan_periodically(a: Person) -> None:
     a.options = Options(rescan_s=0.2)
     async with watching_all(a):
         await until(lambda: PassStarted("interval", is_full=True) in a.events[1:])
+
+
+@pytest.mark.parametrize(
+    ("owner", "step", "expected_s"), [(ChangeCollector, "scan", 100), (execute, "push", 0)]
+)
+async def test_the_cost_of_a_full_pass_includes_its_scan_but_not_its_transfers(
+    a: Person, monkeypatch: pytest.MonkeyPatch, owner: object, step: str, expected_s: int
+) -> None:
+    used, real, record = threading.local(), getattr(owner, step), Mock()
+
+    def use_processor() -> None:
+        used.seconds = getattr(used, "seconds", 0) + 100
+
+    def slow_scan(collector: ChangeCollector) -> object:
+        use_processor()
+        return real(collector)
+
+    async def slow_push(*arguments: object) -> None:
+        await blocking.run(use_processor)
+        await real(*arguments)
+
+    monkeypatch.setattr(clock, "thread_processor_seconds", lambda: getattr(used, "seconds", 0))
+    monkeypatch.setattr(owner, step, {"scan": slow_scan, "push": slow_push}[step])
+    monkeypatch.setattr(FolderWatcher, "record_full_pass", record)
+    a.create_files("file")
+    async with watching_all(a):
+        await until(lambda: is_uploaded(a, "file") and record.called)
+    assert {call.args for call in record.call_args_list} == {(expected_s,)}
+
+
+async def test_retries_do_not_scan_the_folder_while_the_server_is_unreachable(
+    a: Person, tmp_path: Path
+) -> None:
+    with NodeProcess(tmp_path / "node") as node:
+        a.node, a.options = node, Options(rescan_s=0.1)
+        async with watching_all(a):
+            await until(lambda: PassStarted("interval", is_full=True) in a.events)
+            node.kill()
+            retry = PassStarted("retry", is_full=True)
+            await until(lambda: retry in a.events)
+            retries = a.events.count(retry)
+            with patch.object(Scan, "all_changes", return_value=()) as scan:
+                await until(lambda: a.events.count(retry) >= retries + 2)
+            assert not scan.called
 
 
 async def test_scans_of_an_idle_folder_are_recorded_only_on_closing(a: Person) -> None:

@@ -80,6 +80,18 @@ async def test_a_disk_problem_of_the_whole_folder_is_not_listed_after_it_has_pas
         assert [problem.message for problem in keeping.status_record.problems] == [limited.message]
 
 
+async def test_a_new_scan_interval_replaces_the_warning_about_the_former_one(
+    place: FolderRecord,
+) -> None:
+    former, latest = f"{NOT_ALL_WATCHED}: 10 seconds", f"{NOT_ALL_WATCHED}: 5 minutes"
+    keeping = make_writer(place)
+    async with keeping.write_in_background(Status):
+        for message in (former, latest):
+            keeping.handle_event(Problem("", ProblemReason.DISK, message))
+            keeping.handle_event(PassEnded(Outcome()))
+        assert [problem.message for problem in keeping.status_record.problems] == [latest]
+
+
 async def test_finished_transfers_are_no_longer_pending(place: FolderRecord) -> None:
     standing = Status(waiting=3)
 

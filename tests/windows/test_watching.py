@@ -18,7 +18,7 @@ WITH_FREQUENT_SCANS = """
     from aeorsync.cli.entry import main
     from aeorsync.folder.watch import triggers, watch
 
-    triggers.WatchTiming = lambda **_: watch.WatchTiming(rescan=0.5)
+    triggers.WatchTiming = lambda **_: watch.WatchTiming(max_interval=0.5)
     main()
 """
 

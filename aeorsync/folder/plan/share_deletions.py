@@ -34,7 +34,7 @@ from aeorsync.folder.model.remote import is_folder
 _MAX_AGE_MS: Final = 30 * DAY_MS
 """How long a deletion counts."""
 _MAX_PAUSE_MS: Final = 20 * 60_000
-"""Longest time between two deletions of one removal. It spans several `Options.rescan_s`."""
+"""Longest time between two deletions of one removal. It spans several `USUAL_RESCAN_S`."""
 
 
 def record_and_find_excess(

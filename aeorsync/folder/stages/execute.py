@@ -12,10 +12,16 @@ from aeorsync.folder.model.steps import ConflictCopyEdit, Plan, paths_of
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan import deleted_directories
 from aeorsync.folder.upload.push import push
+from aeorsync.runtime import blocking
 
 
 async def execute_steps(pair: SyncPair, context: PassContext, plan: Plan) -> None:
     """Download, upload, send edited conflict copies, then write new copies."""
+    with blocking.metered(None):  # transfers are no part of a scan's cost (`watch.scan_interval`)
+        await _execute_in_order(pair, context, plan)
+
+
+async def _execute_in_order(pair: SyncPair, context: PassContext, plan: Plan) -> None:
     # A directory can be deleted only after the conflict copies in it, so those steps run last.
     first, last = (
         deleted_directories.split_at_conflicts(plan) if plan.conflict_updates else (plan, Plan())

@@ -25,6 +25,7 @@ class ReportedChanges(FolderWatcher):
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        self._affordable_interval.close()
         self._on_demand.report_changes = ignore_changes
 
     def _process_reported(self, events: list[PathEvent]) -> None:

@@ -16,22 +16,27 @@ have changed, as when one program saves one file. A save that is complete is rep
 file that was there was written and closed, or a new one took its name. Our own writes are reported
 as well: the scan finds that they are synced. What the kernel misses, the next scan of the whole
 folder finds. If not every folder can be watched (the system limits the number of watches), that is
-reported, and the whole folder is scanned much more often.
+reported, and the whole folder is scanned more often. A folder whose scans are expensive is scanned
+less often in either case (`scan_interval`).
 
 Windows and macOS do not announce that a file was closed, so there every write counts as one to a
 file that stays open. The events come from an `EventReader`, which runs in a thread of its own.
 """
 
 import asyncio
+import math
 import threading
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, Self
 
+from aeorsync.core.plurals import format_count
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.model.events import NOT_ALL_WATCHED, Problem, ProblemReason
+from aeorsync.folder.model.options import USUAL_RESCAN_S
 from aeorsync.folder.watch.events import EventReader, IgnorePredicate
+from aeorsync.folder.watch.scan_interval import ScanInterval
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.pace import Pace
 from aeorsync.runtime.system import changes
@@ -52,9 +57,10 @@ _MAX_BURST_QUIET_PERIODS: Final = 10
 _RESCAN_TO_LISTING_RATIO: Final = 20
 """On shared disks, the scan interval is at least this many times the listing time."""
 _LIMITED_MESSAGE: Final = NOT_ALL_WATCHED + (
-    "; all folders are scanned every {poll:g} s instead, which is slower. Nothing is "
+    ", so some changes are noticed only by a scan, up to {interval} late. Nothing is "
     "missed. {advice}"
 )
+_MAX_SHOWN_SECONDS: Final = 90
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -66,14 +72,16 @@ class WatchTiming:
         small_burst_quiet: The same for a burst of at most `SMALL_BURST_PATHS` paths, if that is
             less. It is longer than a feed gathers events before it delivers them, so a burst that
             goes on is noticed.
-        rescan: Time between two scans of the whole folder.
+        rescan: Time between two scans of the whole folder, unless they are expensive.
         poll: The same where not everything can be watched, or others change the folder unseen.
+        max_interval: The longest time between two scans, whatever they cost.
     """
 
     quiet: float = 0.03
     small_burst_quiet: float = 0.015
-    rescan: float = 300.0
+    rescan: float = USUAL_RESCAN_S
     poll: float = 10.0
+    max_interval: float = math.inf
 
 
 class FolderWatcher:
@@ -96,10 +104,12 @@ class FolderWatcher:
         self._rules = rules
         self._on_problem = on_problem
         self._timing = timing
-        self._rescan = self._timing.rescan
+        self._poll_s = timing.poll
+        self._affordable_interval = ScanInterval()
         self._woken = asyncio.Event()
         self._ready = asyncio.Event()
         self._is_limited = False
+        self._reported_interval = ""
         self._open_error: OSError | None = None
         self._is_everything = False
         self._paths: set[str] = set()
@@ -133,14 +143,12 @@ class FolderWatcher:
             await self.__aexit__()
             raise
         if self._root.is_network_share:
-            soon = max(
-                self._timing.poll,
-                _RESCAN_TO_LISTING_RATIO * (self._loop.time() - self._last_full_scan),
-            )
-            self._rescan = min(self._rescan, soon)
+            listing_s = self._loop.time() - self._last_full_scan
+            self._poll_s = max(self._poll_s, _RESCAN_TO_LISTING_RATIO * listing_s)
         return self
 
     async def __aexit__(self, *_: object) -> None:
+        self._affordable_interval.close()
         if self._reader is not None:
             self._reader.feed.stop()
         await blocking.run(self._thread.join)
@@ -160,6 +168,12 @@ class FolderWatcher:
                     min([self._next_report_time(now), *self._writing.values()])
                 ):
                     await self._woken.wait()
+
+    def record_full_pass(self, processor_s: float, *, is_large: bool) -> None:
+        """Adapt the time between scans to a full pass. See `ScanInterval.record_pass`."""
+        self._affordable_interval.record_pass(processor_s, is_large=is_large)
+        self._report_limit()
+        self._woken.set()
 
     def paths_being_written(self) -> Collection[str]:
         """Return the paths that are being written to now, and are reported later."""
@@ -226,10 +240,26 @@ class FolderWatcher:
             self._possible_partial_saves.add(path)
 
     def _fall_back_to_polling(self) -> None:
-        if not self._is_limited and (advice := changes.limit_advice(self._open_error)):
-            text = _LIMITED_MESSAGE.format(poll=self._timing.poll, advice=advice)
-            self._on_problem(Problem("", ProblemReason.DISK, text))
         self._is_limited = True
+        self._report_limit()
+
+    def _report_limit(self) -> None:
+        """Report how late unwatched changes are noticed, once that is known or has changed."""
+        if not (self._is_limited and self._affordable_interval.is_measured):
+            return
+        interval = _format_interval(self._scan_interval_s())
+        advice = changes.limit_advice(self._open_error)
+        if advice and interval != self._reported_interval:
+            self._reported_interval = interval
+            text = _LIMITED_MESSAGE.format(interval=interval, advice=advice)
+            self._on_problem(Problem("", ProblemReason.DISK, text))
+
+    def _scan_interval_s(self) -> float:
+        """Return the time between two scans of the whole folder."""
+        usual = self._timing.rescan
+        if self._is_limited or self._root.is_network_share:
+            usual = min(usual, self._poll_s)
+        return min(max(usual, self._affordable_interval.seconds), self._timing.max_interval)
 
     def _record_change(self, path: str, now: float) -> None:
         if not self._paths and not self._is_everything:
@@ -251,8 +281,7 @@ class FolderWatcher:
 
     def _next_report_time(self, now: float) -> float:
         """Return when to report something."""
-        rest = self._timing.poll if self._is_limited else self._rescan
-        due = self._last_full_scan + rest
+        due = self._last_full_scan + self._scan_interval_s()
         if self._paths or self._is_everything:
             quiet = self._timing.quiet
             is_few = len(self._paths) <= SMALL_BURST_PATHS and not self._is_everything
@@ -274,3 +303,10 @@ class FolderWatcher:
             path: series for path, series in self._write_series.items() if series[1] > now
         }
         return changed
+
+
+def _format_interval(seconds: float) -> str:
+    """Return a time in seconds or minutes, rounded up."""
+    if seconds <= _MAX_SHOWN_SECONDS:
+        return format_count(math.ceil(seconds), "second")
+    return format_count(math.ceil(seconds / 60), "minute")

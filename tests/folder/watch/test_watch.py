@@ -6,6 +6,7 @@ import threading
 import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from unittest.mock import Mock, patch
@@ -20,6 +21,7 @@ from aeorsync.folder.watch.watch import SMALL_BURST_PATHS, FolderWatcher, WatchT
 from aeorsync.runtime.system.interface.changes import FileChange
 from aeorsync.runtime.system.linux import inotify, mounts
 from tests.support.loops import run
+from tests.support.messages import assert_mentions
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
 
@@ -37,6 +39,7 @@ async def watching(
     async with FolderWatcher(
         root, lambda: lambda path, **_: path == "skipped", troubles.append, pace
     ) as watch:
+        watch.record_full_pass(0.0, is_large=False)
         yield watch
     assert [says in one.message for one in troubles] == [True] * bool(says)
 
@@ -308,6 +311,47 @@ async def test_without_reliable_inotify_the_watcher_polls_and_names_any_limit_re
         async with watching(reopened, FAST_POLLING, says=limit) as watch, asyncio.timeout(10):
             for _ in range(3):
                 assert await watch.wait_for_changes() is None
+
+
+@needs(Capability.DIRECTORY_WATCHES)
+async def test_the_user_is_told_once_about_each_new_delay_of_unwatched_changes(
+    root: SafeRoot, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(*UNSEEN["no watches"][:3])
+    problems: list[Problem] = []
+    async with FolderWatcher(root, Mock(), problems.append, WatchTiming()) as watch:
+        for cost_s in (0.01, 0.02, 6, 6, 7, 5, 7):
+            watch.record_full_pass(cost_s, is_large=False)
+    small, large = problems
+    assert_mentions(small.message, "10 seconds", "fs.inotify.max_user_watches")
+    assert_mentions(large.message, "15 minutes", "fs.inotify.max_user_watches")
+
+
+async def time_to_next_scan(root, timing, costs):
+    """Return when the periodic scan is due, if full passes end while the watcher waits."""
+    loop = asyncio.get_running_loop()
+    began = loop.time()
+    async with ReportedChanges(root, Mock(), timing) as watch:
+        for at, cost_s in enumerate(costs):
+            loop.call_later(at + 1, partial(watch.record_full_pass, cost_s, is_large=False))
+        assert await watch.wait_for_changes() is None
+    return loop.time() - began
+
+
+@pytest.mark.usefixtures("virtual_time")
+@pytest.mark.parametrize(
+    ("timing", "costs", "expected_s"),
+    [
+        pytest.param(WatchTiming(), [0.1, 0.1], 300, id="small folder"),
+        pytest.param(WatchTiming(), [10, 10], 1500, id="large folder"),
+        pytest.param(WatchTiming(), [10, 10, 0.1], 300, id="emptied folder"),
+        pytest.param(WatchTiming(rescan=60, max_interval=60), [10, 10], 60, id="configured"),
+    ],
+)
+def test_expensive_scans_are_rarer_unless_the_interval_is_configured(
+    root, timing, costs, expected_s
+):
+    assert run(time_to_next_scan(root, timing, costs), 9999) == pytest.approx(expected_s, abs=1)
 
 
 async def report_times(root, events):
