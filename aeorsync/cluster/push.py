@@ -205,17 +205,19 @@ class _PushCycle:
             said_filters=connection.said_filters,
         )
         frames = entry_frames(page.items)
+        files = await blocking.run(_page_file_keys, page) if page.items else {}
+        file_bytes = sum(file.size for file in files)
         sent: set[bytes] = set()
         missing: set[bytes] = set()
         while True:
-            reply = await context.remote.push_entries(header, frames, missing)
+            reply = await context.remote.push_entries(header, frames, missing, file_bytes)
             context.check_peer(reply.node_id, reply.database)
             wanted = _parse_chunk_ids(reply.lacking)
             if not wanted or self.is_unnecessary(reply):
                 self._chunks = len(sent)
                 return reply
             if not sent:
-                context.progress.start_files(await blocking.run(_page_file_keys, page))
+                context.progress.start_files(files)
             if not (sent | missing).isdisjoint(wanted):
                 text = (
                     f"{connection.address} requested chunks again that it was already sent; the "

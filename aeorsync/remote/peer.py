@@ -27,7 +27,7 @@ from aeorsync.wire.compression import Encoding, accept_encoding_header
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk, Frame, Kind, parse_chunk, parse_missing
 from aeorsync.wire.headers import HEARTBEAT_HEADER, QUIET_HEADER, read_heartbeat_interval
-from aeorsync.wire.limits import FRAME_MEMORY_OVERHEAD, MAX_PAGE_BYTES, MIB
+from aeorsync.wire.limits import FRAME_MEMORY_OVERHEAD, MAX_PAGE_BYTES, MIB, MIN_READ_RATE
 from aeorsync.wire.peers import (
     ClockReply,
     ClockRequest,
@@ -286,26 +286,41 @@ class PeerClient:
         return sources
 
     async def push_entries(
-        self, header: OfferHeader, entries: Sequence[bytes], missing: Collection[bytes]
+        self,
+        header: OfferHeader,
+        entries: Sequence[bytes],
+        missing: Collection[bytes],
+        file_bytes: int = 0,
     ) -> OfferReply:
-        """Push a page of ENTRIES frames, and name the requested chunks that are missing here."""
+        """Push a page of ENTRIES frames, and name the requested chunks that are missing here.
+
+        The peer verifies the files, which have ``file_bytes`` together, before it responds.
+        """
         lost = [framing.encode(Kind.MISSING, b"".join(missing))] if missing else []
-        return await self._push("/sync/offer", header, [*entries, *lost], OfferReply)
+        deadline_s = STREAM_TIMEOUT_S + file_bytes // MIN_READ_RATE
+        return await self._push("/sync/offer", header, [*entries, *lost], OfferReply, deadline_s)
 
     async def push_chunks(
         self, header: OfferHeader, chunks: Sequence[Buffer]
     ) -> OfferedChunksReply:
         """Send chunks (CHUNK frames, or parts of them) that the peer requested after an offer."""
-        return await self._push("/sync/offer/chunks", header, chunks, OfferedChunksReply)
+        return await self._push(
+            "/sync/offer/chunks", header, chunks, OfferedChunksReply, STREAM_TIMEOUT_S
+        )
 
     async def _push(
-        self, path: str, header: OfferHeader, frames: Sequence[Buffer], shape: type[T]
+        self,
+        path: str,
+        header: OfferHeader,
+        frames: Sequence[Buffer],
+        shape: type[T],
+        deadline_s: float,
     ) -> T:
         first, last = framing.encode(Kind.HEADER, pack(header)), framing.encode(Kind.END, pack({}))
         body = b"".join((first, *frames, last))
         await self.throttle.wait_for_bandwidth(len(body))
         response = await self.connection.call(
-            "POST", path, body, content_type=FRAMES_TYPE, deadline_s=STREAM_TIMEOUT_S
+            "POST", path, body, content_type=FRAMES_TYPE, deadline_s=deadline_s
         )
         return parse_response(self.address, response, shape)
 

@@ -18,6 +18,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.server.interfaces import list_interface_addresses, resolve_listen_host
 from aeorsync.storage.records.node_metadata import NodeMetadata
+from aeorsync.wire import limits
 
 _RESOLVE_TIMEOUT_S: Final = 2.0
 log = get_logger(__name__)
@@ -115,6 +116,7 @@ def own_metadata(settings: Settings, port: int) -> NodeMetadata:
         version=__version__,
         zone=settings.zone or None,
         topology=Topology.JOINING if settings.topology is Topology.MESH else settings.topology,
+        max_file_size=limits.MAX_FILE,
     )
 
 

@@ -21,6 +21,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.moved import add_released_names, schema_name
 from aeorsync.wire.bodies import RequestBody
+from aeorsync.wire.file_limit import FileLimit
 
 HASH_ALGORITHM = "blake3_256"
 CHUNK_PREFIX = "chunk:"
@@ -51,6 +52,9 @@ class ConfigReply(msgspec.Struct, frozen=True):
             identity, and rules can ``follow`` them.
         moved_bases: Whether the files of a commit may have ``edited_from``.
         bare_versions: Whether `POST /sync/seen` reports on a version without its ETag.
+        max_file_size: The size in bytes of the largest file that the cluster accepts. Absent or 0
+            means 10 GiB.
+        limiting_node: The name of the older node that lowers this limit; empty if there is none.
     """
 
     hash_algorithm: str
@@ -68,6 +72,13 @@ class ConfigReply(msgspec.Struct, frozen=True):
     items: bool = False
     moved_bases: bool = False
     bare_versions: bool = False
+    max_file_size: int = 0
+    limiting_node: str = ""
+
+    @property
+    def file_limit(self) -> FileLimit:
+        """The limit on new files."""
+        return FileLimit(self.max_file_size, self.limiting_node)
 
 
 class CheckRequest(RequestBody):

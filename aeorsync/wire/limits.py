@@ -11,19 +11,22 @@ GIB = 1 << 30
 
 # Chunks and files
 MAX_CHUNK = 262_144
-MAX_FILE = 10 * GIB
-MAX_FILE_CHUNKS = 1_000_000  # more than a file of MAX_FILE has at the smallest usual chunk
+MAX_FILE = 100 * GIB  # a new file; see `wire.file_limit`
+UNANNOUNCED_MAX_FILE = 10 * GIB  # the limit of a node that announces none, and of AeorDB nodes
+MAX_FILE_CHUNKS = 1_000_000  # a file of MAX_FILE has about 655,000
+MAX_REPLICATED_FILE = MAX_FILE_CHUNKS * MAX_CHUNK  # the most that any release has accepted
 
 # Bodies
 MAX_JSON = MIB  # unless the endpoint has a limit of its own
 MAX_CHUNKS_BODY = 80 * MIB  # POST /sync/chunks: MAX_CHUNK_HASHES hashes, plus a margin
-MAX_BLOBS_JSON = 32 * MIB  # POST /blobs/check and /blobs/commit
+MAX_BLOBS_JSON = 32 * MIB  # POST /blobs/check
+MAX_COMMIT_BODY = 48 * MIB  # POST /blobs/commit: MAX_FILE_CHUNKS ids in base64, plus a margin
 MAX_RECIPES = 16 * MIB  # POST /blobs/recipes
 MAX_RENAME_JSON = 64 * KIB
 MAX_QUERY_JSON = 64 * KIB  # POST /query, whose streams hold it
 MAX_LOGIN_JSON = 4 * KIB  # POST /auth/token and /auth/refresh, which need no bearer
 MAX_PATCH = 10 * MIB  # a merge patch; the document before and after it
-MAX_BODY = 10 * GIB  # PUT /files
+MAX_BODY = 10 * GIB  # a file or an import that is sent in one request
 MAX_FETCH_BODY = 16 * MIB  # POST /files/fetch: all paths, plus a margin
 MAX_ERROR_BODY = 64 * KIB  # of a response that is read only for its error message
 
@@ -53,6 +56,7 @@ MAX_PUSHING_PEERS = 64  # nodes whose chunks are awaited at a time
 
 # Waiting for other nodes
 MAX_ACK_TIMEOUT_S = 600
+MIN_READ_RATE = 10 * MIB  # bytes a second at which a node verifies files before it responds
 
 # Connections
 MAX_CONNECTIONS = 4_096

@@ -22,7 +22,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.wire import framing
 from aeorsync.wire.framing import Codec, encode, encode_chunk
-from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE
+from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_REPLICATED_FILE
 from aeorsync.wire.sync import KeyedEntry, pack
 from tests.cluster.pairs import NOW, chunk_ids_of, content_of, saved_cursor
 from tests.support.cycles import cycle, put_large, random_bytes
@@ -99,7 +99,12 @@ LIES: dict[str, KeyedEntry] = {
     "references that do not add up": item(content=content(size=4)),
     "a torn reference list": item(content=content(refs=b"xyz")),
     "a file larger than any": item(
-        content=Content(bytes(32), MAX_FILE + 1, 0, pack_references([(bytes(32), MAX_FILE + 1)]))
+        content=Content(
+            bytes(32),
+            MAX_REPLICATED_FILE + 1,
+            0,
+            pack_references([(bytes(32), MAX_REPLICATED_FILE + 1)]),
+        )
     ),
     "a wrong content hash": item(content=content(hash=bytes(32))),
     "a link with another target than its hash": item(

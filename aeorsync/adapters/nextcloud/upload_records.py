@@ -18,14 +18,15 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.problems import MethodError
 from aeorsync.core.hashing import hasher
 from aeorsync.core.versions import Content
-from aeorsync.errors import DiskFullError, NotFoundError, TooLargeError
+from aeorsync.errors import DiskFullError, NotFoundError
 from aeorsync.storage.store.local_records import LocalRecordMap, msgpack_encoding
-from aeorsync.wire.limits import MAX_BODY
+from aeorsync.wire.limits import MAX_FILE
 
 LIFETIME_MS: Final = 23 * 3_600_000
 MAX_UPLOADS: Final = 100
-MAX_PARTS: Final = 10_000
-MAX_BYTES: Final = 2 * MAX_BODY
+MAX_PARTS: Final = 25_000
+"""Enough for the largest file in parts of 5 MB, the smallest that the apps send."""
+MAX_BYTES: Final = 2 * MAX_FILE
 """The limits are for each account. Its parts may also take at most half of the free space."""
 
 
@@ -74,6 +75,7 @@ class PartedUpload:
 
     def __init__(self, node: Node, caller: Caller, upload_id: str) -> None:
         self._store, self._account = node.repository, caller.quota_account
+        self._file_limit = node.member.roster.facts.file_limit
         self._now_ms = node.wall.now_ms()
         shared = node.feature_state(_SharedState)
         self._lock, self._checksums = shared.lock, shared.checksums
@@ -82,8 +84,7 @@ class PartedUpload:
 
     def begin(self, total: int | None) -> None:
         """Start the upload, and remove those that have expired."""
-        if total and total > MAX_BODY:
-            raise TooLargeError(f"a file may have at most {MAX_BODY} bytes; nothing was stored")
+        self._file_limit().check(None, total or 0)
         with self._lock:
             for name, upload in _UPLOADS.all(self._store).items():
                 if self._has_expired(upload):

@@ -39,6 +39,7 @@ from aeorsync.remote.messages import Request, request_id_header
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire import blobs
+from aeorsync.wire.file_limit import check_body_size
 from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import MODE, MTIME, format_mode, format_mtime
 from aeorsync.wire.limits import MIB
@@ -153,6 +154,7 @@ class WriteCalls(SyncCalls):
             PreconditionError: The write would create a conflict and ``on_conflict`` is ``refuse``.
             ConflictError: The path is a folder, or one of its parents is a file.
             StaleError: The local file changed while it was read. Nothing was stored.
+            TooLargeError: The file exceeds the cluster's size limit. Nothing was stored.
             OSError: The local file cannot be read.
 
         Example:
@@ -172,6 +174,7 @@ class WriteCalls(SyncCalls):
         )
         with open_source(source) as local:
             options = options.with_file_defaults(local.file_stat, has_mode=local.has_mode())
+            await self._check_file_size(path, local.size or 0)
             head = await blocking.run(local.read, MAX_SINGLE_REQUEST_SIZE + 1)
             if len(head) <= MAX_SINGLE_REQUEST_SIZE:
                 await blocking.run(local.require_unchanged)
@@ -232,6 +235,8 @@ class WriteCalls(SyncCalls):
     async def _put_streaming(
         self, path: str, local: LocalFile, head: bytes, options: WriteOptions
     ) -> WriteResult:
+        check_body_size(local.size or 0)
+
         async def pieces() -> AsyncIterator[bytes]:
             piece = head
             while piece:
@@ -257,6 +262,7 @@ class WriteCalls(SyncCalls):
         batcher = ChunkBatcher(local.read, head)
         await upload.send(batcher)
         await blocking.run(local.require_unchanged)
+        await self._check_file_size(path, batcher.size)  # a stream's size is known only now
         file = blobs.CommitFile(
             path=path,
             chunks=[name.hex() for name in batcher.names],

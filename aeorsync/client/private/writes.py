@@ -147,6 +147,7 @@ class PrivateWriteCalls(PrivateReadCalls):
         )
         await ChunkUploader(self._server, local.size, progress).send(batcher)
         await blocking.run(local.require_unchanged)
+        await self._check_file_size(path, batcher.size)  # a stream's size is known only now
         return await self._commit_upload(full_path, batcher, options)
 
     def _upload_target(self, path: str, options: WriteOptions) -> TreePath:

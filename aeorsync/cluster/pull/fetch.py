@@ -52,8 +52,8 @@ from aeorsync.wire.limits import GIB, MAX_FILE_CHUNKS, MIB
 VERIFY_BYTES: Final = 64 * MIB
 _NO_DELTA_BASES: Final[Mapping[Content, Content]] = {}
 
-# As many as the largest file needs, and no more than that many references in memory.
-_MAX_PIECES: Final = MAX_FILE_CHUNKS // 128
+# Twice as many as the largest file needs, since a piece has 32 references on average.
+_MAX_PIECES: Final = MAX_FILE_CHUNKS // 16
 _MISSING_CHUNK_PREFIX: Final = "the peer does not hold chunk"
 
 MIN_DELTA_FILE_SIZE: Final = 4096

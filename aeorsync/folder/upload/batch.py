@@ -12,6 +12,7 @@ from aeorsync.errors import (
     StaleError,
 )
 from aeorsync.folder.model.local import (
+    CHUNK_REFERENCE,
     Content,
     chunk_ids,
     chunk_ranges,
@@ -41,12 +42,14 @@ class CommitBatch(msgspec.Struct):
         uploads: Paths to create or replace.
         size: Bytes of the files that the server does not have yet.
         moves: The old paths of moved files, which are deleted, by new path.
+        chunks: The number of chunks in the files that were read before the batch was formed.
     """
 
     deletes: list[DeleteRemote] = []
     uploads: list[Upload] = []
     size: int = 0
     moves: dict[str, str] = {}
+    chunks: int = 0
 
     @property
     def count(self) -> int:
@@ -63,6 +66,7 @@ class CommitBatch(msgspec.Struct):
         self.uploads += other.uploads
         self.size += other.size
         self.moves |= other.moves
+        self.chunks += other.chunks
 
     def without(self, *paths: str) -> "CommitBatch":
         """Return the batch without some paths; a file that moves to one stays where it was."""
@@ -74,12 +78,21 @@ class CommitBatch(msgspec.Struct):
             [upload for upload in self.uploads if upload.path not in gone],
             self.size,
             {path: was for path, was in self.moves.items() if was not in paths},
+            self.chunks,
         )
 
     def with_contents(self, contents: Mapping[str, Content]) -> "CommitBatch":
         """Return the batch with the contents of files that were read meanwhile."""
         uploads = [upload.with_content(contents.get(upload.path)) for upload in self.uploads]
-        return CommitBatch(self.deletes, uploads, self.size, self.moves)
+        return CommitBatch(self.deletes, uploads, self.size, self.moves, self.chunks)
+
+
+def count_chunks(upload: Upload) -> int:
+    """Return how many chunks the commit of an upload lists, or 0 if its file is unread."""
+    if upload.is_unread:
+        return 0
+    known = upload.content or upload.synced
+    return 0 if known is None else len(known.chunks) // CHUNK_REFERENCE.size
 
 
 def build_request(

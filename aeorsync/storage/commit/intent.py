@@ -14,9 +14,12 @@ import msgspec
 
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.paths import TreePath, from_key
+from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.errors import ReadOnlyError, StaleError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.views import is_system_key
+from aeorsync.wire import limits
+from aeorsync.wire.file_limit import FileLimit
 
 WriteCheck: TypeAlias = Callable[[TreePath], str | None]
 """Returns the reason why a file may not be changed, or None. Called by the writer thread."""
@@ -75,6 +78,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
     stored_response: StoredResponse | None = None  # stored in the same commit
     # Returns whether `write_check` currently treats all files alike, so that one check suffices.
     is_check_uniform: Callable[[], bool] | None = None
+    file_limit: Callable[[], FileLimit] | None = None  # returns the limit on new files
 
     def check_edits(self, draft: Draft) -> None:
         """Reject the edits that an operation has just written if they are not permitted.
@@ -83,6 +87,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
         those from when the client began a long upload.
 
         Raises `ReadOnlyError` if a file may not be changed. Its ``path`` is the first such file.
+        Raises `TooLargeError` if a new file, even in a fork, exceeds the limit.
         """
         if self.write_check is not allow_all:
             keys = draft.edited
@@ -93,6 +98,13 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
                     error = ReadOnlyError(reason)
                     error.path = path
                     raise error
+        if self.file_limit is not None:
+            for key, version in draft.added_files_over(limits.UNANNOUNCED_MAX_FILE):
+                self.file_limit().check(
+                    None if is_system_key(key) else from_key(key),
+                    version.content.size,
+                    is_encrypted=version.media_type == SEALED_TYPE,
+                )
         if self.observer is not None:
             self.observer.check_edits(draft)
 

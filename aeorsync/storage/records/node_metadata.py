@@ -34,7 +34,9 @@ from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.members import MEMBERS, Members
 from aeorsync.storage.records.record_cache import RecordCache, read_record
 from aeorsync.storage.tree.views import Child
+from aeorsync.wire import limits
 from aeorsync.wire.addresses import MAX_ADDRESSES
+from aeorsync.wire.file_limit import FileLimit
 
 NODES: Final = join(SYSTEM, "nodes")
 _FILE: Final = re.compile(r"([1-9][0-9]{0,18})\.json\Z", re.ASCII)
@@ -63,6 +65,7 @@ class NodeMetadata(msgspec.Struct, frozen=True, omit_defaults=True):
     # The addresses for clients; None if the node is too old to publish them.
     published: tuple[PublishedAddress, ...] | None = None
     signed_node_key: bytes = b""  # see `cluster.rotation.pins`
+    max_file_size: int = 0  # the largest file that it accepts; 0 if the node is too old to say
 
 
 class _MetadataRecord(msgspec.Struct, frozen=True):
@@ -77,6 +80,7 @@ class _MetadataRecord(msgspec.Struct, frozen=True):
     limited: tuple[int, ...] = ()
     published: list[object] | None = None
     signed_node_key: bytes = b""
+    max_file_size: int = 0
 
 
 def parse_node_metadata(data: bytes) -> NodeMetadata:
@@ -101,6 +105,7 @@ def parse_node_metadata(data: bytes) -> NodeMetadata:
         limited=record.limited,
         published=None if record.published is None else _valid_published(record.published),
         signed_node_key=record.signed_node_key,
+        max_file_size=max(record.max_file_size, 0),
     )
 
 
@@ -184,6 +189,17 @@ class NodeMetadataStore:
     def names(self) -> Mapping[int, str]:
         """Return the names by node id, unique among members; see `core.labels.unique_names`."""
         return self._current_metadata().names
+
+    def file_limit(self) -> FileLimit:
+        """Return the lowest file limit among the members; see `wire.file_limit`."""
+        known = self._current_metadata()
+        lowest = FileLimit(limits.MAX_FILE)
+        for node_id in sorted(known.stored.members - {self._node_id}):
+            metadata = known.metadata.get(node_id)
+            announced = 0 if metadata is None else metadata.max_file_size
+            if announced < lowest.size:
+                lowest = FileLimit(announced, known.names.get(node_id, str(node_id)))
+        return lowest
 
     def publish(self) -> None:
         """Write this node's record unless it is up to date; durable on return.

@@ -24,11 +24,13 @@ from pathlib import Path
 import msgspec
 
 from aeorsync.core.paths import ROOT, parse_key
+from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.versions import Content, Entry, covers, parse_entry
-from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, CorruptError
+from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, CorruptError, TooLargeError
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.content.files import FileReader
+from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.records.purges import (
     Purge,
     purges_covering,
@@ -41,6 +43,7 @@ from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import unpack
 from aeorsync.storage.transfer.archive import ArchiveReader, ChunkCatalog, EndFrame, Header
 from aeorsync.storage.tree.views import View, is_system_key
+from aeorsync.wire.file_limit import FileLimit
 from aeorsync.wire.framing import Kind as Frame
 from aeorsync.wire.framing import parse_chunk
 
@@ -65,14 +68,17 @@ def import_archive(
     *,
     system: bool = False,
     progress: Progress = ignore_progress,
+    file_limit: FileLimit | None = None,
 ) -> ImportResult:
     """Merge the entries of an archive into a repository; durable on return.
 
     With ``system``, API keys and the other records of the system namespace are also imported.
+    Without ``file_limit``, the limit is read from the repository.
 
     Raises `BadRequestError` if the file is not an archive, or is incomplete, altered or invalid.
     Raises `CorruptError` if it needs chunks that neither the archive nor this node has, such as
-    those of a patch's base. Nothing is changed in either case.
+    those of a patch's base. Raises `TooLargeError` if a new file exceeds the limit. Nothing is
+    changed in any of these cases.
     """
     with (
         ArchiveReader(path) as archive,
@@ -82,7 +88,9 @@ def import_archive(
         purges = read_purges(repository, view)
         work = _Import(repository, archive, catalog, system, progress, purges, view)
         found = work.verify()
-        work.verify_new_files(found.header)
+        work.verify_new_files(
+            found.header, file_limit or NodeMetadataStore(repository).file_limit()
+        )
         try:
             work.store_chunks()
             return work.apply(found)
@@ -160,13 +168,14 @@ class _Import:
                     and (rest := without_purged(purges, key, entry, self.before))
                 ]
 
-    def verify_new_files(self, header: Header) -> None:
-        """Check the content hash of every file that is new to this node."""
+    def verify_new_files(self, header: Header, file_limit: FileLimit) -> None:
+        """Check the size and content hash of every file that is new to this node."""
         reader = FileReader(_ArchiveChunkSource(self.archive, self.catalog, self.repository))
         with self.repository.view() as view:
             for page in self._iter_entry_pages("reading through"):
                 for key, entry in page:
                     for content in _new_contents(view.entry(key), entry):
+                        _check_size(key, entry, content, file_limit)
                         try:
                             reader.check_content(content)
                         except CorruptError as error:
@@ -193,6 +202,14 @@ class _Import:
             changed += applied.changed
             conflicts += applied.conflicts
         return ImportResult(found.header, found.entries, found.skipped, changed, conflicts)
+
+
+def _check_size(key: bytes, entry: Entry, content: Content, file_limit: FileLimit) -> None:
+    is_encrypted = any(version.media_type == SEALED_TYPE for version in entry.versions)
+    try:
+        file_limit.check(None, content.size, is_encrypted=is_encrypted)
+    except TooLargeError as error:
+        raise TooLargeError(f"{format_tree_key(key)}: {error.message}") from error
 
 
 class _ArchiveChunkSource:

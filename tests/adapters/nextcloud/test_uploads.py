@@ -168,7 +168,7 @@ def test_a_missing_last_byte_is_noticed_under_another_name(app, name, missing, s
 
 
 def test_an_upload_that_announces_too_much_is_refused_at_once(app):
-    assert app("MKCOL", f"{UPLOADS}/up", oc_total_length=str(11 << 30)).status_code == 413
+    assert app("MKCOL", f"{UPLOADS}/up", oc_total_length=str(101 << 30)).status_code == 413
 
 
 @pytest.mark.parametrize("method", ["PUT", "MOVE", "COPY"])

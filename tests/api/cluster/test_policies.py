@@ -19,7 +19,8 @@ def call(start: Start) -> NodeClient:
         current_ids=AsyncMock(return_value=frozenset({7, 8})),
         removed_ids=AsyncMock(return_value={GONE}),
         facts=SimpleNamespace(
-            all=lambda: {7: NodeMetadata("desk"), 8: NodeMetadata("nas", zone="attic")}
+            all=lambda: {7: NodeMetadata("desk"), 8: NodeMetadata("nas", zone="attic")},
+            file_limit=None,
         ),
     )
     known = {7: "desk", 8: "nas", GONE: "nas"}

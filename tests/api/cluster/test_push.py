@@ -106,7 +106,7 @@ BAD: dict[str, KeyedEntry] = {
     "the root": item(b"", b"bad"),
     "a far future": item(b"x", b"bad", stamp=make_stamp(NOW + MAX_AHEAD_MS + 60_000)),
     "a file larger than any": item(
-        b"x", b"bad", content=Content(bytes(32), limits.MAX_FILE + 1, 0, b"")
+        b"x", b"bad", content=Content(bytes(32), limits.MAX_REPLICATED_FILE + 1, 0, b"")
     ),
     "an unknown kind": item(b"x", b"bad", kind=9),
     "no entry": (b"x", b"nonsense"),

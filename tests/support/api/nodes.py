@@ -269,7 +269,8 @@ async def running(
         member.versionless = versionless_peers(repository, clock)
     usual = StandaloneMember()
     usual.guarantees = standalone_guarantees(repository, clock)
-    for name in ("guarantees", "write_rejection_reason", "write_rejection_reason_at"):
+    usual.roster = getattr(member, "roster", None) or Roster(repository)
+    for name in ("roster", "guarantees", "write_rejection_reason", "write_rejection_reason_at"):
         if not hasattr(member, name):
             setattr(member, name, getattr(usual, name))
     accounts = Accounts(repository)

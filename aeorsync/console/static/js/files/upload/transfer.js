@@ -23,11 +23,15 @@ const TARGET_REQUEST_BYTES = 4 * 1024 * 1024;
 /** Bytes of a large file per request. The size grows to `MAX_SEGMENT_BYTES` while requests take under `FAST_REQUEST_MS` milliseconds. */
 const [INITIAL_SEGMENT_BYTES, MAX_SEGMENT_BYTES, FAST_REQUEST_MS] = [2 * TARGET_REQUEST_BYTES, 8 * TARGET_REQUEST_BYTES, 2000];
 const CHUNK_ID_BYTES = 32;
+const GIB = 1024 ** 3;
+/** Every cluster accepts files of this size, so its limit is requested only for larger ones. */
+const LOWEST_FILE_LIMIT = 10 * GIB;
 const [HEADER_FRAME, CHUNK_FRAME, END_FRAME] = [1, 3, 5];
 const EMPTY_FRAME_BODY = 0x80;
 
 /** @param {PlannedFile[]} files @param {string[]} folders @param {TransferOptions} options */
 export async function uploadFiles(files, folders, options) {
+  await requireWithinLimit(files, options);
   /** @type {Chunk[]} */
   let pendingChunks = [];
   let inFlight = Promise.resolve();
@@ -76,6 +80,20 @@ export async function uploadFiles(files, folders, options) {
   const key = crypto.getRandomValues(new BigUint64Array(2)).join("-");
   const body = { files: fileRecords, folders: folders.map((path) => ({ path })) };
   return options.retry((signal) => commitFiles(body, key, signal));
+}
+
+/** Refuses files that exceed the cluster's limit before they are read. @param {PlannedFile[]} files @param {TransferOptions} options */
+async function requireWithinLimit(files, options) {
+  const size = Math.max(0, ...files.map(({ file }) => file.size));
+  if (size <= LOWEST_FILE_LIMIT) return;
+  const config = await options.retry((signal) => requestJson("GET", "/blobs/config", { signal }));
+  const maxBytes = Math.max(config.max_file_size, LOWEST_FILE_LIMIT);
+  if (size <= maxBytes) return;
+  const limit = `${Math.round(maxBytes / GIB)} GiB`;
+  const message = config.limiting_node
+    ? t`The file is larger than the limit of ${limit}. To raise the limit, upgrade the node ${config.limiting_node}.`
+    : t`The file is larger than the limit of ${limit}.`;
+  throw new ApiError(413, "PAYLOAD_TOO_LARGE", message);
 }
 
 /**
