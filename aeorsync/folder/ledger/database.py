@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from aeorsync.errors import AeorError, CorruptError, UnavailableError
-from aeorsync.folder.ledger import permissions
+from aeorsync.folder.ledger import content_index, permissions
 from aeorsync.runtime import clock
 from aeorsync.runtime.sqlite_uri import sqlite_uri
 from aeorsync.runtime.system import files
@@ -63,7 +63,6 @@ CREATE TABLE entries (
     chunks     BLOB NOT NULL,         -- see model.local.REFERENCE; last, for it may be long
     PRIMARY KEY (folder, name)
 ) WITHOUT ROWID;
-CREATE INDEX entries_by_content ON entries (content) WHERE kind = 2;
 CREATE TABLE copies (
     folder     INTEGER NOT NULL,
     name       TEXT NOT NULL,
@@ -181,6 +180,8 @@ class LedgerFile:
             text = "SELECT 1 FROM sqlite_master WHERE name = 'moves'"
             if not (read_only or self.select(text)):
                 self._db.executescript(_CREATE_LATER_TABLES)
+            if not read_only:
+                content_index.migrate(self._db)
             self._data_version = self.select("PRAGMA data_version")
             self._inode = _file_id(path) if path.exists() else 0  # it may be in memory
         except sqlite3.OperationalError as error:
@@ -369,7 +370,8 @@ def _create_if_new(db: sqlite3.Connection) -> None:
         try:
             db.execute("PRAGMA journal_mode=WAL")  # fails without waiting if the file is in use
             db.executescript(
-                f"BEGIN IMMEDIATE; {SCHEMA} PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
+                f"BEGIN IMMEDIATE; {SCHEMA} {content_index.SCHEMA}"
+                f" PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"
             )
         except sqlite3.OperationalError as error:
             db.rollback()

@@ -56,7 +56,6 @@ def find_moves(
         changing: Paths that may not keep their synced content.
     """
 
-    @cache
     def new_path(content: bytes) -> str | None:
         if content in arriving or content == EMPTY_CONTENT_HASH:
             return arriving.get(content)
@@ -65,7 +64,9 @@ def find_moves(
             (x for x in copies if x not in changing and ledger.recent.find_addition(x)), None
         )
 
-    return {path: new for path, content in deleted.items() if (new := new_path(content))}
+    # Lookups are cheaper in this order (`ledger.content_index`).
+    new_paths = {content: new_path(content) for content in sorted(set(deleted.values()))}
+    return {path: new for path, content in deleted.items() if (new := new_paths[content])}
 
 
 def find_moved_on_disk(context: PassContext, plan: Plan, paths: Container[str]) -> set[str]:

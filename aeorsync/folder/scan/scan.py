@@ -59,6 +59,8 @@ DISK_EXCLUSION: Final = "disk"
 PRIVATE_EXCLUSION: Final = "private folder"
 """The exclusion kind of a folder that only its own encrypted sync may upload."""
 _FLUSH_BATCH_SIZE: Final = 512
+_MAX_SINGLE_LOOKUPS: Final = 4096
+"""So many lookups of a content cost about as much as finding all duplicates at once."""
 _MAX_OPEN_DEPTH: Final = 64
 """Levels of folders that are held open; deeper ones are opened again from the root."""
 
@@ -107,6 +109,8 @@ class Scan:
         self._on_problem = on_problem
         self._clean_digests: list[tuple[str, bytes]] = []
         self._aliases: set[str] = set()
+        self._duplicate_lookups = 0
+        self._duplicated_contents: set[bytes] | None = None
         self.ledger = ledger
         self.clock = clock
         self.has_copies = bool(ledger.conflict_copies())
@@ -159,6 +163,8 @@ class Scan:
         """Whether an equal synced file has left its own path to replace this one."""
         if synced.fingerprint.inode == now.inode or synced.fingerprint[:3] != now[:3]:
             return False
+        if not self._may_have_duplicate(synced.content):
+            return False
         for path, duplicate in self.ledger.find_by_content(synced.content, MAX_DUPLICATES):
             if duplicate.fingerprint.inode == now.inode:
                 remaining = self._root.fingerprint(path)
@@ -192,6 +198,15 @@ class Scan:
             self.report_skipped(
                 path, ProblemReason.DISK, f"cannot be read ({reason}); it was left as it is"
             )
+
+    def _may_have_duplicate(self, content: bytes) -> bool:
+        """Whether to look for other files with a content. In a copied folder, every file asks."""
+        self._duplicate_lookups += 1
+        if self._duplicate_lookups <= _MAX_SINGLE_LOOKUPS:
+            return True
+        if self._duplicated_contents is None:
+            self._duplicated_contents = self.ledger.duplicated_contents()
+        return content in self._duplicated_contents
 
     def _group_by_folder(self, paths: Iterable[str]) -> dict[str, set[str]]:
         """Return the folders to compare, each with the names in it that are to be walked."""

@@ -21,6 +21,7 @@ from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.model.local import ConflictCopy, LocalChange
 from aeorsync.folder.scan import listing
+from aeorsync.folder.scan import scan as scan_module
 from aeorsync.folder.scan.listing import Listing
 from tests.folder.scenarios import record_calls
 from tests.support.folders import ScannedFolder
@@ -377,3 +378,20 @@ def check_scan_matches_disk(world: ScannedFolder, named: set[str]) -> None:
     world.record_synced(found)
     assert synced_states(world) == now
     assert world.scan() == {}
+
+
+@pytest.mark.parametrize("single_lookups", [0, 100])
+def test_a_duplicate_that_replaced_a_file_is_found_among_files_with_new_inodes(
+    world: ScannedFolder, monkeypatch: pytest.MonkeyPatch, single_lookups: int
+) -> None:
+    monkeypatch.setattr(scan_module, "_MAX_SINGLE_LOOKUPS", single_lookups)
+    for name, text in {"copied": "other", "moved": "equal", "replaced": "equal"}.items():
+        (world.path / name).write_text(text)
+        os.utime(world.path / name, (1e9, 1e9))
+    assert has_no_changes(world)
+    shutil.copy2(world.path / "copied", world.path / "copy")
+    (world.path / "copy").replace(world.path / "copied")
+    (world.path / "moved").replace(world.path / "replaced")
+    changes = world.scan()
+    assert changes.keys() == {"moved", "replaced"}
+    assert changes["replaced"].is_duplicate_moved_in
