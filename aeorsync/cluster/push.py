@@ -42,12 +42,12 @@ from aeorsync.cluster.peers.scope import intersect_scopes
 from aeorsync.cluster.pull.cycle import MAX_PROBLEMS, CycleReport, PeerContext
 from aeorsync.cluster.pull.downloads import Downloads, FailedFiles
 from aeorsync.cluster.pull.fetch import (
-    SpaceCheck,
-    find_missing_that_fit,
+    exempt_large_files,
     group_by_size,
     store_received_chunks,
     verify_contents,
 )
+from aeorsync.cluster.pull.lookup import ChunkLookup, SpaceCheck
 from aeorsync.cluster.pull.plan import (
     MAX_RECORD_BYTES,
     ApplicablePlan,
@@ -58,6 +58,7 @@ from aeorsync.cluster.pull.plan import (
 )
 from aeorsync.cluster.pull.transfer import BATCH_IDS, MAX_BATCHES_IN_FLIGHT
 from aeorsync.cluster.push_claims import PushClaims
+from aeorsync.core.chunks.packed import IdIndex, fills_window
 from aeorsync.core.dicts import evict_oldest
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer, parse_hash
@@ -207,16 +208,18 @@ class _PushCycle:
         frames = entry_frames(page.items)
         files = await blocking.run(_page_file_keys, page) if page.items else {}
         file_bytes = sum(file.size for file in files)
-        sent: set[bytes] = set()
+        sent: set[bytes] = set()  # about the last window of chunks
+        sent_count = 0
         missing: set[bytes] = set()
+        allowed: IdIndex | None = None
         while True:
             reply = await context.remote.push_entries(header, frames, missing, file_bytes)
             context.check_peer(reply.node_id, reply.database)
             wanted = _parse_chunk_ids(reply.lacking)
             if not wanted or self.is_unnecessary(reply):
-                self._chunks = len(sent)
+                self._chunks = sent_count
                 return reply
-            if not sent:
+            if not sent_count:
                 context.progress.start_files(files)
             if not (sent | missing).isdisjoint(wanted):
                 text = (
@@ -226,12 +229,18 @@ class _PushCycle:
                 raise UnavailableError(text)
             if connection.has_local_filter:
                 # A peer may request a chunk of a file that the filters hide from it.
-                allowed = await blocking.run(chunks_in_scope, context.repository, page.items)
+                if allowed is None:
+                    in_scope = await blocking.run(chunks_in_scope, context.repository, page.items)
+                    allowed = await blocking.run(IdIndex, in_scope)
                 missing |= {name for name in wanted if name not in allowed}
                 wanted = [name for name in wanted if name in allowed]
             lost = await self._upload_chunks(header, wanted)
             missing |= lost
-            sent.update(name for name in wanted if name not in lost)
+            if fills_window(len(sent)):
+                sent.clear()
+            delivered = [name for name in wanted if name not in lost]
+            sent.update(delivered)
+            sent_count += len(delivered)
 
     def _knowledge_after_page(self, page: FeedPage, known: Knowledge) -> Vector | None:
         """Return the knowledge vector that the peer has after this page; None if incomplete."""
@@ -423,6 +432,7 @@ class PushReceiver:
         self._downloads = downloads or Downloads()
         self._claims = PushClaims(self._downloads)
         self._expected: dict[int, frozenset[bytes]] = {}
+        self._lookups: dict[int, ChunkLookup] = {}  # by sender, until its offer is applied
 
     async def receive_offer(
         self, repository: Repository, offer: Offer, policy: PushPolicy
@@ -456,6 +466,7 @@ class PushReceiver:
         items = [(item.key, item.entry) for item in complete.new_entries]
         applied = await blocking.await_result(repository.merge_peer_entries(items, sender))
         self._expected.pop(sender, None)
+        self._lookups.pop(sender, None)
         knowledge = offer.header.knowledge
         takes_everything = not (any(filters) or complete.problems)
         if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
@@ -507,9 +518,13 @@ class PushReceiver:
         """Return the applicable part of a plan, or the chunks that the sender is to upload."""
         sender = offer.header.node_id
         source = self._claims.end(sender)
+        lookup = self._lookups.setdefault(sender, ChunkLookup())
+        evict_oldest(self._lookups, limits.MAX_PUSHING_PEERS)
         while True:
             with self._downloads.begin() as download:
-                complete, wanted = await _split_applicable_plan(repository, plan, offer.missing)
+                complete, wanted = await _split_applicable_plan(
+                    repository, plan, offer.missing, lookup, self._downloads
+                )
                 # A peer that is pulled from uploads nothing unless a user asked for the push, so
                 # a claim for it would only delay the pull.
                 if not wanted or policy.pulls_from_peer:
@@ -603,21 +618,28 @@ class _ChunkBuffer:
 
 
 async def _split_applicable_plan(
-    repository: Repository, plan: PullPlan, missing: Collection[bytes]
+    repository: Repository,
+    plan: PullPlan,
+    missing: Collection[bytes],
+    lookup: ChunkLookup,
+    downloads: Downloads,
 ) -> tuple[ApplicablePlan, dict[bytes, int]]:
     """Return the applicable part of a plan, or an empty plan and the missing chunks."""
     lost = {name: f"the sender does not hold chunk {name.hex()}" for name in missing}
     failed: FailedFiles = {}
     whole: list[Content] = []
     space = SpaceCheck(repository, plan.cluster_record_contents)
+    on_stored = repository.register_upload()
     for group in group_by_size(plan.needed_contents):
-        found = await blocking.run(find_missing_that_fit, repository, group, lost, space)
+        found = await blocking.run(lookup.find, repository, group, lost, space)
         if found.wanted:
             return ApplicablePlan([], []), found.wanted
         failed.update(found.failed)
         whole += found.completable
     held = plan.local_contents
-    failed |= await verify_contents(
-        repository, [content for content in whole if content not in held]
+    # Reading a large file can outlast the sender's timeout. Its next offer waits for that result.
+    failed |= await downloads.verify_once(
+        [content for content in whole if content not in held], partial(verify_contents, repository)
     )
+    exempt_large_files(on_stored, (content for content in whole if content not in failed))
     return await blocking.run(exclude_failed_files, repository, plan, failed), {}

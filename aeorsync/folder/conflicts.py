@@ -460,7 +460,7 @@ async def _with_chunk_list(context: PassContext, path: str, synced: SyncedState)
 def _resubmit_file(path: str, winner: SyncedState, *, has_modes: bool) -> CommitFile:
     return CommitFile(
         path=path,
-        chunks=[name.hex() for name in local.chunk_ids(winner.chunks)],
+        chunk_ids=local.joined_chunk_ids(winner.chunks),
         content_hash=winner.content.hex(),
         size=winner.fingerprint.size,
         base=winner.base,

@@ -24,6 +24,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from aeorsync.core.chunks.manifest import manifest_piece_ids
+from aeorsync.core.chunks.packed import in_windows
 from aeorsync.core.hashing import parse_ids
 from aeorsync.core.times import DAY_MS
 from aeorsync.core.versions import Content
@@ -158,7 +159,10 @@ class UploadedChunks:
         """Remove the records of chunks that their owner can now read, so no restart loads them."""
         if self._count <= _QUICKLY_LOADED_IDS:
             return
-        committed = set(ids)
+        for window in in_windows(ids):
+            self._remove_records_within(owner, set(window))
+
+    def _remove_records_within(self, owner: bytes, committed: set[bytes]) -> None:
         with self._lock, suppress(AeorError):  # a record that remains does no harm
             for batch in self._batches:
                 if batch.first_id in committed and owner.hex() in batch.name:

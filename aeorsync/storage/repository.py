@@ -20,7 +20,12 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
 from aeorsync.storage.commit.tree_retention import TreeRetention
 from aeorsync.storage.content.assembly import FilePlan, KnownHashes, Taken, assemble_files
-from aeorsync.storage.content.files import LostChunks, find_missing_chunks, store_chunks
+from aeorsync.storage.content.files import LostChunks, store_chunks
+from aeorsync.storage.content.missing_chunks import (
+    MissingWindow,
+    find_missing_chunks,
+    find_missing_windows,
+)
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.placement import Placement
 from aeorsync.storage.records.policies import Policies
@@ -87,6 +92,7 @@ class Repository(PlainRepository):
         self.catch_up = self._writer.catch_up
         self.known_versions = self._writer.knowledge.known_versions
         self.add_knowledge = self._writer.knowledge.add_knowledge
+        self.register_upload = self._writer.sweep_guard.register_upload
         self.references = self._reader.references
         self.plain_chunk = self._reader.chunk
         self.check_content = self._reader.check_content
@@ -206,7 +212,7 @@ class Repository(PlainRepository):
         Raises `BadRequestError` if a file cannot be assembled. The error's ``path`` names the
         file.
         """
-        ended = self._writer.sweep_guard.register_upload()
+        ended = self.register_upload()
         contents = assemble_files(self.store, plans, known)
         for content in contents:
             ended(content)
@@ -216,14 +222,21 @@ class Repository(PlainRepository):
         """Return the chunks that must be fetched before these files can be read on this node.
 
         Returns the size of each chunk by id, and whether the chunks are manifest pieces. If they
-        are, call this method again after storing them. Raises `CorruptError` if a reference list
-        violates a rule of `core.chunks.manifest`.
+        are, or if they fill a window (`core.chunks.packed`), call this method again after storing
+        them. Raises `CorruptError` if a reference list violates a rule of `core.chunks.manifest`.
         """
         return find_missing_chunks(self.store.missing, self._reader, contents)
 
     def touch_file_chunks(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
         """Like `find_missing_chunks`, but also protect the stored chunks for a day."""
         return find_missing_chunks(self.store.touch, self._reader, contents)
+
+    def missing_windows(
+        self, contents: Sequence[Content], start: int = 0, *, protects: bool = True
+    ) -> Iterator[MissingWindow]:
+        """Yield all missing chunks; see `find_missing_windows` and `touch_file_chunks`."""
+        missing = self.store.touch if protects else self.store.missing
+        return find_missing_windows(missing, self._reader, contents, start)
 
     def merge_peer_entries(
         self, items: Sequence[tuple[bytes, Entry]], via: int

@@ -13,7 +13,8 @@ Hashes are hex. ``mtime_ns`` is nanoseconds since the Unix epoch. A ``base`` is 
 the file that was edited, or ``""`` if there was none. None means the current version at the path.
 """
 
-from collections.abc import Iterable
+from array import array
+from collections.abc import Iterable, Sequence
 from typing import Annotated, Any, Literal
 
 import msgspec
@@ -174,12 +175,12 @@ class CommitFileWithSizes(CommitFile, frozen=True, kw_only=True):
             from them in the file's header.
     """
 
-    part_sizes: tuple[int, ...] = ()
+    part_sizes: Sequence[int] = ()
 
     @classmethod
     def of(cls, file: CommitFile, part_sizes: Iterable[int]) -> "CommitFileWithSizes":
         """Return a file with the sizes of its parts."""
-        return cls(**_commit_file_fields(file), part_sizes=tuple(part_sizes))
+        return cls(**_commit_file_fields(file), part_sizes=array("I", part_sizes))
 
 
 def without_sizes(file: CommitFile) -> CommitFile:

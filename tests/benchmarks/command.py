@@ -27,6 +27,7 @@ from tests.benchmarks.deltas import DELTA_WORKS
 from tests.benchmarks.folder import FOLDER_WORKS
 from tests.benchmarks.growth import GROWTH_WORKS
 from tests.benchmarks.history import HISTORY_WORKS
+from tests.benchmarks.huge_file import HUGE_FILE_WORKS
 from tests.benchmarks.idle_sync import IDLE_WORKS
 from tests.benchmarks.idle_watch import IDLE_WATCH_WORKS
 from tests.benchmarks.large_tree import LARGE_WORKS
@@ -83,6 +84,7 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **APP_WORKS,
     **MEMBER_WORKS,
     **BACKUP_WORKS,
+    **HUGE_FILE_WORKS,
 }
 
 
@@ -116,6 +118,12 @@ def parse() -> argparse.Namespace:
         type=lambda text: tuple(int(size) for size in text.split(",")),
         default=usual.sizes,
         help="tree sizes for the growth benchmark (default: 10000,100000,1000000)",
+    )
+    parser.add_argument(
+        "--gib",
+        type=float,
+        default=usual.gib,
+        help="for `huge-file`: use a real file of this many GiB instead of the model",
     )
     words = {"type": lambda text: tuple(text.split(",")), "default": ()}
     parser.add_argument(
@@ -169,6 +177,7 @@ def main() -> None:
         options.rows,
         options.tools,
         tuple(options.baseline),
+        gib=options.gib,
     )
     machine = machine_info.facts()
     works: recording.Works = {}

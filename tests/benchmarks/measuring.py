@@ -45,6 +45,7 @@ class Wanted:
         rows: The rows of the tool comparison to run. Empty means all.
         tools: The tools to compare. Empty means all.
         baselines: Directories with other versions of the package, to compare this one with.
+        gib: The size of the real file for `huge-file`. With 0, it uses a model.
     """
 
     rounds: int = 5
@@ -53,6 +54,7 @@ class Wanted:
     rows: tuple[str, ...] = ()
     tools: tuple[str, ...] = ()
     baselines: tuple[Path, ...] = ()
+    gib: float = 0
 
     def includes(self, tool: str) -> bool:
         """Return whether a tool is to be measured."""

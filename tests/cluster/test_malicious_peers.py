@@ -277,7 +277,7 @@ def test_zero_length_chunk_reference_is_rejected(
 def test_a_file_cut_into_too_many_chunks_is_refused(
     ours: Repository, malicious_peer: FakePeer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("aeorsync.cluster.pull.fetch.MAX_FILE_CHUNKS", 100)
+    monkeypatch.setattr("aeorsync.cluster.pull.lookup.MAX_FILE_CHUNKS", 100)
     body = pack_references([(i.to_bytes(32), 1) for i in range(1, 102)])
     assert "more chunks" in rejection_reason(
         ours, malicious_peer, manifest(malicious_peer, body, 101)

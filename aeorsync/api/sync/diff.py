@@ -15,6 +15,7 @@ many changes are hidden.
 A JSON page can include the chunks of small files that it lists, which saves a round trip.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from functools import partial
 
@@ -301,7 +302,7 @@ def _framed_page(
     cursor: Cursor | None,
     reader_filter: ReaderFilter,
     options: DiffOptions = _NO_OPTIONS,
-) -> tuple[bytes, set[bytes]]:
+) -> tuple[bytes, Collection[bytes]]:
     """Return a page, and the chunks of its files if the node may fetch only some chunks."""
     # Read before the view is opened, so that the view contains everything that is known.
     known = to_vector(repository.known_versions()) if options.wants_knowledge else None
@@ -407,7 +408,7 @@ def _json_page(
     *,
     is_peer: bool,
     omits_chunks: bool,
-) -> tuple[bytes, set[bytes]]:
+) -> tuple[bytes, Collection[bytes]]:
     repository = node.repository
     folders = tuple(map(literal_prefix, request.paths or ()))
     positions = FeedPositions(node.seal_secret, reader_filter.effective_access, folders)
@@ -421,6 +422,7 @@ def _json_page(
             bounds_chunks=is_peer,
             packed=request.packed,
             omits_chunks=omits_chunks,
+            lists_needed=request.include_needed,
             device_of=partial(device_of, node),
         )
         cursor = base.position.cursor
@@ -441,11 +443,10 @@ def _json_page(
         token, more=not position.exact, full=base.is_full_listing, begins=base.is_first_page
     )
     reply = replace(reply, cluster=node.cluster, policies=_policies_digest(node, reader_filter))
-    if not request.include_needed:
-        reply = replace(reply, chunk_hashes_needed=[])
     if inline_hashes and (chunks := inline_chunks(repository, reply.changes, inline_hashes)):
         reply = replace(reply, inline=chunks)
-    return encode_json(reply), page.referenced_chunks
+    is_limited = not reader_filter.effective_access.is_unrestricted
+    return encode_json(reply), page.referenced_chunks() if is_limited else ()
 
 
 def _policies_digest(node: Node, reader_filter: ReaderFilter) -> str:

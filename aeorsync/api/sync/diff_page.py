@@ -1,7 +1,7 @@
 """Builds one JSON page of ``POST /sync/diff``."""
 
-from collections.abc import Callable, Collection, Iterable
-from operator import attrgetter
+from collections.abc import Callable, Collection, Iterable, Iterator
+from operator import attrgetter, itemgetter
 
 from aeorsync.api.state.chunk_access import identity_of
 from aeorsync.cluster.feed import (
@@ -10,6 +10,7 @@ from aeorsync.cluster.feed import (
 )
 from aeorsync.core import etags
 from aeorsync.core.chunks.manifest import is_single_chunk
+from aeorsync.core.chunks.packed import PackedIds, join_ids
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.core.merge import VisibleVersions, is_same_state, visible_versions
 from aeorsync.core.paths import TreePath, from_key
@@ -59,7 +60,7 @@ class DiffPage:
     chunks would not fit into one response. A single file may exceed all these limits.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0913  # what the client asks for
         self,
         repository: Repository,
         secret: bytes,
@@ -69,6 +70,7 @@ class DiffPage:
         target: Callable[[TreePath, str], str] = _unchanged_target,
         packed: bool = False,
         omits_chunks: bool = False,
+        lists_needed: bool = True,
         device_of: Callable[[Version], str] = lambda _: "",
     ) -> None:
         """Start an empty page.
@@ -81,6 +83,7 @@ class DiffPage:
             target: Returns the symlink target to report to the client, given path and target.
             packed: Whether the client wants chunks as raw ids.
             omits_chunks: Whether the client wants no chunk ids, so that no manifest is read.
+            lists_needed: Whether the client wants ``chunk_hashes_needed``.
             device_of: Returns the device that wrote a losing version.
         """
         self._repository = repository
@@ -92,8 +95,11 @@ class DiffPage:
         self._omits_chunks = omits_chunks
         self._device_of = device_of
         self._changes = Changes()
+        self._lists_needed = lists_needed
+        # The hex ids of the winners' chunks. They take much memory, and few clients need them.
+        self._needs_hex = lists_needed or bounds_chunks or not packed
         self._chunks: dict[bytes, str] = {}
-        self._loser_chunks: set[bytes] = set()
+        self._joined_ids: list[bytes] = []  # of each version, including losing ones
         self._count = 0
         self._estimated_bytes = 0
         self._chunk_json_bytes = 0
@@ -149,10 +155,9 @@ class DiffPage:
     def _visible_versions(self, path: TreePath, entry: Entry) -> VisibleVersions:
         return self._repository.apply_conflict_policy(path, visible_versions(entry))
 
-    @property
-    def referenced_chunks(self) -> set[bytes]:
-        """The chunks that the page references, including those of losing versions."""
-        return self._loser_chunks.union(self._chunks)
+    def referenced_chunks(self) -> PackedIds:
+        """Return the chunks that the page references, including those of losing versions."""
+        return PackedIds(b"".join(self._joined_ids))
 
     def reply(self, token: str, *, more: bool, full: bool, begins: bool = False) -> DiffReply:
         """Return the page. Nothing may be added afterwards.
@@ -165,7 +170,7 @@ class DiffPage:
         return DiffReply(
             root_hash=token,
             changes=self._changes,
-            chunk_hashes_needed=sorted(self._chunks.values()),
+            chunk_hashes_needed=sorted(self._chunks.values()) if self._lists_needed else [],
             more=more,
             full=full,
             begins=begins,
@@ -207,22 +212,35 @@ class DiffPage:
             return [(0, content.refs[:HASH_SIZE], content.size)]
         return self._repository.references(content)
 
-    def _describe_file(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FileAdded:
-        version = visible.winner
-        names = []
-        for _, name, size in self._chunks_to_list(version.content):
-            names.append(name)
+    def _list_chunks(self, content: Content, *, is_winner: bool) -> bytes:
+        """Count the chunks of a version as part of the page, and return their joined ids."""
+        chunks = self._chunks_to_list(content)
+        if is_winner and self._needs_hex:
+            chunks = self._with_hex_recorded(chunks)
+        ids = join_ids(map(itemgetter(1), chunks))
+        self._joined_ids.append(ids)
+        self._estimated_bytes += _BYTES_PER_CHUNK_ID * (len(ids) // HASH_SIZE)
+        return ids
+
+    def _with_hex_recorded(
+        self, chunks: Iterable[tuple[int, bytes, int]]
+    ) -> Iterator[tuple[int, bytes, int]]:
+        for offset, name, size in chunks:
             if name not in self._chunks:
                 self._chunks[name] = name.hex()
                 self._chunk_json_bytes += projected_json_size(size)
-        self._estimated_bytes += _BYTES_PER_CHUNK_ID * len(names)
+            yield offset, name, size
+
+    def _describe_file(self, path: TreePath, entry: Entry, visible: VisibleVersions) -> FileAdded:
+        version = visible.winner
+        ids = self._list_chunks(version.content, is_winner=True)
         return FileAdded(
             path=path,
             hash=identity_of(path, version),
             size=version.content.size,
             content_type=version.media_type or None,
-            chunk_hashes=[] if self._packed else [self._chunks[name] for name in names],
-            chunk_ids=b"".join(names) if self._packed else b"",
+            chunk_hashes=[] if self._packed else [self._chunks[name] for name in PackedIds(ids)],
+            chunk_ids=ids if self._packed else b"",
             content_hash=version.content.hash.hex(),
             etag=self._etag(path, entry),
             mtime=version.mtime // NS_PER_MS,
@@ -284,11 +302,8 @@ class DiffPage:
     def _describe_loser(self, path: TreePath, entry: Entry, version: Version) -> Loser:
         is_file = version.is_live_file
         content = version.content
-        names: list[bytes] = []
-        if is_file:
-            names += (name for _, name, _ in self._chunks_to_list(content))
-        self._loser_chunks.update(names)
-        self._estimated_bytes += _BYTES_PER_CHANGE + _BYTES_PER_CHUNK_ID * len(names)
+        ids = self._list_chunks(content, is_winner=False) if is_file else b""
+        self._estimated_bytes += _BYTES_PER_CHANGE
         return Loser(
             version=version.id,
             etag=self._etag_of_versions(path, entry, lambda it: is_same_state(it, version)),
@@ -296,8 +311,8 @@ class DiffPage:
             deleted=version.deleted,
             size=content.size if is_file else 0,
             content_hash=content.hash.hex() if is_file else "",
-            chunk_hashes=[] if self._packed else [name.hex() for name in names],
-            chunk_ids=b"".join(names) if self._packed else b"",
+            chunk_hashes=[] if self._packed else [name.hex() for name in PackedIds(ids)],
+            chunk_ids=ids if self._packed else b"",
             target=version.target,
             mtime_ns=version.mtime,
             executable=version.executable,

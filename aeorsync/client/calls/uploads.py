@@ -3,24 +3,27 @@
     read and split ──> check ──> send        batch 1
        read and split ──> check ──> send     batch 2     at most `MAX_CONCURRENT_BATCHES` at a time
 
-Memory use is a few batches of `BATCH_SIZE` bytes, plus the IDs of all chunks of the file.
+Memory use is a few batches of `BATCH_SIZE` bytes, plus the packed IDs of all chunks of the file.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from array import array
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final, Protocol
 
 from aeorsync.core.chunks.chunking import PLAIN, Chunker, Chunking
+from aeorsync.core.chunks.packed import PackedIds, in_windows
 from aeorsync.core.hashing import chunk_id, hasher
 from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking
 from aeorsync.runtime.compression import compress, decompress
-from aeorsync.runtime.concurrency.task_group import task_group
+from aeorsync.runtime.concurrency.task_group import loop_time, task_group
 from aeorsync.wire.framing import Chunk, Codec
 from aeorsync.wire.limits import MIB
 
 BATCH_SIZE: Final = 4 * MIB
 MAX_CONCURRENT_BATCHES: Final = 4
+RENEWAL_INTERVAL_S: Final = 6 * 3600.0
 _READ_SIZE: Final = MIB
 
 
@@ -34,12 +37,27 @@ class ChunkTarget(Protocol):
         """Store chunks; see `sync.SyncCalls`."""
 
 
+class ChunkRetention:
+    """Keeps the server from removing the first chunks of an upload that lasts for days."""
+
+    def __init__(self, target: ChunkTarget) -> None:
+        self._target = target
+        self._renewed_at = loop_time()
+
+    async def renew_when_due(self, list_ids: Callable[[], Iterable[bytes]]) -> None:
+        """Check the chunks again every `RENEWAL_INTERVAL_S`, which retains them for a day."""
+        if loop_time() - self._renewed_at < RENEWAL_INTERVAL_S:
+            return
+        self._renewed_at = loop_time()
+        for window in in_windows(list_ids()):
+            await self._target.check(window)
+
+
 class ChunkBatcher:
     """Reads a file and splits it into batches of chunks. Blocking and not thread-safe.
 
     Attributes:
-        names: IDs of all chunks so far, in file order.
-        part_sizes: How many bytes of the file each of these chunks holds.
+        part_sizes: How many bytes of the file each chunk holds.
         size: Bytes read so far.
     """
 
@@ -59,9 +77,19 @@ class ChunkBatcher:
         self._chunker = Chunker(chunking)
         self._hasher = hasher()
         self._is_done = False
-        self.names: list[bytes] = []
-        self.part_sizes: list[int] = []
+        self._joined_ids = bytearray()
+        self.part_sizes = array("I")
         self.size = 0
+
+    @property
+    def joined_ids(self) -> bytes:
+        """IDs of all chunks so far, concatenated in file order."""
+        return bytes(self._joined_ids)
+
+    @property
+    def names(self) -> list[bytes]:
+        """The same IDs as a list."""
+        return list(PackedIds(self.joined_ids))
 
     @property
     def content_hash(self) -> str:
@@ -85,7 +113,7 @@ class ChunkBatcher:
             for part in cut:
                 chunk = bytes(self.chunking.to_chunk(part))
                 name = chunk_id(chunk)
-                self.names.append(name)
+                self._joined_ids += name
                 self.part_sizes.append(len(part))
                 found[name] = chunk
                 size += len(chunk)
@@ -105,6 +133,7 @@ class ChunkUploader:
         self._total = total
         self._progress = progress
         self._bytes_done = 0
+        self._retention = ChunkRetention(taker)
 
     async def send(self, cutter: ChunkBatcher) -> None:
         """Upload all chunks of the file that the server lacks."""
@@ -117,6 +146,7 @@ class ChunkUploader:
                     coming = 0 if self._total is None else self._total - before
                     batch = await blocking.run(cutter.batch)
                     size = cutter.size - before
+                    await self._retention.renew_when_due(lambda: PackedIds(cutter.joined_ids))
                 if not batch:
                     return
                 await self._send(batch, size, coming, is_plain=cutter.chunking is PLAIN)

@@ -265,7 +265,7 @@ class WriteCalls(SyncCalls):
         await self._check_file_size(path, batcher.size)  # a stream's size is known only now
         file = blobs.CommitFile(
             path=path,
-            chunks=[name.hex() for name in batcher.names],
+            chunk_ids=batcher.joined_ids,
             content_type=options.content_type,
             content_hash=batcher.content_hash,
             size=batcher.size,

@@ -168,10 +168,10 @@ class PrivateWriteCalls(PrivateReadCalls):
     ) -> WriteResult:
         file = CommitFileWithSizes(
             path=path,
-            chunk_ids=b"".join(batcher.names),
+            chunk_ids=batcher.joined_ids,
             content_hash=batcher.content_hash,
             size=batcher.size,
-            part_sizes=tuple(batcher.part_sizes),
+            part_sizes=batcher.part_sizes,
             base=await self._base_etag(path, options.base),
             mtime_ns=clamp_optional_mtime(options.mtime_ns),
             executable=options.executable,

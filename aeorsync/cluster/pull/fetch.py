@@ -1,10 +1,11 @@
 """Fetches files from a peer, chunk by chunk, and verifies every chunk and every file.
 
-1. *Look up* the chunks that the files lack in the store: first manifest pieces, then data.
+1. *Look up* the chunks that the files lack in the store (`cluster.pull.lookup`): first manifest
+   pieces, then data.
 2. *Fetch* them (`cluster.pull.transfer`), and store each chunk whose bytes match its id. Chunks
    that another download is already fetching are left to it (`cluster.pull.downloads`). Parts of a
    large download may come from other nodes (`cluster.pull.relays`).
-3. Repeat from 1 until nothing is missing.
+3. Repeat from 1 until nothing is missing. A round fetches one window of chunks.
 4. *Verify* each file: the bytes of its chunks must match its content hash. They are hashed while
    they arrive (`cluster.pull.file_hashes`), so files are read again only if they were already
    mostly present, or if another download fetched a part of them.
@@ -16,11 +17,12 @@ released. Memory use is bounded regardless of what the peer sends: the number of
 limited, and each is written to the store every few MiB.
 """
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from array import array
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from itertools import islice
+from itertools import chain, islice
 from typing import Final
 
 import msgspec
@@ -29,12 +31,18 @@ from msgspec.structs import replace
 from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
 from aeorsync.cluster.pull.downloads import Download, Downloads, FailedFiles
 from aeorsync.cluster.pull.file_hashes import FileHashes, has_multiple_chunks
+from aeorsync.cluster.pull.lookup import ChunkLookup, MissingChunks, SpaceCheck
 from aeorsync.cluster.pull.relays import RelayedTransfer
 from aeorsync.cluster.pull.sources import Claim
 from aeorsync.cluster.pull.transfer import BATCH_IDS, BatchRequest, ChunkTransfer
 from aeorsync.core.batches import split_into_batches
-from aeorsync.core.chunks.delta_bases import Reference, ReplacedChunks, find_replaced_chunks
+from aeorsync.core.chunks.delta_bases import (
+    DeltaBaseFinder,
+    ReplacedChunks,
+    find_replaced_chunks,
+)
 from aeorsync.core.chunks.manifest import check_references
+from aeorsync.core.chunks.packed import ChunkList, PackedIds, join_ids
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.versions import Content
 from aeorsync.errors import CorruptError, DiskFullError
@@ -42,24 +50,19 @@ from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.storage.content.files import matches_content
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.store.disk_space import no_space_message
 from aeorsync.storage.transfer.deltas import apply_deltas
 from aeorsync.wire.compression import Encoding
 from aeorsync.wire.deltas import Delta, DeltaBases
 from aeorsync.wire.framing import Chunk
-from aeorsync.wire.limits import GIB, MAX_FILE_CHUNKS, MIB
+from aeorsync.wire.limits import GIB, MAX_CHUNK, MAX_FILE_CHUNKS, MIB
 
 VERIFY_BYTES: Final = 64 * MIB
 _NO_DELTA_BASES: Final[Mapping[Content, Content]] = {}
 
-# Twice as many as the largest file needs, since a piece has 32 references on average.
-_MAX_PIECES: Final = MAX_FILE_CHUNKS // 16
 _MISSING_CHUNK_PREFIX: Final = "the peer does not hold chunk"
 
 MIN_DELTA_FILE_SIZE: Final = 4096
 """Smaller files are fetched without deltas."""
-_MAX_CHUNKS: Final = 1 << 17
-"""Maximum number of chunks per file to compare; later chunks get no delta bases."""
 
 _GROUP_BYTES: Final = GIB
 
@@ -125,67 +128,6 @@ async def fetch_manifests(
         await download.run(needs_data=False)
 
 
-class SpaceCheck:
-    """Checks the files of one cycle against the free disk space.
-
-    The smallest files come first, so a file that is too large does not keep the others out.
-    Records of the cluster (keys, members, knowledge vectors) always fit: they may use the disk
-    space that other files have to leave free. Blocking.
-    """
-
-    def __init__(self, repository: Repository, ours: Collection[Content] = ()) -> None:
-        """The files in ``ours`` are records of the cluster."""
-        # Free bytes needed for the smallest file that did not fit; 0 if all fitted.
-        self.smallest_space_needed = 0
-        self.has_only_cluster_records = (
-            False  # whether only records of the cluster are being fetched
-        )
-        self._repository = repository
-        self._ours = ours
-        self._refused: set[Content] = set()
-
-    def files_without_space(
-        self, contents: Sequence[Content], wanted: Mapping[bytes, int]
-    ) -> dict[Content, str]:
-        """Return the files that do not fit, with the reason for each.
-
-        ``wanted`` has the size of each chunk that the files lack.
-        """
-        spare = self._repository.store.disk_space.available_bytes()
-        self.has_only_cluster_records = False
-        if sum(wanted.values()) <= spare and self._refused.isdisjoint(contents):
-            return {}
-        needs = {c: self._space_needed(c) for c in contents if c not in self._ours}
-        found: dict[Content, str] = {}
-        self.has_only_cluster_records = True
-        for content, need in sorted(needs.items(), key=lambda item: item[1]):
-            if need <= spare and content not in self._refused:
-                spare -= need
-                self.has_only_cluster_records = self.has_only_cluster_records and not need
-                continue
-            found[content] = no_space_message(need, spare)
-            self.smallest_space_needed = min(self.smallest_space_needed or need, need)
-            # Garbage and old versions may be using the space, as when a client's upload is
-            # rejected.
-            self._repository.store.disk_space.is_under_pressure = True
-        return found
-
-    def reject_incomplete(self, contents: Sequence[Content], wanted: Collection[bytes]) -> bool:
-        """Reject all incomplete files on a full disk, and release their received chunks.
-
-        Returns whether any file was rejected, in which case a retry without it may succeed.
-        """
-        incomplete = {c for c in contents if c not in self._ours and self._space_needed(c)}
-        self._refused |= incomplete
-        self._repository.store.release_chunks(wanted)
-        return bool(incomplete)
-
-    def _space_needed(self, content: Content) -> int:
-        lacking, are_pieces = self._repository.chunks_to_fetch([content])
-        # While manifest pieces are missing, the sizes of the data chunks are not known.
-        return len(lacking) if are_pieces else sum(lacking.values())
-
-
 @dataclass(slots=True)
 class _GroupDownload:
     """The download of one group of files. Used only by one task and its child tasks."""
@@ -202,11 +144,17 @@ class _GroupDownload:
     lost: dict[bytes, str] = field(default_factory=dict)  # unavailable chunks, with reasons
     chunks: int = 0
     size: int = 0  # size as transferred
+    _lookup: ChunkLookup = field(default_factory=ChunkLookup)
+    # What a download in several windows keeps between them.
+    _requested: list[bytes] = field(default_factory=list)  # the joined ids of each window
+    _hashes: FileHashes | None = None
+    _finders: dict[Content, DeltaBaseFinder] = field(default_factory=dict)
 
     async def run(self, *, needs_data: bool = True, is_own: bool = False) -> FailedFiles:
         """Fetch and verify all files, or only their manifests; return the failed files."""
         failed: FailedFiles = {}
         is_complete = False
+        on_stored = self.repository.register_upload()
         # After each round every wanted chunk is stored or lost, so the rounds come to an end.
         while not is_complete:
             with self.downloads.begin() as download:
@@ -218,37 +166,90 @@ class _GroupDownload:
                 if not found.wanted:
                     break
                 download.expect(found.wanted)
+                if found.total_bytes:  # not known for manifest pieces, or in later windows
+                    self.progress.remaining_bytes = self.after + found.total_bytes
                 before = self.chunks
                 try:
                     await self._fetch(download, found.wanted, bases, hashes, is_own=is_own)
                 except DiskFullError:
                     # Other writes filled the disk meanwhile.
+                    requested = chain(found.wanted, *map(PackedIds, self._requested))
                     if not await blocking.run(
-                        self.space.reject_incomplete, self.contents, found.wanted
+                        self.space.reject_incomplete, self.contents, requested
                     ):
                         raise
                     continue
+            if found.is_partial:
+                self._requested.append(b"".join(found.wanted))
+                # A full lookup is still to come, so earlier sweeps do not matter.
+                on_stored = self.repository.register_upload()
+                continue
             # If this download has stored all chunks itself, another lookup would find nothing.
             has_stored_all = self.chunks - before == len(found.wanted)
             if hashes is not None and has_stored_all:
                 self.verified.update(await blocking.run(hashes.verified_files))
             is_complete = has_stored_all and not found.are_pieces
+        if self._hashes is not None and self.contents:
+            self.verified.update(await blocking.run(self._hashes.verified_files))
         unproven = [content for content in self.contents if content not in self.verified]
         verify = partial(verify_contents, self.repository)
-        return failed | await self.downloads.verify_once(unproven, verify)
+        failed |= await self.downloads.verify_once(unproven, verify)
+        if needs_data:
+            exempt_large_files(on_stored, (one for one in self.contents if one not in failed))
+        return failed
 
     def _find_missing(
         self, *, needs_data: bool
-    ) -> "tuple[MissingChunks, DeltaBases, FileHashes | None]":
+    ) -> tuple[MissingChunks, DeltaBases, FileHashes | None]:
         """Return the missing chunks, their delta bases, and a hasher for large files. Blocking."""
-        found = find_missing_that_fit(self.repository, self.contents, self.lost, self.space)
+        found = self._lookup.find(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (needs_data or found.are_pieces)):
             return replace(found, wanted={}), {}, None
-        bases = find_delta_bases(self.repository, found.completable, self.pasts, found.wanted)
-        hashes = None
-        if not found.are_pieces and any(map(has_multiple_chunks, found.completable)):
-            hashes = FileHashes(self.repository, found.completable, found.wanted)
-        return found, bases, hashes
+        return found, self._find_delta_bases(found), self._prepare_hashes(found)
+
+    def _prepare_hashes(self, found: MissingChunks) -> FileHashes | None:
+        """Return the hasher for the chunks of this round, if hashing them on arrival pays."""
+        if found.are_pieces or not any(map(has_multiple_chunks, found.completable)):
+            return None
+        if not found.is_partial:
+            self._hashes = None
+            return FileHashes(self.repository, found.completable, found.wanted)
+        # A file of several windows is so large that it has a group of its own.
+        content, *others = found.completable
+        if self._hashes is None and not others and found.total_bytes * 2 > content.size:
+            self._hashes = FileHashes(self.repository, (), {})
+        if self._hashes is not None:
+            self._hashes.follow(content, found.wanted)
+        return self._hashes
+
+    def _find_delta_bases(self, found: MissingChunks) -> ReplacedChunks:
+        """Return delta bases for some wanted chunks, by the ids of these.
+
+        A changed file shares most chunks with the file it replaces. For each of the others, this
+        node names the old chunks at the same place in the file (`core.chunks.delta_bases`), and
+        the peer may send a delta against these instead of the whole chunk.
+        """
+        bases: ReplacedChunks = {}
+        for content in found.completable if self.pasts else ():
+            past = self.pasts.get(content)
+            if past is None or content.size < MIN_DELTA_FILE_SIZE:
+                continue
+            # A damaged manifest is found and reported by the chunk lookup.
+            with suppress(CorruptError):
+                if not found.are_pieces:
+                    bases |= self._finder_for(past, content).find(found.wanted)
+                elif content.depth == past.depth:
+                    old, new = check_references(past.refs), check_references(content.refs)
+                    bases |= find_replaced_chunks(old, new, found.wanted.keys())
+        if not found.is_partial:
+            self._finders.clear()
+        return bases
+
+    def _finder_for(self, past: Content, content: Content) -> DeltaBaseFinder:
+        if content not in self._finders:
+            old, new = (_read_chunk_list(self.repository, one) for one in (past, content))
+            self._finders[content] = DeltaBaseFinder(old, new)
+        return self._finders[content]
 
     async def _fetch(
         self,
@@ -260,8 +261,6 @@ class _GroupDownload:
         is_own: bool,
     ) -> None:
         singles = group_pairs((content.only_chunk, content) for content in self.contents)
-        if coming := sum(wanted.values()):  # the size of manifest pieces is unknown
-            self.progress.remaining_bytes = self.after + coming
         stored: set[bytes] = set()
         bad: dict[bytes, str] = {}
 
@@ -336,64 +335,14 @@ class _GroupDownload:
         self.lost.update((name, f"{_MISSING_CHUNK_PREFIX} {name.hex()}") for name in names)
 
 
-class MissingChunks(msgspec.Struct, frozen=True):
-    """The chunks that some files lack."""
+def exempt_large_files(on_stored: Callable[[Content], None], contents: Iterable[Content]) -> None:
+    """Spare the writer thread another lookup of large files, during which no one can commit.
 
-    # Chunk ids with the expected size of each (0 for a manifest piece), in the order of the files.
-    wanted: dict[bytes, int]
-    completable: list[Content]  # the files that may still be completed
-    failed: FailedFiles
-    # Whether the wanted chunks are manifest pieces; the data chunks are then not known yet.
-    are_pieces: bool
-
-
-def find_missing(
-    repository: Repository, contents: list[Content], lost: dict[bytes, str]
-) -> MissingChunks:
-    """Look up the missing chunks of some files, and protect their stored chunks. Blocking."""
-    try:
-        wanted, are_pieces = repository.touch_file_chunks(contents)
-    except CorruptError:
-        pass  # one file is damaged; the loop below finds out which
-    else:
-        if lost.keys().isdisjoint(wanted) and len(wanted) <= _max_chunks(are_pieces=are_pieces):
-            return MissingChunks(wanted, contents, {}, are_pieces)
-    failed = {}
+    ``on_stored`` comes from `Repository.register_upload`, called before the files were looked up.
+    """
     for content in contents:
-        reason = _failure_reason(repository, content, lost)
-        if reason is not None:
-            failed[content] = reason
-    kept = [content for content in contents if content not in failed]
-    wanted, are_pieces = repository.touch_file_chunks(kept)
-    return MissingChunks(wanted, kept, failed, are_pieces)
-
-
-def find_missing_that_fit(
-    repository: Repository, contents: list[Content], lost: dict[bytes, str], space: SpaceCheck
-) -> MissingChunks:
-    """Find the missing chunks of the files that fit on disk; fail the others. Blocking."""
-    found = find_missing(repository, contents, lost)
-    misfits = space.files_without_space(found.completable, found.wanted)
-    if not misfits:
-        return found
-    rest = find_missing(repository, [c for c in found.completable if c not in misfits], lost)
-    return replace(rest, failed=found.failed | misfits | rest.failed)
-
-
-def _failure_reason(
-    repository: Repository, content: Content, lost: dict[bytes, str]
-) -> str | None:
-    try:
-        wanted, are_pieces = repository.chunks_to_fetch([content])
-    except CorruptError as error:
-        return error.message
-    if len(wanted) > _max_chunks(are_pieces=are_pieces):
-        return "the file has more chunks than any file needs"
-    return next((lost[name] for name in wanted if name in lost), None)
-
-
-def _max_chunks(*, are_pieces: bool) -> int:
-    return _MAX_PIECES if are_pieces else MAX_FILE_CHUNKS
+        if content.size > _GROUP_BYTES:
+            on_stored(content)
 
 
 def is_missing_chunk_reason(reason: str) -> bool:
@@ -469,42 +418,15 @@ async def verify_contents(repository: Repository, contents: list[Content]) -> Fa
     return failed
 
 
-def find_delta_bases(
-    repository: Repository,
-    contents: Iterable[Content],
-    pasts: Mapping[Content, Content],
-    wanted: Mapping[bytes, int],
-) -> ReplacedChunks:
-    """Return delta bases for some wanted chunks, by the ids of these. Blocking.
+def _read_chunk_list(repository: Repository, content: Content) -> ChunkList:
+    sizes = array("I")
 
-    A changed file shares most chunks with the file it replaces. For each of the others, this node
-    names the old chunks at the same place in the file (`core.chunks.delta_bases`), and the peer
-    may send a delta against these instead of the whole chunk. ``wanted`` has the expected size of
-    each chunk: either all are data, or all are manifest pieces, whose size is given as 0.
-    """
-    found: ReplacedChunks = {}
-    for content in contents if pasts else ():
-        past = pasts.get(content)
-        if past is None or content.size < MIN_DELTA_FILE_SIZE:
-            continue
-        # A damaged manifest is found and reported by the chunk lookup.
-        with suppress(CorruptError):
-            if any(wanted.values()):
-                old, new = (
-                    _data_chunk_references(repository, past),
-                    _data_chunk_references(repository, content),
-                )
-            elif content.depth == past.depth:
-                old, new = check_references(past.refs), check_references(content.refs)
-            else:
-                continue
-            found.update(find_replaced_chunks(old, new, wanted.keys()))
-    return found
+    def ids() -> Iterator[bytes]:
+        for _, name, size in islice(repository.references(content), MAX_FILE_CHUNKS):
+            sizes.append(min(size, MAX_CHUNK))  # a peer may overstate it
+            yield name
 
-
-def _data_chunk_references(repository: Repository, content: Content) -> list[Reference]:
-    some = islice(repository.references(content), _MAX_CHUNKS)
-    return [(name, size) for _, name, size in some]
+    return ChunkList(PackedIds(join_ids(ids())), sizes)
 
 
 def group_by_size(

@@ -7,12 +7,17 @@ later. Almost no work remains when the last chunk arrives.
 
 If this node already had most chunks, the file is instead read in one pass at the end
 (`Repository.check_content`), which is faster for long ranges.
+
+Only one window of a file's chunk ids is held (`core.chunks.packed`). `FileHashes.follow` moves it.
 """
 
 import threading
 from collections.abc import Iterable
+from contextlib import suppress
+from itertools import dropwhile
 from typing import Final
 
+from aeorsync.core.chunks.packed import first_window
 from aeorsync.core.hashing import Buffer, hasher
 from aeorsync.core.versions import REF_SIZE, Content
 from aeorsync.errors import CorruptError
@@ -30,7 +35,7 @@ def has_multiple_chunks(content: Content) -> bool:
 
 
 class _HashState:
-    """The hash state of one file, up to chunk number ``at``."""
+    """The hash state of the first ``size`` bytes of a file. ``names[at]`` is the next chunk."""
 
     def __init__(self, content: Content, names: list[bytes]) -> None:
         self.content = content
@@ -59,18 +64,43 @@ class FileHashes:
             if len(self._states) < _MAX_FILES:
                 self._track_file(content, wanted)
 
+    def follow(self, content: Content, wanted: dict[bytes, int]) -> None:
+        """Track only this file, whose next window is about to be fetched.
+
+        All chunks before the first ``wanted`` one must be stored. They are hashed now.
+        """
+        earlier = next((state for state in self._states if state.content == content), None)
+        state = _HashState(content, [])
+        if earlier is not None:
+            state.hasher, state.size = earlier.hasher, earlier.size
+        self._states, self._by_chunk, self._buffered_bytes = [], {}, 0
+        with suppress(CorruptError):  # reading the whole file finds and reports the damage
+            following = self._repository.references(content, state.size)
+            coming = first_window(dropwhile(lambda chunk: chunk[1] not in wanted, following))
+            if coming:
+                self._hash_stored(state, stop=coming[0][0])
+                state.names = [name for _, name, _ in coming]
+            self._add_state(state)
+
     def _track_file(self, content: Content, wanted: dict[bytes, int]) -> None:
-        try:
-            found = [(name, size) for _, name, size in self._repository.references(content)]
-        except CorruptError:
-            return  # the next chunk lookup finds and reports the damage
-        coming = sum(size for name, size in found if name in wanted)
-        if coming * 2 <= content.size:
-            return
-        state = _HashState(content, [name for name, _ in found])
+        references = self._repository.references
+        with suppress(CorruptError):  # the next chunk lookup finds and reports the damage
+            coming = sum(size for _, name, size in references(content) if name in wanted)
+            if coming * 2 > content.size:
+                names = first_window(name for _, name, _ in references(content))
+                self._add_state(_HashState(content, names))
+
+    def _add_state(self, state: _HashState) -> None:
         self._states.append(state)
         for name in dict.fromkeys(state.names):
             self._by_chunk.setdefault(name, []).append(state)
+
+    def _hash_stored(self, state: _HashState, stop: int) -> None:
+        """Read a file from the store up to byte ``stop``, and hash it."""
+        if state.size < stop:
+            for data in self._repository.read(state.content, state.size, stop):
+                state.hasher.update(data)
+                state.size += len(data)
 
     def add_chunk(self, name: bytes, plain: Buffer) -> None:
         """Add a verified and stored chunk to all files that contain it."""
@@ -103,14 +133,11 @@ class FileHashes:
         return [state.content for state in self._states if self._is_verified(state)]
 
     def _is_verified(self, state: _HashState) -> bool:
-        if not state.at > 0:
+        if state.at < 0 or not state.size:
             return False
         with state.lock:
             try:
-                if state.at < len(state.names):
-                    for data in self._repository.read(state.content, state.size):
-                        state.hasher.update(data)
-                        state.size += len(data)
+                self._hash_stored(state, state.content.size)
             except CorruptError:
                 return False
             is_whole = state.size == state.content.size

@@ -13,14 +13,14 @@ in use:
 
 No content is searched, so the cost is one pass over both lists. An old chunk is a base of a new
 chunk only if their ranges overlap, within a tolerance, when measured from one of the anchors.
-Those that overlap most are chosen. The functions are pure.
+Those that overlap most are chosen. Long lists stay packed (`core.chunks.packed`).
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection, Iterator, Sequence
-from itertools import groupby
-from operator import itemgetter
+from collections.abc import Iterable, Sequence
 from typing import Final
+
+from aeorsync.core.chunks.packed import ChunkList
 
 MAX_BASES: Final = 4
 """Maximum number of old chunks returned for one new chunk."""
@@ -32,76 +32,78 @@ Reference = tuple[bytes, int]
 ReplacedChunks = dict[bytes, tuple[bytes, ...]]
 """The ids of the old chunks that each new chunk has replaced."""
 _Span = tuple[bytes, int, int]
-_span_start: Final = itemgetter(1)
-_span_end: Final = itemgetter(2)
+
+
+class DeltaBaseFinder:
+    """Compares two versions of a file once, and then finds the bases of any new chunk."""
+
+    def __init__(self, old: ChunkList, new: ChunkList, tolerance: int = 0) -> None:
+        """If the new sizes are estimates, ``tolerance`` is the allowed error of an offset."""
+        self._old = old
+        self._new = new
+        self._tolerance = tolerance
+        # For each chunk of a list, whether the other list has it too.
+        self._old_anchors = bytes(name in new.index for name in old.ids)
+        self._new_anchors = bytes(name in old.index for name in new.ids)
+
+    def find(self, wanted: Iterable[bytes]) -> ReplacedChunks:
+        """Map new chunks to at most `MAX_BASES` old ones. Omit those that replaced nothing."""
+        found: ReplacedChunks = {}
+        for name in wanted:
+            position = self._new.index.find(name)
+            if position is None or self._new_anchors[position]:
+                continue
+            if bases := self._bases_at(position):
+                found[name] = bases
+        return found
+
+    def _bases_at(self, position: int) -> tuple[bytes, ...]:
+        old, new = self._old, self._new
+        # The run of new chunks around this one.
+        start = self._new_anchors.rfind(1, 0, position) + 1
+        stop = _next_anchor(self._new_anchors, position)
+        # The old chunks after the run's first anchor, and those before its second.
+        first = self._old_position(start - 1) + 1 if start else 0
+        end = self._old_position(stop) if stop < len(new.ids) else len(old.ids)
+        following = range(first, _next_anchor(self._old_anchors, first))
+        preceding = range(self._old_anchors.rfind(1, 0, end) + 1, end)
+        low, high = new.offsets[position], new.offsets[position + 1]
+        spans = [
+            *self._overlapping(following, new.offsets[start] - old.offsets[first], low, high),
+            *self._overlapping(preceding, new.offsets[stop] - old.offsets[end], low, high),
+        ]
+        return _nearest_chunks(spans, low, high)
+
+    def _old_position(self, anchor: int) -> int:
+        """Return the position in the old list of an anchor of the new list."""
+        return self._old.index.find(self._new.ids[anchor]) or 0
+
+    def _overlapping(self, candidates: range, shift: int, low: int, high: int) -> list[_Span]:
+        """Return the old chunks that overlap a range of the new file when moved by ``shift``."""
+        ids, offsets = self._old.ids, self._old.offsets
+        first = max(candidates.start, bisect_right(offsets, low - self._tolerance - shift) - 1)
+        stop = min(candidates.stop, bisect_left(offsets, high + self._tolerance - shift))
+        return [
+            (ids[at], offsets[at] + shift, offsets[at + 1] + shift)
+            for at in range(first, stop)[:_MAX_CANDIDATES]
+        ]
 
 
 def find_replaced_chunks(
-    old: Sequence[Reference],
-    new: Sequence[Reference],
-    wanted: Collection[bytes],
-    tolerance: int = 0,
+    old: Sequence[Reference], new: Sequence[Reference], wanted: Iterable[bytes], tolerance: int = 0
 ) -> ReplacedChunks:
-    """Map new chunks to the old chunks that they replaced.
-
-    ``old`` and ``new`` are the references of the file. ``wanted`` holds the ids that need bases.
-    Each id gets at most `MAX_BASES` bases. A chunk that replaced nothing is omitted. If the
-    sizes in ``new`` are estimates, ``tolerance`` is the allowed error of an offset, in bytes.
-    """
-    old_index = {name: at for at, (name, _) in enumerate(old)}
-    kept = {name for name, _ in new} & old_index.keys()
-    found: ReplacedChunks = {}
-    for start, stop in _changed_chunk_runs(new, kept):
-        run = new[start:stop]
-        length = sum(size for _, size in run)
-        behind = old_index[new[start - 1][0]] + 1 if start else 0
-        before = old_index[new[stop][0]] if stop < len(new) else len(old)
-        # Where the old chunks would lie in the run, counted from its start and from its end.
-        ahead = list(_old_chunk_spans(old, range(behind, len(old)), kept, length + tolerance))
-        back = list(_old_chunk_spans(old, range(before - 1, -1, -1), kept, length + tolerance))
-        back = [(name, length - high, length - low) for name, low, high in reversed(back)]
-        at = 0
-        for name, size in run:
-            if name in wanted and name not in found:
-                low, high = at - tolerance, at + size + tolerance
-                spans = [
-                    *_overlapping_spans(ahead, low, high),
-                    *_overlapping_spans(back, low, high),
-                ]
-                found[name] = _nearest_chunks(spans, at, at + size)
-            at += size
-    return {name: bases for name, bases in found.items() if bases}
+    """Return the bases of the ``wanted`` chunks of a short list; see `DeltaBaseFinder`."""
+    return DeltaBaseFinder(_to_list(old), _to_list(new), tolerance).find(wanted)
 
 
-def _changed_chunk_runs(
-    new: Sequence[Reference], kept: Collection[bytes]
-) -> Iterator[tuple[int, int]]:
-    """Yield the start and end index of each run of chunks that are not in ``kept``."""
-    start = 0
-    for is_kept, run in groupby(name in kept for name, _ in new):
-        stop = start + sum(1 for _ in run)
-        if not is_kept:
-            yield start, stop
-        start = stop
+def _to_list(references: Sequence[Reference]) -> ChunkList:
+    return ChunkList([name for name, _ in references], (size for _, size in references))
 
 
-def _old_chunk_spans(
-    old: Sequence[Reference], indexes: range, kept: Collection[bytes], length: int
-) -> Iterator[_Span]:
-    """Yield old chunks, each with its start and end, until one is kept or ``length`` is full."""
-    at = 0
-    for index in indexes:
-        name, size = old[index]
-        if name in kept or at >= length:
-            return
-        yield name, at, at + size
-        at += size
-
-
-def _overlapping_spans(spans: Sequence[_Span], start: int, stop: int) -> Sequence[_Span]:
-    """Return the spans that overlap the range from ``start`` to ``stop``; ``spans`` ascend."""
-    first = bisect_right(spans, start, key=_span_end)
-    return spans[first : min(bisect_left(spans, stop, key=_span_start), first + _MAX_CANDIDATES)]
+def _next_anchor(anchors: bytes, start: int) -> int:
+    """Return the position of the first anchor from ``start`` on, or the end of the list."""
+    position = anchors.find(1, start)
+    return len(anchors) if position < 0 else position
 
 
 def _nearest_chunks(spans: Sequence[_Span], start: int, stop: int) -> tuple[bytes, ...]:

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from aeorsync.core.chunks.packed import ChunkList, PackedIds, join_ids
 from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.reconcile import FOLDER as FOLDER_STATE
 from aeorsync.core.reconcile import State
@@ -166,6 +167,22 @@ def pack_chunk_list(references: Iterable[tuple[bytes, int]]) -> bytes:
 def chunk_ids(chunks: bytes) -> list[bytes]:
     """Return the ids of the chunks of a packed list, in file order."""
     return [name for name, _ in CHUNK_REFERENCE.iter_unpack(chunks)]
+
+
+def joined_chunk_ids(chunks: bytes) -> bytes:
+    """Return the concatenated ids of a packed list."""
+    return join_ids(PackedIds(chunks, CHUNK_REFERENCE.size))
+
+
+def chunk_list(chunks: bytes) -> ChunkList:
+    """Return a view of a packed list, which may be too long to unpack."""
+    sizes = (size for _, size in CHUNK_REFERENCE.iter_unpack(chunks))
+    return ChunkList(PackedIds(chunks, CHUNK_REFERENCE.size), sizes)
+
+
+def range_at(chunks: ChunkList, position: int) -> ChunkRange:
+    """Return the chunk at a position of a list."""
+    return ChunkRange(chunks.ids[position], chunks.offsets[position], chunks.size_at(position))
 
 
 def chunk_ranges(chunks: bytes) -> Iterator[ChunkRange]:

@@ -17,6 +17,7 @@ from aeorsync.folder.model.local import (
     chunk_ids,
     chunk_ranges,
     is_within,
+    joined_chunk_ids,
 )
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import DeleteRemote, Plan, SentChange, Upload, paths_of
@@ -166,9 +167,11 @@ def make_commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
     content = upload.content or (upload.synced.file_content if upload.synced else None)
     if content is None:
         raise StaleError(f"{path} has not been read")
+    is_short = len(content.chunks) <= CHUNK_REFERENCE.size
     file = CommitFile(
         path=path,
-        chunks=[name.hex() for name in chunk_ids(content.chunks)],
+        chunks=[name.hex() for name in chunk_ids(content.chunks)] if is_short else [],
+        chunk_ids=b"" if is_short else joined_chunk_ids(content.chunks),
         content_type=upload.media_type,
         content_hash=content.hash.hex(),
         size=content.size,
@@ -181,7 +184,7 @@ def make_commit_file(path: str, upload: Upload, mode: int | None) -> CommitFile:
         exact_mode=upload.widens_access,
         edited_from=upload.edited_from.hex(),
     )
-    if len(file.chunks) <= 1:  # saves time for the many small files
+    if is_short:  # saves time for the many small files
         return file
     return CommitFileWithSizes.of(file, (one.size for one in chunk_ranges(content.chunks)))
 

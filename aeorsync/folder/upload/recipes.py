@@ -6,14 +6,16 @@ recipes are much smaller than the chunks.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Final
 
 from aeorsync.client.calls.uploads import uncompressed_bytes
-from aeorsync.core.chunks.delta_bases import ReplacedChunks, find_replaced_chunks
+from aeorsync.core.chunks.delta_bases import DeltaBaseFinder, ReplacedChunks
+from aeorsync.core.chunks.packed import ChunkList
 from aeorsync.core.chunks.signature import encode_delta
 from aeorsync.folder.chunks import MIN_LOCAL_COPY_SIZE
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.model.local import CHUNK_REFERENCE, chunk_ids
+from aeorsync.folder.model.local import chunk_ids, chunk_list
 from aeorsync.folder.model.steps import Upload
 from aeorsync.runtime import blocking
 from aeorsync.wire.deltas import MAX_PARTS_REQUEST_IDS, Delta, DeltaBases
@@ -27,21 +29,26 @@ _MAX_SMALL_EDIT_CHUNKS: Final = 8
 class RecipeSender:
     """Sends recipes as long as they save bytes. For one file, or one batch."""
 
-    def __init__(self, context: PassContext) -> None:
+    def __init__(self, context: PassContext, finders: Sequence[DeltaBaseFinder]) -> None:
+        """``finders`` compare each edited file with its synced version."""
         self._context = context
+        self._finders = finders
         self._is_disabled = False
         self._prefetched: dict[bytes, bytes] = {}
 
-    async def prefetch_signatures(self, upload: Upload) -> None:
+    async def prefetch_signatures(self, new_ids: Iterable[bytes]) -> None:
         """Fetch the signatures that a small edit will probably need, so `send` need not wait."""
-        bases = await blocking.run(_find_bases_of_small_edit, upload)
+        some = list(islice(new_ids, _MAX_SMALL_EDIT_CHUNKS + 1))
+        if len(some) > _MAX_SMALL_EDIT_CHUNKS:
+            return
+        bases = _distinct_bases(self._find_delta_bases(some))
         if bases and await self._context.server.supports_deltas():
             self._prefetched = await self._context.server.chunk_parts(bases)
 
-    async def send(self, uploads: Iterable[Upload], chunks: Sequence[Chunk]) -> list[Chunk]:
+    async def send(self, chunks: Sequence[Chunk]) -> list[Chunk]:
         """Send recipes for some chunks, and return the chunks that must be sent whole."""
-        large = {chunk.id for chunk in chunks if len(chunk.stored) >= MIN_DELTA_CHUNK_SIZE}
-        bases = {} if self._is_disabled else await blocking.run(_find_delta_bases, uploads, large)
+        large = [chunk.id for chunk in chunks if len(chunk.stored) >= MIN_DELTA_CHUNK_SIZE]
+        bases = {} if self._is_disabled else await blocking.run(self._find_delta_bases, large)
         if not bases or not await self._context.server.supports_deltas():
             return list(chunks)
         signatures = dict(self._prefetched)
@@ -55,6 +62,21 @@ class RecipeSender:
         self._context.stats.bytes_sent += sum(len(recipe.stored) for recipe in recipes)
         made = {recipe.id for recipe in recipes} - refused
         return [chunk for chunk in chunks if chunk.id not in made]
+
+    def _find_delta_bases(self, wanted: Sequence[bytes]) -> DeltaBases:
+        found: ReplacedChunks = {}
+        for finder in self._finders:
+            found |= finder.find(wanted)
+        return found
+
+
+def compare_with_synced(uploads: Iterable[Upload]) -> list[DeltaBaseFinder]:
+    """Return a finder of delta bases for each edited file. Blocking."""
+    return [
+        DeltaBaseFinder(chunk_list(upload.synced.chunks), chunk_list(upload.content.chunks))
+        for upload in uploads
+        if upload.content is not None and upload.synced is not None
+    ]
 
 
 async def find_missing_chunks(context: PassContext, uploads: Iterable[Upload]) -> set[bytes]:
@@ -72,40 +94,23 @@ def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> se
     """Return the IDs of the chunks that are not part of a synced version."""
     names: set[bytes] = set()
     for upload in uploads:
-        content, synced = upload.content, upload.synced
-        if content is None:
-            continue
-        if synced is None and content.size >= MIN_LOCAL_COPY_SIZE:
-            synced = next(
-                (
-                    duplicate
-                    for _, duplicate in context.ledger.find_by_content(content.hash, limit=1)
-                ),
-                None,
+        if upload.content is not None:
+            own = chunk_ids(upload.content.chunks)
+            synced = find_synced_chunks(context, upload)
+            names.update(
+                own if synced is None else (one for one in own if one not in synced.index)
             )
-        own = chunk_ids(content.chunks)
-        names.update(own if synced is None else set(own).difference(chunk_ids(synced.chunks)))
     return names
 
 
-def _find_delta_bases(uploads: Iterable[Upload], wanted: set[bytes]) -> DeltaBases:
-    found: ReplacedChunks = {}
-    for upload in uploads if wanted else ():
-        if upload.content is not None and upload.synced is not None:
-            old = list(CHUNK_REFERENCE.iter_unpack(upload.synced.chunks))
-            new = list(CHUNK_REFERENCE.iter_unpack(upload.content.chunks))
-            found.update(find_replaced_chunks(old, new, wanted))
-    return found
-
-
-def _find_bases_of_small_edit(upload: Upload) -> list[bytes]:
-    """Return the delta bases of a file's new chunks, unless it has many of those. Blocking."""
-    if upload.content is None or upload.synced is None:
-        return []
-    new = set(chunk_ids(upload.content.chunks)).difference(chunk_ids(upload.synced.chunks))
-    if len(new) > _MAX_SMALL_EDIT_CHUNKS:
-        return []
-    return _distinct_bases(_find_delta_bases([upload], new))
+def find_synced_chunks(context: PassContext, upload: Upload) -> ChunkList | None:
+    """Return the chunks of a file's synced version, or else of an identical file. Blocking."""
+    if upload.synced is not None:
+        return chunk_list(upload.synced.chunks)
+    if upload.content is not None and upload.content.size >= MIN_LOCAL_COPY_SIZE:
+        for _, duplicate in context.ledger.find_by_content(upload.content.hash, limit=1):
+            return chunk_list(duplicate.chunks)
+    return None
 
 
 def _distinct_bases(bases: DeltaBases) -> list[bytes]:

@@ -7,7 +7,7 @@ therefore rechecks the chunks of each operation's new files. No sweep can run du
 
 Two kinds of files need no check:
 
-- Files whose upload began after the last sweep had ended.
+- Files whose upload, or download from a peer, began after the last sweep had ended.
 - Files that the operation took from the tree (a rename or copy). They were in use, so no sweep
   removed their chunks. A missing chunk indicates damage, which is no reason to reject a rename.
   Deleted files are not exempt, because their chunks may be gone or may never have been stored
@@ -32,7 +32,8 @@ from aeorsync.core.versions import Content, Entry
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
-from aeorsync.storage.content.files import FileReader, NonQuarantiningSource, find_missing_chunks
+from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
+from aeorsync.storage.content.missing_chunks import find_missing_chunks
 from aeorsync.storage.content.remote_chunks import ContentPlacement
 from aeorsync.storage.store.base import Store
 

@@ -18,9 +18,10 @@ from pathlib import Path
 
 import msgspec
 
+from aeorsync.core.chunks.packed import fills_window
 from aeorsync.core.dicts import without_keys
 from aeorsync.core.storage_ownership import is_garbage, is_lost
-from aeorsync.errors import CorruptError, StaleError, UnavailableError
+from aeorsync.errors import AeorError, CorruptError, StaleError, UnavailableError
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.storage.store import startup_checks
 from aeorsync.storage.store.base import (
@@ -147,7 +148,14 @@ class EmbeddedStore(EmbeddedRecords):
         if stale:
             with self._touched_lock:
                 self._touched.update(stale)
+            self._write_touched_when_due()
         return unknown.difference(held)
+
+    def _write_touched_when_due(self) -> None:
+        """Keep the touch times of a large file from filling memory and delaying a commit."""
+        if fills_window(len(self._touched)) and not self.disk_space.is_low:
+            with suppress(AeorError), self._indexing_transaction({}):
+                pass
 
     def _look_up_indexed(
         self, ids: Collection[bytes]
