@@ -22,13 +22,14 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.hashing import hasher
+from aeorsync.folder.disk.reserve import disk_reserve
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.durable import write_all_at
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files, volumes
 from aeorsync.runtime.system.interface.files import FileDescriptor
-from aeorsync.wire.limits import KIB, MIB
+from aeorsync.wire.limits import KIB
 
 BLOCK_SIZE: Final = 128 * KIB
 _SEGMENT_BLOCKS: Final = 32
@@ -39,8 +40,6 @@ _PAGE_SIZE: Final = 4 * KIB
 _SECTOR_SIZE: Final = 512
 _USE_RESOLUTION_NS: Final = 60 * 10**9
 """A segment's last use is saved as its modification time, at most once in this period."""
-_MIN_RESERVE: Final = 32 * MIB
-_MAX_RESERVE: Final = 256 * MIB
 
 log = get_logger(__name__)
 
@@ -58,11 +57,6 @@ def block_count(size: int) -> int:
 def block_length(size: int, number: int) -> int:
     """Return the length of one block of a file."""
     return min(BLOCK_SIZE, size - number * BLOCK_SIZE)
-
-
-def disk_reserve(disk_size: int) -> int:
-    """Return how many bytes of a disk a mount leaves to its ledger and to other programs."""
-    return min(max(disk_size // 100, _MIN_RESERVE), _MAX_RESERVE, disk_size // 8)
 
 
 class BlockCache:

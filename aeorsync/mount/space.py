@@ -21,8 +21,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
+from aeorsync.folder.disk.reserve import disk_reserve
 from aeorsync.folder.on_demand.state import MountBridge
-from aeorsync.mount.cache import BlockCache, disk_reserve
+from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.overlay import Overlay
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.concurrency.task_group import loop_time

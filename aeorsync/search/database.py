@@ -14,7 +14,7 @@ from typing import Final
 import msgspec
 import zstandard
 
-from aeorsync.runtime.sqlite_uri import sqlite_uri
+from aeorsync.runtime import databases
 from aeorsync.runtime.system import files
 
 FILE_NAME: Final = "search.sqlite3"
@@ -105,7 +105,7 @@ def open_writer(path: Path) -> sqlite3.Connection:
 
 def _connect(path: Path) -> sqlite3.Connection:
     # Writes are serialized, but may come from different threads.
-    database = sqlite3.connect(
+    database = databases.connect(
         path, timeout=_BUSY_S, isolation_level=None, check_same_thread=False
     )
     try:
@@ -137,7 +137,7 @@ def open_reader(path: Path) -> Iterator[sqlite3.Connection]:
 
     Raises `sqlite3.Error` if the index is missing or unreadable.
     """
-    with closing(sqlite3.connect(sqlite_uri(path, "rw"), uri=True)) as database:
+    with closing(databases.connect(path, "rw")) as database:
         database.execute("PRAGMA query_only=ON")
         database.execute("BEGIN")
         yield database

@@ -22,6 +22,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, contents_of, decode_entry
 from aeorsync.errors import CorruptError
+from aeorsync.runtime import databases
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import files
 from aeorsync.storage.repository import Repository
@@ -174,7 +175,7 @@ class ChunkIndex:
 
     def _open(self, path: Path | None) -> sqlite3.Connection:
         if self._database is None:
-            self._database = sqlite3.connect(path or "", check_same_thread=False)
+            self._database = databases.connect(path or "", check_same_thread=False)
             self._database.executescript(_SCHEMA)
         return self._database
 

@@ -120,6 +120,19 @@ def test_a_file_is_not_downloaded_until_there_is_enough_free_space(
         assert contents(b.path) == contents(home.path)
 
 
+def test_a_download_leaves_a_reserve_of_free_space(
+    home: Person, b: Person, tmp_path: Path
+) -> None:
+    with tmpfs(tmp_path / "small", "1m") as small:
+        b.path = small / "folder"
+        b.path.mkdir()
+        home.write("large", "x" * 950_000)  # it fits, but leaves less than an eighth
+        home.sync()
+        (problem,) = b.sync().problems
+        assert (problem.path, problem.why) == ("large", ProblemReason.DISK)
+        assert "0.125 MiB" in problem.message
+
+
 # Disks with unusual timestamps, file names or fsync behavior
 @pytest.fixture
 def there(home: Person, person: PersonFactory, tmp_path: Path, habit: str) -> Iterator[Person]:

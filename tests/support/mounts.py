@@ -14,12 +14,25 @@ import pytest
 PROGRAMS = {
     "ext4": ("mkfs.ext4", "losetup"),
     "xfs": ("mkfs.xfs", "losetup"),
+    "btrfs": ("mkfs.btrfs", "btrfs", "losetup"),
     "exfat": ("mkfs.exfat", "mount.exfat-fuse", "losetup"),
     "ntfs": ("mkfs.ntfs", "ntfs-3g"),
     "sshfs": ("sshfs", "/usr/lib/openssh/sftp-server"),
 }
-MKFS_FLAGS = {"ext4": ("-q",), "xfs": ("-q",), "exfat": (), "ntfs": ("-q", "-F", "-Q")}
-SIZES = {"ext4": 64 << 20, "xfs": 300 << 20, "exfat": 16 << 20, "ntfs": 16 << 20}
+MKFS_FLAGS = {
+    "ext4": ("-q",),
+    "xfs": ("-q",),
+    "btrfs": ("-q",),
+    "exfat": (),
+    "ntfs": ("-q", "-F", "-Q"),
+}
+SIZES = {
+    "ext4": 64 << 20,
+    "xfs": 300 << 20,
+    "btrfs": 300 << 20,
+    "exfat": 16 << 20,
+    "ntfs": 16 << 20,
+}
 
 
 class Disk:
@@ -38,7 +51,7 @@ class Disk:
         missing = [name for name in PROGRAMS[kind] if shutil.which(name) is None]
         if os.geteuid() != 0:
             missing.append("root")
-        if not Path("/dev/fuse").exists() and kind not in {"ext4", "xfs"}:
+        if not Path("/dev/fuse").exists() and kind not in {"ext4", "xfs", "btrfs"}:
             missing.append("/dev/fuse")
         if missing:
             pytest.skip(f"a disk with {kind} needs {', '.join(missing)}")
@@ -62,7 +75,7 @@ class Disk:
             Skipped: The kernel lacks the driver.
         """
         match self.kind:
-            case "ext4" | "xfs":
+            case "ext4" | "xfs" | "btrfs":
                 mount = ["mount", self._attach(), self.path]
                 if subprocess.run(mount, check=False).returncode:
                     pytest.skip(f"a disk with {self.kind} needs its driver")

@@ -1,6 +1,7 @@
 """Disks with little free space: a real tmpfs if mounting is permitted, and a fake."""
 
 import errno
+import os
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -63,6 +64,23 @@ def fill_disk(path: Path) -> None:
             with suppress_full():
                 while file.write(bytes(piece)) == piece:
                     pass
+
+
+def fill_flushed_disk(path: Path) -> None:
+    """Fill a real disk, and flush it so that no page of a mapped file stays writable.
+
+    A flush returns the space that the file system had set aside, so this repeats until none is.
+    """
+    path.touch()
+    size = -1
+    while path.stat().st_size > size:
+        size = path.stat().st_size
+        with path.open("ab") as file:
+            for piece in (16 << 20, 1 << 20, 4096):
+                with suppress_full():
+                    while True:
+                        os.posix_fallocate(file.fileno(), path.stat().st_size, piece)
+        subprocess.run(["sync", "--file-system", path], check=True)
 
 
 @contextmanager

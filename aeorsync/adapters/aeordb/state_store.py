@@ -22,6 +22,7 @@ from aeorsync.adapters.aeordb.states import ABSENT_MARK, KnownState
 from aeorsync.core.encoders import encode_msgpack
 from aeorsync.core.versions import Vector
 from aeorsync.errors import CorruptError, DeniedError, UnavailableError
+from aeorsync.runtime import databases
 from aeorsync.storage.store.base import Store
 
 FILE_NAME: Final = "foreign.sqlite3"
@@ -108,7 +109,7 @@ class AeordbStateStore:
         """
         self._lock = threading.RLock()
         try:
-            self._database = sqlite3.connect(
+            self._database = databases.connect(
                 ":memory:" if path is None else path, isolation_level=None, check_same_thread=False
             )
             self._database.execute("PRAGMA fullfsync=ON")

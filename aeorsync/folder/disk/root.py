@@ -40,6 +40,7 @@ from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableE
 from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.directory import Directory, RootSettings
 from aeorsync.folder.disk.identity import RootId
+from aeorsync.folder.disk.reserve import disk_reserve
 from aeorsync.folder.model import local
 from aeorsync.folder.model.permissions import UNRESTRICTED
 from aeorsync.runtime.clock import WallClock
@@ -50,7 +51,6 @@ from aeorsync.runtime.system.interface.files import (
     FileInUseError,
     ImpossibleNameError,
     ModesUnsupportedError,
-    posix_error,
 )
 
 _BAD_NAME_ERRNOS: Final = {errno.ENAMETOOLONG, errno.EILSEQ, errno.EINVAL}
@@ -305,15 +305,18 @@ class SafeRoot:
         return FileDescriptor(handle)
 
     def has_free_space(self, size: int) -> bool:
-        """Whether so many bytes fit, or the disk does not say how large it is."""
+        """Whether so many bytes fit beside the reserve, or the disk does not report its size."""
         space = volumes.space(self._handle)
-        return not space.total or space.free >= size
+        available = max(0, space.free - disk_reserve(space.total))
+        return not space.total or size <= available
 
     def require_free_space(self, path: str, size: int) -> None:
         """Raise `DiskError` for a file that does not fit, before anything is fetched."""
         with translate_disk_errors(path):
             if not self.has_free_space(size):
-                raise posix_error(errno.ENOSPC)
+                reserve = disk_reserve(volumes.space(self._handle).total)
+                reason = f"downloads leave {reserve / (1 << 20):.3g} MiB free"
+                raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)} ({reason})")
 
     def sync(self) -> None:
         """Make everything durable that was done on the folder's disk; see `has_reliable_sync`."""

@@ -16,8 +16,7 @@ from typing import Any, Final, Self
 
 from aeorsync.errors import AeorError, CorruptError, UnavailableError
 from aeorsync.folder.ledger import content_index, permissions
-from aeorsync.runtime import clock
-from aeorsync.runtime.sqlite_uri import sqlite_uri
+from aeorsync.runtime import clock, databases
 from aeorsync.runtime.system import files
 
 _BUSY_TIMEOUT_S: Final = 10.0
@@ -383,12 +382,12 @@ def _create_if_new(db: sqlite3.Connection) -> None:
 
 def _open(path: Path, *, read_only: bool) -> sqlite3.Connection:
     """Open the file of a ledger, and create it when it does not exist; its writes are durable."""
-    db = sqlite3.connect(
-        sqlite_uri(path, "ro") if read_only else path,
+    db = databases.connect(
+        path,
+        "ro" if read_only else None,
         timeout=_BUSY_TIMEOUT_S,
         isolation_level=None,
         check_same_thread=False,
-        uri=read_only,
     )
     with ExitStack() as on_error:
         on_error.callback(db.close)

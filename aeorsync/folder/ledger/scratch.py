@@ -9,6 +9,7 @@ from typing import Final
 
 from aeorsync.errors import StartupError
 from aeorsync.folder.ledger.database import LedgerFile
+from aeorsync.runtime import databases
 
 _EXIT_DATA_UNUSABLE: Final = 5
 
@@ -24,7 +25,7 @@ def scratch_copy(ledger: Path) -> Iterator[Path]:
         try:
             if ledger.exists():
                 with (
-                    closing(sqlite3.connect(ledger)) as old,
+                    closing(databases.connect(ledger)) as old,
                     closing(sqlite3.connect(copy)) as new,
                 ):
                     old.backup(new)

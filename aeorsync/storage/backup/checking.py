@@ -13,6 +13,7 @@ from typing import Final
 from aeorsync.core.hashing import node_id
 from aeorsync.core.times import DAY_MS
 from aeorsync.errors import CorruptError
+from aeorsync.runtime import databases
 from aeorsync.runtime.progress import Progress
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.destination import START_OF_PACKS, CheckRound, Origin
@@ -31,7 +32,8 @@ _TABLES: Final = ("nodes", "chunks", "roots", "conflicts", "notes")
 
 def repair_database(backup: EmbeddedStore, destination: Path) -> None:
     """Rebuild damaged tables and indexes. Raises `sqlite3.DatabaseError` if that fails."""
-    with closing(sqlite3.connect(destination / "meta.sqlite3", isolation_level=None)) as database:
+    path = destination / "meta.sqlite3"
+    with closing(databases.connect(path, isolation_level=None)) as database:
         if not is_sound(database):
             _rebuild_tables(database)
         damaged = find_damaged_nodes(database)

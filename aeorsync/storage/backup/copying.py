@@ -22,6 +22,7 @@ from typing import Final
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import decode_node
 from aeorsync.errors import BusyError, CorruptError, DiskFullError, StartupError
+from aeorsync.runtime import databases
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress, ignore_progress
@@ -95,7 +96,7 @@ def copy_folder(
         origin = _update(reader, target, destination, previous, progress, force=force)
         with name_damaged_database(destination, "Make a backup in a new folder"):
             if has_peer_states:
-                with closing(sqlite3.connect(destination / _PEER_STATES)) as copy:
+                with closing(databases.connect(destination / _PEER_STATES)) as copy:
                     peer_states.backup(copy)
             if not origin.is_damaged:
                 progress("removing old data", 0, 0)

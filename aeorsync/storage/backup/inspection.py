@@ -19,6 +19,7 @@ from typing import Final, NamedTuple
 
 from aeorsync.core.tree.check import TreePosition
 from aeorsync.errors import AeorError, StartupError
+from aeorsync.runtime import databases
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.destination import ORIGIN, SECRET_FILES, refusal, require_backup
@@ -142,7 +143,10 @@ def _copy_database(folder: Path, scratch: Path) -> dict[str, tuple[int, int]]:
 def _erase_secrets(copy: Path) -> None:
     """Erase the node's keys from the copy, because a killed command leaves the copy behind."""
     # The store reports a database that is too damaged for this.
-    with suppress(sqlite3.Error), closing(sqlite3.connect(copy, isolation_level=None)) as database:
+    with (
+        suppress(sqlite3.Error),
+        closing(databases.connect(copy, isolation_level=None)) as database,
+    ):
         database.execute("PRAGMA secure_delete = ON")
         database.execute("DELETE FROM notes WHERE space = ?", (SECRET_FILES.space,))
         database.execute("PRAGMA wal_checkpoint(TRUNCATE)")

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from aeorsync.core.hashing import node_id
 from aeorsync.errors import CorruptError
+from aeorsync.runtime import databases
 from aeorsync.runtime.sqlite_uri import sqlite_uri
 from aeorsync.runtime.system import files, volumes
 from aeorsync.storage.data_folder import DataFolder
@@ -48,10 +49,10 @@ CREATE INDEX temp.old_chunk_ids ON old_chunks (id);
 
 def connect_read_only(path: Path) -> sqlite3.Connection:
     """Open an existing database, which may be on read-only media or in a backup on a full disk."""
-    uri = sqlite_uri(path, "ro")
     if _must_open_immutable(path):
-        uri += "&immutable=1"
-    return sqlite3.connect(uri, uri=True, isolation_level=None)
+        uri = f"{sqlite_uri(path, 'ro')}&immutable=1"
+        return sqlite3.connect(uri, uri=True, isolation_level=None)
+    return databases.connect(path, "ro", isolation_level=None)
 
 
 def _must_open_immutable(path: Path) -> bool:

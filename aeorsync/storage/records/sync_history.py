@@ -20,6 +20,7 @@ import msgspec
 
 from aeorsync.core.dicts import without_none
 from aeorsync.core.times import DAY_MS
+from aeorsync.runtime import databases
 from aeorsync.runtime.log import get_logger
 
 RETENTION_MS: Final = 30 * 24 * 3600 * 1000
@@ -290,7 +291,7 @@ def _connect(path: Path | str) -> sqlite3.Connection:
 
     Raises `sqlite3.Error` if it cannot be read, or has another schema version.
     """
-    db = sqlite3.connect(path, timeout=_BUSY_S, check_same_thread=False, cached_statements=32)
+    db = databases.connect(path, timeout=_BUSY_S, check_same_thread=False, cached_statements=32)
     try:
         _initialize_database(db)
     except BaseException:

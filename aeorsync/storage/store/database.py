@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from aeorsync.errors import AeorError, CorruptError, DiskFullError, UnavailableError
+from aeorsync.runtime import databases
 from aeorsync.runtime.system import files
 
 SCHEMA_VERSION = 3
@@ -240,7 +241,7 @@ class Database:
         self.writer.close()
 
     def _connect(self) -> sqlite3.Connection:
-        connection = sqlite3.connect(
+        connection = databases.connect(
             self._path,
             timeout=_BUSY_MS / 1000,
             isolation_level=None,

@@ -3,6 +3,7 @@
 All functions block, and are safe from any thread. Descriptors are those of the ``files`` part.
 """
 
+from collections.abc import Callable
 from typing import Final, NamedTuple, Protocol
 
 from aeorsync.runtime.system.interface.files import StrPath
@@ -76,6 +77,21 @@ class Space(NamedTuple):
     is_read_only: bool
 
 
+class WalIndex(Protocol):
+    """The memory-mapped ``-shm`` file of an SQLite database, as one connection uses it."""
+
+    def protect(self, wait: Callable[[str], None]) -> None:
+        """Keep a write to the file from killing the process when the volume is full.
+
+        A write that needs space then calls ``wait`` with the file's path, and is repeated when
+        that returns. Call this between opening the connection and its first statement. No other
+        thread may open the database meanwhile.
+        """
+
+    def is_writable(self) -> bool:
+        """Whether a write to the file's header would not wait now. True if that is unknown."""
+
+
 class Volumes(Protocol):
     """The ``volumes`` part."""
 
@@ -84,6 +100,12 @@ class Volumes(Protocol):
 
     def space(self, target: StrPath | int) -> Space:
         """Return the space on the volume that holds a path or an open file."""
+
+    def wal_index(self, database: StrPath) -> WalIndex | None:
+        """Return a database's index, if overwriting it is known to need space on its volume.
+
+        The database need not exist yet.
+        """
 
     def volume_id(self, descriptor: int) -> int:
         """Return the ID of the volume, or 0 if it has none."""

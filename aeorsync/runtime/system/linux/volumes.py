@@ -2,10 +2,11 @@
 
 import os
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from aeorsync.runtime.system.interface.files import FileDescriptor, StrPath
-from aeorsync.runtime.system.interface.volumes import Capabilities
+from aeorsync.runtime.system.interface.volumes import Capabilities, WalIndex
 from aeorsync.runtime.system.linux import mounts, syncing
 from aeorsync.runtime.system.linux.files import real_path
 from aeorsync.runtime.system.linux.mounts import disk_ids, physical_location
@@ -14,6 +15,7 @@ from aeorsync.runtime.system.posix.volumes import name_error, space, volume_id
 
 _FAT: Final = frozenset(("vfat", "msdos", "exfat"))
 """Some kernels show a ctime for these, which is lost once the disk is unmounted."""
+_COPY_ON_WRITE: Final = frozenset(("btrfs", "xfs"))
 _LOCATE: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_CLOEXEC
 """Opens a directory even without permission to read it."""
 
@@ -38,6 +40,20 @@ def capabilities(descriptor: int) -> Capabilities:
         ignores_case=True if kind in _FAT else None,  # ext4 and others can fold per directory
         is_network=mounts.is_network_file_system(kind),
     )
+
+
+def wal_index(database: StrPath) -> WalIndex | None:
+    try:
+        path = Path(os.path.realpath(database))  # SQLite follows symlinks too
+        with FileDescriptor(os.open(path.parent, _LOCATE)) as directory:
+            kind = mounts.file_system_type(directory)
+    except OSError:
+        return None  # SQLite reports the problem
+    if kind not in _COPY_ON_WRITE:
+        return None
+    from aeorsync.runtime.system.linux.wal_index import MappedIndex  # noqa: PLC0415  # loads ctypes
+
+    return MappedIndex(path, is_btrfs=kind == "btrfs")
 
 
 def mount_id(target: StrPath | int) -> str:

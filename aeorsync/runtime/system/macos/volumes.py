@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.runtime.system.interface.files import StrPath
-from aeorsync.runtime.system.interface.volumes import Capabilities, Space
+from aeorsync.runtime.system.interface.volumes import Capabilities, Space, WalIndex
 from aeorsync.runtime.system.macos import paths, writing
 from aeorsync.runtime.system.macos.native import attributes, mounts
 from aeorsync.runtime.system.posix import volumes as posix
@@ -53,6 +53,10 @@ def space(target: StrPath | int) -> Space:
 
 def disk_ids(directory: int) -> frozenset[str]:
     return frozenset({mount_id(directory)})
+
+
+def wal_index(database: StrPath) -> WalIndex | None:  # noqa: ARG001
+    return None
 
 
 def mount_id(target: StrPath | int) -> str:

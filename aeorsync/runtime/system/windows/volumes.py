@@ -7,7 +7,7 @@ from ctypes import wintypes
 from typing import Final
 
 from aeorsync.runtime.system.interface.files import StrPath
-from aeorsync.runtime.system.interface.volumes import Capabilities, Space
+from aeorsync.runtime.system.interface.volumes import Capabilities, Space, WalIndex
 from aeorsync.runtime.system.windows import entries, handles, native
 from aeorsync.runtime.system.windows.names import name_error
 
@@ -79,6 +79,10 @@ def volume_id(descriptor: int) -> int:
 
 def disk_ids(directory: int) -> frozenset[str]:
     return frozenset({str(volume_id(directory))})
+
+
+def wal_index(database: StrPath) -> WalIndex | None:  # noqa: ARG001
+    return None
 
 
 def mount_id(target: StrPath | int) -> str:

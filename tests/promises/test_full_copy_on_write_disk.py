@@ -1,0 +1,48 @@
+"""A node and a sync client survive when another program fills their btrfs or XFS disk."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support import mounts
+from tests.support.idle import await_idle
+from tests.support.nodes import NodeProcess, wait_until
+from tests.support.seeded import seeded_bytes
+from tests.support.small_disk import fill_flushed_disk
+from tests.tools.folders.clients import FolderProcess
+
+CONTENT = seeded_bytes(12_000_000)  # more than the node keeps in reserve on this disk
+
+
+@pytest.mark.parametrize(("kind", "is_copied"), [("btrfs", False), ("btrfs", True), ("xfs", True)])
+def test_the_same_node_and_client_continue_once_there_is_space(
+    kind: str, tmp_path: Path, *, is_copied: bool
+) -> None:
+    with mounts.disk(kind, tmp_path) as disk, NodeProcess(disk.path / "node") as node:
+        folder = FolderProcess(tmp_path, "folder", f"{node.url}/f", node.key or "")
+        folder.state = disk.path / "state"
+        folder.environment["XDG_STATE_HOME"] = str(folder.state)
+        with folder, node.client() as client:
+            node.put("/f/before", b"before")
+            folder.start()
+            await_idle(folder, node)
+            if is_copied and kind == "btrfs":
+                mounts.run("btrfs", "subvolume", "snapshot", disk.path, disk.path / "copy")
+            elif is_copied:
+                (disk.path / "copy").mkdir()
+                mounts.run("cp", "-a", "--reflink", node.data, folder.state, disk.path / "copy")
+            fill_flushed_disk(disk.path / "filler")
+
+            (folder.root / "saved").write_bytes(CONTENT)
+            assert client.put("/files/f/refused", content=CONTENT).status_code == 507
+            # It may succeed with the node's reserve.
+            assert client.put("/files/f/empty", content=b"").status_code in {201, 507}
+            wait_until(lambda: "space" in folder.log_file.read_text(), 60)
+            assert node.read("/f/before") == b"before"
+
+            (disk.path / "filler").unlink()
+            wait_until(lambda: client.put("/files/f/after", content=b"after").is_success, 60)
+            wait_until((folder.root / "after").exists, 90)
+            wait_until(lambda: node.read("/f/saved") == CONTENT, 90)
+            assert folder.is_running
+        assert node.stop() == 0
