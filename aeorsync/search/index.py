@@ -1,7 +1,8 @@
 """Writes the search index. Runs in a separate process (`search.process`).
 
 Each call is one small transaction. The updater's position is committed together with the data, so
-a lost call is repeated.
+a lost call is repeated. Extracted texts are committed in groups, because each commit writes at
+least ten pages. If the process ends before that, the texts are still due.
 """
 
 import sqlite3
@@ -117,7 +118,10 @@ class SearchIndex:
         self._file_bytes[at:] = piece
 
     def extract_text(self, text: int, kind: ExtractorKind) -> None:
-        """Extract and index the text of the buffered file, or record the failure."""
+        """Extract and index the text of the buffered file, or record the failure.
+
+        The text is committed by `commit_texts`, or by the next call that writes something else.
+        """
         data, self._file_bytes = bytes(self._file_bytes), bytearray()
         try:
             found = read_text(kind, data)
@@ -134,7 +138,7 @@ class SearchIndex:
             if found[HEAD_CHARS:]
             else None
         )
-        with self._transaction():
+        with self._transaction(commit=False):
             self._db.execute(
                 "UPDATE texts SET state = ?, reason = NULL, head = ?, rest = ? WHERE id = ?",
                 (
@@ -149,6 +153,11 @@ class SearchIndex:
                     "INSERT INTO words (rowid, tokens) VALUES (?, ?)",
                     (text, separate_words(fold(found))),
                 )
+
+    def commit_texts(self) -> None:
+        """Commit the texts that were extracted since the last commit."""
+        with self._transaction():
+            pass
 
     def record_failure(self, text: int, reason: str, state: int = ExtractionState.FAILED) -> None:
         """Record that the text of a file cannot be extracted."""
@@ -184,11 +193,13 @@ class SearchIndex:
         self._db.close()
 
     @contextmanager
-    def _transaction(self) -> Iterator[None]:
-        self._db.execute("BEGIN IMMEDIATE")
+    def _transaction(self, *, commit: bool = True) -> Iterator[None]:
+        if not self._db.in_transaction:
+            self._db.execute("BEGIN IMMEDIATE")
         try:
             yield
-            self._db.execute("COMMIT")
+            if commit:
+                self._db.execute("COMMIT")
         except BaseException:
             with suppress(sqlite3.Error):
                 self._db.execute("ROLLBACK")

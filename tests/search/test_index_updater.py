@@ -1,6 +1,7 @@
 """The search index stays consistent with the tree after changes, restarts and damage."""
 
 import random
+from pathlib import Path
 
 import pytest
 
@@ -219,6 +220,18 @@ def test_a_text_that_takes_long_is_read_after_all_others(
     assert read == [("page", 1), ("text", 1), ("text", 1), ("page", 5)]
     is_read = needs_s < 5
     assert (kept.find("hard"), kept.follower.counts.failed) == (["/b.html"] * is_read, not is_read)
+
+
+def test_small_texts_are_committed_together(
+    kept: IndexedRepository, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(index_updater, "STEP_S", 1000)
+    kept.write_and_index({"/first.txt": b"word"})
+    log = Path(f"{kept.worker.path}-wal")
+    before = log.stat().st_size
+    kept.write_and_index({f"/{number}.txt": b"word %d" % number for number in range(100)})
+    assert kept.find("99", looks="content") == ["/99.txt"]
+    assert log.stat().st_size - before < 100 * 4096, "less than a page for each file"
 
 
 def test_index_is_complete_only_after_text_extraction(kept: IndexedRepository) -> None:
