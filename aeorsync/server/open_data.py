@@ -6,6 +6,7 @@ file was not copied to this machine. With new keys, the node would form its own 
 second login behind a load balancer would fail.
 """
 
+import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -47,6 +48,7 @@ from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.log import get_logger
+from aeorsync.runtime.progress import Progress
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import establish_join_trust
@@ -176,7 +178,7 @@ async def _open_folder(
         gate.report_progress("opening", "The data folder is being opened.", 0.1)
         # The new id is used only if the first start was interrupted before it stored one.
         repository = await blocking.run(
-            open_repository, folder, new_node_id(), settings.keep_versions
+            open_repository, folder, new_node_id(), settings.keep_versions, _report_indexing(gate)
         )
         try:
             keys = await blocking.run(load_or_create_identity, settings, repository)
@@ -197,6 +199,18 @@ async def _open_folder(
     if granted is not None:
         await blocking.run(folder.save_granted_join, granted)
     return repository, keys
+
+
+def _report_indexing(gate: StartupGate) -> Progress:
+    """Return a callback that passes a worker thread's progress to the gate."""
+    loop = asyncio.get_running_loop()
+
+    def report(_what: str, done: int, total: int) -> None:
+        message = f"The node is indexing its chunks, which happens once: {100 * done // total}%."
+        fraction = 0.1 + 0.8 * done / total
+        loop.call_soon_threadsafe(gate.report_progress, "opening", message, fraction)
+
+    return report
 
 
 async def _complete_rotations(

@@ -32,6 +32,7 @@ from aeorsync.errors import (
 from aeorsync.runtime import command_lines, randomness
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import sync_folder, write_atomically
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.system import files, volumes
 from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.repository import Repository
@@ -414,7 +415,10 @@ def _not_ready_error(text: str) -> RetryableStartupError:
 
 
 def open_repository(
-    folder: DataFolder, node_id: int, keep_versions_s: int = KEEP_VERSIONS_S
+    folder: DataFolder,
+    node_id: int,
+    keep_versions_s: int = KEEP_VERSIONS_S,
+    progress: Progress = ignore_progress,
 ) -> Repository:
     """Open the repository in an existing folder, creating it if there is none.
 
@@ -422,7 +426,7 @@ def open_repository(
     Raises `StartupError` if another process is using the repository, or if it cannot be read.
     """
     try:
-        return _open(folder, node_id, keep_versions_s)
+        return _open(folder, node_id, keep_versions_s, progress)
     except LockedError as error:
         raise StartupError(error.message, DATA_LOCKED) from error
     except UnavailableError as error:
@@ -449,9 +453,12 @@ def _restrict_to_owner(path: Path) -> None:
             os.close(directory)
 
 
-def _open(folder: DataFolder, node_id: int, keep_versions_s: int) -> Repository:
+def _open(
+    folder: DataFolder, node_id: int, keep_versions_s: int, progress: Progress
+) -> Repository:
     _restrict_to_owner(folder.path)
-    store = EmbeddedStore(folder.path, first_head(folder.reserved_node_id() or node_id))
+    head = first_head(folder.reserved_node_id() or node_id)
+    store = EmbeddedStore(folder.path, head, progress=progress)
     folder.remove_reserved_node_id()
     try:
         return Repository(store, SystemClock(), keep_versions_s)

@@ -20,6 +20,7 @@ from aeorsync.storage.backup.destination import START_OF_PACKS, CheckRound, Orig
 from aeorsync.storage.backup.reader import FolderReader, find_damaged_nodes, is_sound
 from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.storage.store.position_index import drop_position_index
 
 ANY_AGE: Final = 1 << 62
 """The time limit with which `Store.sweep` also removes chunks that were used just now."""
@@ -36,17 +37,21 @@ def repair_database(backup: EmbeddedStore, destination: Path) -> None:
     with closing(databases.connect(path, isolation_level=None)) as database:
         if not is_sound(database):
             _rebuild_tables(database)
+            backup.positions.build()
         damaged = find_damaged_nodes(database)
     if damaged:
         # Store each body under its real hash, which repairs a damaged name. A damaged body
         # becomes an unused row, which the run removes.
         backup.put_nodes({node_id(body): body for body in damaged.values()})
         backup.sweep(damaged, (), ANY_AGE)
+    if backup.positions.is_damaged():
+        backup.positions.build()
 
 
 def _rebuild_tables(database: sqlite3.Connection) -> None:
     """Insert all readable rows again. Nothing is committed unless the result is sound."""
     database.execute("BEGIN IMMEDIATE")
+    drop_position_index(database)  # its triggers would make SQLite search the damaged table
     for table in _TABLES:
         database.execute(f"CREATE TEMP TABLE saved AS SELECT * FROM {table}")  # noqa: S608
         database.execute(f"DELETE FROM {table}")  # noqa: S608

@@ -82,7 +82,7 @@ def copy_folder(
         explain_errors(destination),
         name_damaged_database(source, "Stop the node and run aeorsync verify"),
         closing(FolderReader(source, salvaged)) as reader,
-        closing(_open_destination(destination)) as target,
+        closing(_open_destination(destination, progress)) as target,
         closing(sqlite3.connect("")) as peer_states,
     ):
         reject_moved_store(reader)
@@ -104,13 +104,13 @@ def copy_folder(
         return origin
 
 
-def _open_destination(destination: Path) -> EmbeddedStore:
+def _open_destination(destination: Path, progress: Progress) -> EmbeddedStore:
     require_backup(destination)
     # SQLite maps a sparse file into memory. If blocks are smaller than memory pages, a full disk
     # then kills the process with SIGBUS.
     if DiskUsage.for_folder(destination).free < _MIN_FREE_BYTES:
         raise DiskFullError("its disk is full")
-    return open_backup(destination)
+    return open_backup(destination, progress)
 
 
 def _prepare_backup(target: EmbeddedStore, destination: Path) -> Origin | None:
@@ -395,7 +395,8 @@ def _remove_old_data(reader: FolderReader, target: EmbeddedStore, origin: Origin
     """Remove what the source no longer has, and compact the packs."""
     for names in reader.column_batches("old_nodes", "name", 10_000):
         target.sweep(names, (), ANY_AGE)
-    for ids in reader.column_batches("old_chunks", "id", 10_000):
+    # Each chunk may add a page to the log, and the disk may be nearly full.
+    for ids in reader.column_batches("old_chunks", "id", 1000):
         target.sweep((), set(ids) - origin.spared, ANY_AGE)
     # To erase purged content, every pack with any garbage is rewritten.
     min_garbage = 0 if origin.must_erase else _MIN_GARBAGE_FRACTION

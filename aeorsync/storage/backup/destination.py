@@ -11,6 +11,7 @@ import msgspec
 
 from aeorsync.errors import AeorError, CorruptError, StartupError
 from aeorsync.runtime.durable import write_atomically
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.storage.backup.reader import FolderReader, is_corruption
@@ -146,13 +147,13 @@ def require_backup(folder: Path) -> None:
         raise refusal(f"{folder} was written by a newer aeorsync", "Upgrade this one")
 
 
-def open_backup(folder: Path) -> EmbeddedStore:
+def open_backup(folder: Path, progress: Progress = ignore_progress) -> EmbeddedStore:
     """Lock a marked folder and open its store for writing."""
     require_backup(folder)
     if DataFolder(folder).is_new and any(folder.glob("packs/*")):
         raise refusal(f"the database of {folder} is gone", "Make a backup in a new folder")
     with name_damaged_database(folder, "Make a backup in a new folder"):
-        return EmbeddedStore(folder, first_head(new_node_id()))
+        return EmbeddedStore(folder, first_head(new_node_id()), progress=progress)
 
 
 def read_origin(folder: Path, salvaged: sqlite3.Connection | None = None) -> Origin:

@@ -22,6 +22,7 @@ from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
+from aeorsync.storage.digest_set import DigestSet
 from aeorsync.storage.records.placement import COMPLETE_DIGEST_KEY, MISSING_CONTENT_KEY
 from aeorsync.storage.records.policies import POLICIES, build_table, parse_policy
 from aeorsync.storage.store.embedded import EmbeddedStore
@@ -61,7 +62,7 @@ class BackupWalk:
             has_placement_changed = placement_digest.startswith(b"not ")
             self._is_catching_up |= is_limit_lifted or has_placement_changed
         self._visited_nodes = {EMPTY_ROOT}
-        self._visited_pieces: set[bytes] = set()
+        self._visited_pieces = DigestSet()
         self._needed_chunks: set[bytes] = set()
         # The key and entry of each snapshot or fork record that the walk has met.
         self._records: list[tuple[bytes, bytes]] = []

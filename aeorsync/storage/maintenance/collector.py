@@ -39,6 +39,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from aeorsync.core import stored_responses
+from aeorsync.core.batches import batched
 from aeorsync.core.times import DAY_MS
 from aeorsync.errors import BusyError, UnavailableError
 from aeorsync.runtime import randomness
@@ -86,6 +87,14 @@ _RESPONSE_MARK = LocalRecord(
     MAINTENANCE_NOTES, "response mark", msgpack_encoding(tuple[int, bytes])
 )
 _STEP = 2000
+_FULL_DISK_STEP = 200
+"""Chunks swept at a time on a full disk. Each may add a page to the log, which must fit into the
+reserve."""
+_MAX_PRECISE_CHUNKS = 4_000_000
+"""The most chunks for which erasing all garbage uses a precise `BloomFilter`, of 32 MB."""
+_ERASING_ROUNDS = 4
+"""How often a larger store is marked and swept instead. Each round has its own false positives,
+so together they are as precise, with a quarter of the memory."""
 _OLD_READERS_S = 40
 _PLACEMENT_CHANGED = (
     "the placement of files changed; the next collection removes the remaining garbage"
@@ -249,12 +258,20 @@ class _CollectionRun:
     check: Callable[[], None]
     close_old_views: Callable[[int], None]
     _marking: GarbageMarker = field(init=False)
+    _is_precise: bool = field(init=False)
     _marked: Head | None = field(init=False, default=None)
     _absent: dict[bytes, str] = field(init=False, default_factory=dict)
     _began: int = field(init=False, default=0)
     _held_back: str | None = field(init=False, default=None)
 
     def __post_init__(self) -> None:
+        is_small = self._store.sizes().chunks <= _MAX_PRECISE_CHUNKS
+        self._is_precise = is_small and not self.criteria.garbage
+        self._begin_marking()
+
+    def _begin_marking(self) -> None:
+        """Start with nothing marked, and with a new salt."""
+        self._marked = None
         self._marking = GarbageMarker(
             self._store,
             randomness.bits(64),
@@ -264,7 +281,7 @@ class _CollectionRun:
             protected=self.criteria.eviction.protected,
             placement=self.repository.placement,
             droppable=self.criteria.droppable,
-            is_precise=not self.criteria.garbage,
+            is_precise=self._is_precise,
         )
 
     @property
@@ -288,13 +305,19 @@ class _CollectionRun:
         self._held_back = self._store.removal_blocker()
         if self._held_back is not None:
             return self._build_result(CompactionResult())
-        self._mark()
-        self._wait_for_old_readers()
         nodes = chunks = size = 0
-        for names in self._unused_node_batches():
-            nodes += self.repository.run_sweep(partial(self._sweep_nodes, names)).result()
-        for dead in self._unused_chunk_batches():
-            if dead:
+        needs_rounds = not (self.criteria.garbage or self._is_precise)
+        for round_number in range(_ERASING_ROUNDS if needs_rounds else 1):
+            if round_number:
+                if self._held_back or self._marking.damage:
+                    break
+                del self._marking  # frees its filter before the next one is allocated
+                self._begin_marking()
+            self._mark()
+            self._wait_for_old_readers()
+            for names in self._unused_node_batches():
+                nodes += self.repository.run_sweep(partial(self._sweep_nodes, names)).result()
+            for dead in self._chunk_batches_to_sweep():
                 taken = self.repository.run_sweep(partial(self._sweep_chunks, dead)).result()
                 chunks, size = chunks + len(taken), size + sum(row.stored for row in taken)
         self._check_stop()
@@ -420,6 +443,10 @@ class _CollectionRun:
             after, done = rows[-1].id, done + len(rows)
             self.progress("sweeping", done, max(done, total))
             yield self._find_unused_chunks(rows)
+
+    def _chunk_batches_to_sweep(self) -> Iterator[list[ChunkRow]]:
+        for dead in filter(None, self._unused_chunk_batches()):
+            yield from batched(dead, _FULL_DISK_STEP if self._store.disk_space.is_low else _STEP)
 
     def _find_unused_chunks(self, rows: list[ChunkRow]) -> list[ChunkRow]:
         marked, before = self._marking.chunks, self.criteria.before

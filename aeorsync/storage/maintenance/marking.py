@@ -3,7 +3,7 @@
 Tree nodes and manifest pieces are tracked in exact sets, and everything below an already marked
 one is skipped. Marking again after a change therefore reads only the nodes that changed. Data
 chunks are far more numerous, so they are tracked in a `storage.maintenance.marking.BloomFilter`.
-Marking needs about 4 bytes of memory per entry and 4 bytes per chunk.
+Marking needs about 4 bytes of memory per entry and 3 bytes per chunk.
 
 If a folder limits its number of copies, this node has only some chunks of the files that are
 placed on other nodes. Those chunks are marked unless this node may drop the file
@@ -22,6 +22,7 @@ from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlacement
+from aeorsync.storage.digest_set import DigestSet
 from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.store.base import LOST_CHUNKS, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, history_owner_key
@@ -65,7 +66,7 @@ class GarbageMarker:
         self._files = droppable
         self._store = store
         self._reader = FileReader(NonQuarantiningSource(store))
-        self._pieces: set[tuple[int, bytes, int]] = set()
+        self._pieces = DigestSet()  # see `_piece_digest`
         self.nodes: set[bytes] = set()
         held = store.sizes().chunks
         # Ids of marked chunks, manifest pieces included.
@@ -140,17 +141,21 @@ class GarbageMarker:
 
     def _add_content(self, content: Content) -> None:
         waiting = [(content.depth, content.refs)]
-        read: set[tuple[int, bytes, int]] = set()
+        read: set[bytes] = set()
         while waiting:
             depth, refs = waiting.pop()
             for name, size in check_references(refs):
                 self.chunks.add(name)
-                if not depth or (piece := (depth, name, size)) in self._pieces or piece in read:
+                if not depth:
+                    continue
+                piece = _piece_digest(depth, name, size)
+                if piece in self._pieces or piece in read:
                     continue
                 waiting.append((depth - 1, check_piece(self._reader.manifest_piece(name), size)))
                 read.add(piece)
         # Update only now: a missing piece ends the loop while other pieces' chunks are unmarked.
-        self._pieces |= read
+        for piece in read:
+            self._pieces.add(piece)
 
     def _add_remote_content(self, key: bytes, content: Content) -> None:
         """Mark the manifest and the locally stored chunks of a file placed on other nodes."""
@@ -178,6 +183,11 @@ class GarbageMarker:
                         raise
                 else:
                     waiting.append((depth - 1, below))
+
+
+def _piece_digest(depth: int, name: bytes, size: int) -> bytes:
+    """Identify a use of a manifest piece. The same bytes mean other chunks at another depth."""
+    return blake3(b"%d %d %b" % (depth, size, name)).digest()
 
 
 def read_stored_node(store: Store, name: bytes) -> Node:

@@ -7,7 +7,7 @@ node lacks, regardless of how they were lost. No view stays open for long.
 `storage.maintenance.verify` checks more, but requires a stopped node.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
 
@@ -23,6 +23,7 @@ from aeorsync.storage.store.base import BEFORE_ALL
 
 MAX_FILES = 1000
 _STEP = 500
+_CHUNKS_PER_LOOKUP = 10_000
 _LOCATIONS_PER_PAGE = 100_000
 
 
@@ -114,34 +115,42 @@ def _find_missing_chunks(
         if not items:
             break
         check()
-        needed = group_pairs(
-            (name, format_tree_key(key))
+        required = (
+            (name, key)
             for key, data in items
-            for name in _find_required_chunks(repository, key, data)
+            for name in _list_required_chunks(repository, key, data)
         )
-        for name in needed.keys() - repository.store.chunk_sizes(needed).keys():
-            lost.add(name)
-            for path in needed[name]:
-                if path in found.files or len(found.files) < MAX_FILES:
-                    found.files.setdefault(path, set()).add(name)
+        while pairs := list(islice(required, _CHUNKS_PER_LOOKUP)):
+            check()
+            needed = group_pairs(pairs)
+            for name in needed.keys() - repository.store.chunk_sizes(needed).keys():
+                lost.add(name)
+                for path in map(format_tree_key, needed[name]):
+                    if path in found.files or len(found.files) < MAX_FILES:
+                        found.files.setdefault(path, set()).add(name)
         start, done = items[-1][0] + b"\0", done + len(items)
         progress("files", done, 0)
     found.damaged_chunks = list(lost)
 
 
-def _find_required_chunks(repository: Repository, key: bytes, data: bytes) -> set[bytes]:
-    """Return the chunks that this node must store for the files at a key."""
-    reader, needed = FileReader(NonQuarantiningSource(repository.store)), set[bytes]()
+def _list_required_chunks(repository: Repository, key: bytes, data: bytes) -> Iterator[bytes]:
+    """Yield the chunks that this node must store for the files at a key."""
+    names = _list_chunks(repository, data)
+    if repository.placement.is_limited_at(key):
+        # Other nodes store the remaining chunks.
+        return filter(repository.lost_chunks.is_lost, names)
+    return names
+
+
+def _list_chunks(repository: Repository, data: bytes) -> Iterator[bytes]:
+    """Yield the chunks of an entry's files, and their lost manifest pieces."""
+    reader = FileReader(NonQuarantiningSource(repository.store))
     for version in decode_entry(data).versions:
         if not version.is_live_file:
             continue
         try:
-            needed.update(name for _, name, _ in reader.references(version.content))
+            yield from (name for _, name, _ in reader.references(version.content))
         except LostChunkError as error:
-            needed.update(error.chunks)
+            yield from error.chunks
         except CorruptError:
             continue  # `verify` reports invalid chunk lists
-    if repository.placement.is_limited_at(key):
-        # Other nodes store the remaining chunks.
-        return {name for name in needed if repository.lost_chunks.is_lost(name)}
-    return needed

@@ -318,7 +318,7 @@ class Store(LocalRecordStore, Protocol):
         """Return the index rows of durable chunks, by ascending id, greater than ``after``."""
 
     def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
-        """Return durable chunks in storage order, after ``after``. A page may scan all rows."""
+        """Return durable chunks in storage order, after ``after``."""
 
     def removal_blocker(self) -> str | None:
         """Return the reason why nothing may be removed now, or None if garbage may be removed.
@@ -412,7 +412,7 @@ class Store(LocalRecordStore, Protocol):
         """
 
     def sizes(self) -> StoreSizes:
-        """Measure the store by scanning its rows. Too slow to call every second."""
+        """Return the store's totals. A shared store scans its rows for them."""
 
     def check_metadata(self, *, repair: bool) -> list[tuple[str, str]]:
         """Check the store's metadata, and return a kind and a description for each problem.

@@ -18,11 +18,12 @@ If the disk is too full for a node to start, `truncate_uncommitted` frees space.
 
 import sqlite3
 import sys
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -35,18 +36,53 @@ from aeorsync.storage.store.compression import is_intact, unpack
 from aeorsync.storage.store.database import Database
 from aeorsync.storage.store.disk_space import DiskSpace, disk_write_error
 from aeorsync.storage.store.packs import MAGIC, RECORD_HEAD, Location, Packs
+from aeorsync.storage.store.position_index import PositionIndex
 from aeorsync.storage.store.startup_checks import MISSING_PACKS, find_grown_packs
 from aeorsync.storage.store.tables import write_pack_end
 
 _PAGE = 1 << 16
+_MAX_BATCH_CHUNKS: Final = 8192
 
 Locations = dict[bytes, Location]
 
 
 _log = get_logger(__name__)
-_ENDS: Final = "SELECT pack, max(at + stored) FROM chunks GROUP BY pack"
+# GROUP BY would sort all rows in memory. This needs one row for each pack.
+_MEASURE_PACKS: Final = """
+INSERT INTO temp.pack_usage SELECT pack, 1, stored, at + stored FROM chunks WHERE true
+ON CONFLICT (pack) DO UPDATE SET
+    chunks = chunks + 1, stored = stored + excluded.stored, last = max(last, excluded.last)
+"""
 _UNREAD: Final = "SELECT value FROM notes WHERE space = ?"
 _NOTE: Final = "SELECT value FROM notes WHERE space = ? AND name = ?"
+
+
+class PackUsage(NamedTuple):
+    """The indexed chunks of one pack."""
+
+    chunks: int = 0
+    used_bytes: int = 0  # record headers included
+    end: int = 0  # the offset at which the last chunk ends
+
+
+def measure_packs(rows: Callable[..., list[Any]]) -> defaultdict[int, PackUsage]:
+    """Return the usage of each pack, from one scan of the table of chunks.
+
+    The position index is not used, so that damage in it can neither hide garbage nor lose a chunk.
+    ``rows`` runs a query, always on the same connection.
+    """
+    ((was_query_only,),) = rows("PRAGMA query_only")
+    rows("PRAGMA query_only=OFF")
+    try:
+        rows("CREATE TEMP TABLE IF NOT EXISTS pack_usage (pack UNIQUE, chunks, stored, last)")
+        rows("DELETE FROM temp.pack_usage")
+        rows(_MEASURE_PACKS)
+    finally:
+        rows(f"PRAGMA query_only={was_query_only}")
+    usage = defaultdict[int, PackUsage](PackUsage)
+    for pack, chunks, stored, end in rows("SELECT * FROM temp.pack_usage"):
+        usage[pack] = PackUsage(chunks, stored + chunks * RECORD_HEAD, end)
+    return usage
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +90,7 @@ class Compaction:
     """One run over the packs of a store."""
 
     database: Database
+    positions: PositionIndex
     packs: Packs
     sync: Callable[[], None]  # makes appended bytes durable; called with the write lock held
     disk_space: DiskSpace
@@ -65,25 +102,27 @@ class Compaction:
 
     def estimate(self, garbage: float) -> CompactionResult:
         """Return what a run would do now."""
-        sizes, used = self.packs.sizes(), self._used_bytes_by_pack()
+        sizes, usage = self.packs.sizes(), measure_packs(self.database.rows)
         due = [
             number
             for number in sizes
-            if _needs_rewrite(sizes[number], used.get(number, 0), garbage)
+            if _needs_rewrite(sizes[number], usage[number].used_bytes, garbage)
         ]
         return CompactionResult(
             packs=len(due),
-            moved_bytes=sum(used.get(number, 0) for number in due),
-            freed_bytes=sum(sizes[number] - used.get(number, 0) for number in due),
+            moved_bytes=sum(usage[number].used_bytes for number in due),
+            freed_bytes=sum(sizes[number] - usage[number].used_bytes for number in due),
         )
 
     def seal(self, garbage: float) -> None:
         """Seal the newest pack if it has enough garbage to be rewritten."""
         number = self.packs.newest
         size = self.packs.sizes().get(number)
-        if size is not None and _needs_rewrite(
-            size, self._used_bytes_by_pack().get(number, 0), garbage
-        ):
+        if size is None:
+            return
+        query = "SELECT total(stored + ?) FROM chunks WHERE pack = ?"
+        ((used,),) = self.database.rows(query, (RECORD_HEAD, number))
+        if _needs_rewrite(size, int(used), garbage):
             self.packs.seal(number)
 
     def run(
@@ -95,41 +134,34 @@ class Compaction:
         parameters, see `Store.compact`. If a write fails (`UnavailableError`), every chunk is
         intact at its old or new location.
         """
-        sizes, used = self.packs.sizes(), self._used_bytes_by_pack()
+        sizes, usage = self.packs.sizes(), measure_packs(self.database.rows)
         packs = moved = freed = 0
         damaged: list[bytes] = []
-        for number in sorted(sealed & sizes.keys(), key=lambda one: (used.get(one, 0), one)):
-            live = used.get(number, 0)
+        for number in sorted(sealed & sizes.keys(), key=lambda one: (usage[one].used_bytes, one)):
+            live = usage[number].used_bytes
             if not should_continue():
                 break
             if not _needs_rewrite(sizes[number], live, garbage):
                 continue
+            source = self.positions.source_for_pack(number, usage[number].chunks)
+            chunks = self._list_indexed_chunks(number, source)
             bad, step = list[bytes](), self.disk_space.compaction_step_bytes()
-            for batch in batch_by_size(
-                self._list_indexed_chunks(number), lambda it: it[1].stored, step
-            ):
+            for batch in batch_by_size(chunks, lambda it: it[1].stored, step, _MAX_BATCH_CHUNKS):
                 bad += self._copy_to_newest_pack(batch)
                 if self.disk_space.is_low and not bad:
-                    self._truncate(number)
+                    self._truncate(number, source)
                 if not should_continue():
                     break
             damaged += bad
-            if not bad and self._remove_if_empty(number):
+            if not bad and self._remove_if_empty(number, source):
                 packs, moved, freed = packs + 1, moved + live, freed + sizes[number] - live
         return CompactionResult(packs, moved, freed, tuple(damaged))
 
-    def _used_bytes_by_pack(self) -> dict[int, int]:
-        """Return the bytes in use in each pack, record headers included."""
-        rows = self.database.rows(
-            "SELECT pack, sum(stored) + count(*) * ? FROM chunks GROUP BY pack", (RECORD_HEAD,)
-        )
-        return dict(rows)
-
-    def _list_indexed_chunks(self, number: int) -> Iterator[tuple[bytes, Location]]:
-        """Yield the indexed chunks of a pack, from its end."""
+    def _list_indexed_chunks(self, number: int, source: str) -> Iterator[tuple[bytes, Location]]:
+        """Yield the indexed chunks of a pack, from its end. ``source`` is their FROM clause."""
         before = 1 << 62
         while rows := self.database.rows(
-            "SELECT id, pack, at, stored, size, codec FROM chunks"
+            f"SELECT id, pack, at, stored, size, codec FROM {source}"  # noqa: S608
             " WHERE pack = ? AND at < ? ORDER BY at DESC LIMIT ?",
             (number, before, _PAGE),
         ):
@@ -175,24 +207,25 @@ class Compaction:
             )
             write_pack_end(db, [new for _, new in moves.values()])
 
-    def _truncate(self, number: int) -> None:
+    def _truncate(self, number: int, source: str) -> None:
         """Truncate a pack after its last indexed chunk."""
-        end = self._last_indexed_offset(number)
+        end = self._last_indexed_offset(number, source)
         if end is not None:
             with suppress(OSError):
                 self.packs.truncate(number, end or len(MAGIC))
 
-    def _last_indexed_offset(self, number: int) -> int | None:
+    def _last_indexed_offset(self, number: int, source: str) -> int | None:
         """Return where the last indexed chunk of a pack ends, or 0; None if it is spared."""
-        query = "SELECT coalesce(max(at + stored), 0) FROM chunks WHERE pack = ?"
+        query = f"SELECT at + stored FROM {source} WHERE pack = ? ORDER BY at DESC LIMIT 1"  # noqa: S608
         # A chunk may leave and re-enter the index, so check both under the write lock.
         with self.database.write_lock:
             if number in self.spared():
                 return None
-            return int(self.database.rows(query, (number,))[0][0])
+            rows = self.database.rows(query, (number,))
+            return int(rows[0][0]) if rows else 0
 
-    def _remove_if_empty(self, number: int) -> bool:
-        if self._last_indexed_offset(number) != 0:
+    def _remove_if_empty(self, number: int, source: str) -> bool:
+        if self._last_indexed_offset(number, source) != 0:
             return False
         try:
             self.packs.remove(number)
@@ -234,7 +267,9 @@ def truncate_uncommitted(packs: Packs, rows: Callable[..., list[Any]]) -> int:
     the node space to start and to collect the remaining garbage. This process must not have
     appended anything.
     """
-    ends: dict[int, int] = dict(rows(_ENDS))
+    if packs.has_appended:
+        return 0
+    ends = {number: usage.end for number, usage in measure_packs(rows).items()}
     for (value,) in rows(_UNREAD, (UNREADABLE_CHUNKS.space,)):
         # The unreadable chunk may be readable later (`Store.retry_quarantined`), so its pack is
         # not cut.

@@ -113,6 +113,8 @@ _READER_KIB: Final = 256
 
 A small cache suffices, because there are many threads, the operating system also caches the file,
 and frequently read tree nodes are cached in decoded form."""
+_BULK_KIB: Final = 48 << 10
+"""Page cache size in KiB during `Database.bulk_transaction`."""
 
 
 class Database:
@@ -177,6 +179,14 @@ class Database:
             self.require_same_file()  # SQLite reports a failing disk as corruption
             raise _convert_error(error, "read the database") from error
 
+    def stream_rows(self, query: str) -> Iterator[Any]:
+        """Like `rows`, for a result that is too large for memory. Blocks checkpoints meanwhile."""
+        try:
+            yield from self.reader.execute(query)
+        except sqlite3.Error as error:
+            self.require_same_file()
+            raise _convert_error(error, "read the database") from error
+
     def fetch_typed_rows(
         self, types: tuple[type, ...], query: str, values: Sequence[object] = ()
     ) -> list[Any]:
@@ -207,6 +217,25 @@ class Database:
                     self.require_same_file()
                     raise _convert_error(error) from error
                 raise
+
+    @contextmanager
+    def bulk_transaction(self) -> Iterator[sqlite3.Connection]:
+        """Open a `transaction` that may write more than fits into memory.
+
+        The space that it takes in the log is freed afterward, even if it fails.
+        """
+        with self.write_lock:
+            ((cache_size,),) = self.writer.execute("PRAGMA cache_size")
+            self.writer.execute("PRAGMA temp_store=FILE")
+            self.writer.execute(f"PRAGMA cache_size=-{_BULK_KIB}")
+            try:
+                with self.transaction() as db:
+                    yield db
+            finally:
+                self.writer.execute("PRAGMA temp_store=MEMORY")
+                self.writer.execute(f"PRAGMA cache_size={cache_size}")
+                with suppress(UnavailableError):
+                    self.truncate_log()
 
     def checkpoint_wal(self) -> bool:
         """Checkpoint the write-ahead log, as far as readers and disk space allow.

@@ -23,6 +23,7 @@ from aeorsync.core.dicts import without_keys
 from aeorsync.core.storage_ownership import is_garbage, is_lost
 from aeorsync.errors import AeorError, CorruptError, StaleError, UnavailableError
 from aeorsync.runtime.clock import SystemClock, WallClock
+from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.store import startup_checks
 from aeorsync.storage.store.base import (
     BACKUP_DAYS,
@@ -50,6 +51,7 @@ from aeorsync.storage.store.database import REMEDY, Database
 from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.lock import FolderLock
 from aeorsync.storage.store.packs import Location, Packs, UnindexedChunks
+from aeorsync.storage.store.position_index import PositionIndex
 from aeorsync.storage.store.tables import (
     END,
     HEAD,
@@ -81,11 +83,18 @@ class EmbeddedStore(EmbeddedRecords):
 
     loss_count = 0
 
-    def __init__(self, folder: Path, first_head: Head, wall: WallClock | None = None) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        first_head: Head,
+        wall: WallClock | None = None,
+        progress: Progress = ignore_progress,
+    ) -> None:
         """Open the store in ``folder``, which must exist.
 
-        ``first_head`` is for a new store. Raises `UnavailableError` if another process has it
-        open, `CorruptError` if the database cannot be read.
+        ``first_head`` is for a new store. ``progress`` follows the build of a missing position
+        index. Raises `UnavailableError` if another process has the store open, `CorruptError` if
+        the database cannot be read.
         """
         self._wall = wall or SystemClock()
         self._folder = folder
@@ -109,6 +118,9 @@ class EmbeddedStore(EmbeddedRecords):
             self.disk_space.run_with_reserve(self._reconcile_packs)
             self.disk_space.run_with_reserve(lambda: startup_checks.record_open(self, folder))
             startup_checks.mark_log(self._database, self._file)
+            self.positions = PositionIndex(self._database, self.disk_space)
+            if not self.positions.exists:
+                self.positions.build(progress)
             kept = RETAINED_SEQ.read(self)
             undo.pop_all()
         self._kept = -1 if kept is None else kept
@@ -329,6 +341,7 @@ class EmbeddedStore(EmbeddedRecords):
         self._check_disk()
         compaction = Compaction(
             self._database,
+            self.positions,
             self._packs,
             self._pending.sync_packs,
             self.disk_space,

@@ -127,14 +127,14 @@ class Packs:
         self.newest = max(newest, *sizes, 0)  # 0 if there are no packs
         self._end = SEAL_SIZE
         self._begun = 0
-        self._has_appended = False
+        self.has_appended = False
         if newest and self.newest == newest and sizes.get(newest) == end:
             self._end = self._begun = end
 
     def append(self, chunks: Sequence[StoredChunk]) -> list[Location]:
         """Append chunks to the newest pack. They are readable now and durable after `sync`."""
         with self._append_lock:
-            self._has_appended = True
+            self.has_appended = True
             if self._end >= SEAL_SIZE or self.missing_packs([self.newest]):
                 self._start_pack()  # data written to a removed file is lost on exit
             handle, at = self._get_open_pack(self.newest), self._end
@@ -311,7 +311,7 @@ class Packs:
         freed.
         """
         with self._append_lock:
-            if self._has_appended:
+            if self.has_appended:
                 return 0  # some of it may be committed soon
             return sum(self.truncate(n, ends.get(n, len(MAGIC))) for n in self.sizes())
 

@@ -249,7 +249,9 @@ def _drop_truncated_chunks(db: sqlite3.Connection, sizes: dict[int, int]) -> set
         query = f"SELECT DISTINCT pack FROM chunks WHERE {behind}"  # noqa: S608 - our own words
         lost = {pack for (pack,) in db.execute(query)}
         if lost:
-            db.execute(f"DELETE FROM chunks WHERE {behind}")  # noqa: S608
+            # One statement would keep every changed page in memory, to be able to undo itself.
+            ids = db.execute(f"SELECT id FROM chunks WHERE {behind}")  # noqa: S608
+            db.executemany("DELETE FROM chunks WHERE id = ?", ids)
         return lost
     finally:
         db.execute("DROP TABLE here")

@@ -54,6 +54,7 @@ from aeorsync.storage.store.disk_space import DiskSpace, may_use_reserve
 from aeorsync.storage.store.local_records import DECIMAL, LocalRecord, msgpack_encoding
 from aeorsync.storage.store.movable import MovableStoreState
 from aeorsync.storage.store.packs import Location
+from aeorsync.storage.store.position_index import PositionIndex
 
 HEAD: Final = LocalRecord("head", "current", msgpack_encoding(Head))
 RETAINED_SEQ: Final = LocalRecord("nodes", "kept", DECIMAL)
@@ -78,6 +79,7 @@ class EmbeddedRecords:
     copy_warning = None
     epochs: list[tuple[int, int]]
     disk_space: DiskSpace
+    positions: PositionIndex
     _database: Database
     _head: Head
     _kept: int
@@ -171,12 +173,7 @@ class EmbeddedRecords:
         return []
 
     def chunk_positions(self, after: ChunkPosition, limit: int) -> list[ChunkPosition]:
-        return self._database.fetch_typed_rows(
-            (int, int, bytes, int),
-            "SELECT pack, at, id, stored FROM chunks WHERE (pack, at, id) > (?, ?, ?)"
-            " ORDER BY pack, at, id LIMIT ?",
-            (*after[:3], limit),
-        )
+        return self.positions.page(after, limit)
 
     def nodes(self, after: bytes, limit: int) -> dict[bytes, bytes]:
         query = "SELECT name, body FROM nodes WHERE name > ? ORDER BY name LIMIT ?"
@@ -224,7 +221,7 @@ class EmbeddedRecords:
 
     def sizes(self) -> StoreSizes:
         rows = self._database.rows
-        ((chunks, stored),) = rows("SELECT count(*), coalesce(sum(stored), 0) FROM chunks")
+        chunks, stored = self.positions.totals()
         pages, page_size = (rows(f"PRAGMA {name}")[0][0] for name in ("page_count", "page_size"))
         ((conflicts,),) = rows("SELECT count(*) FROM conflicts")
         return StoreSizes(chunks, stored, pages * page_size, conflicts)
@@ -237,13 +234,17 @@ class EmbeddedRecords:
         database = self._database
         structure = database.rows(f"PRAGMA integrity_check({_MAX_PROBLEMS})")
         found = [("database", str(text)) for (text,) in structure if text != "ok"]
-        for space, name, value, checksum in database.rows(
+        for space, name, value, checksum in database.stream_rows(
             "SELECT space, name, value, sum FROM notes"
         ):
             try:
                 verify_record(space, name, value, checksum)
             except CorruptError:
                 found.append(("database", f"the record {space} {name!r} is damaged; {REMEDY}"))
+        if repair and self.positions.is_damaged():
+            self.positions.build()
+        if self.positions.is_damaged():
+            found.append(("database", "the index of chunk positions is damaged"))
         changes = list(_damaged_changes(database))
         roots = list(_ids_with_damaged_seq(database, "SELECT root, seq, sum FROM roots"))
         births = list(_ids_with_damaged_seq(database, "SELECT name, born, sum FROM nodes"))
@@ -411,7 +412,7 @@ def _damaged_changes(database: Database) -> Iterator[int]:
 
 
 def _ids_with_damaged_seq(database: Database, query: str) -> Iterator[Any]:
-    for name, number, checksum in database.rows(query):
+    for name, number, checksum in database.stream_rows(query):
         is_sound = isinstance(name, bytes) and isinstance(number, int)
         if not is_sound or (checksum is not None and id_seq_checksum(name, number) != checksum):
             yield name

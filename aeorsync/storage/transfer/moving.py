@@ -172,7 +172,8 @@ class StoreMove:
                 wait(in_flight)
             done += len(locations)
             self._target.flush()
-        return damaged
+        unlisted = max(0, total - done)  # hidden by damage in the source's position index
+        return damaged + unlisted
 
     def _copy_chunk_batch(self, names: Sequence[bytes]) -> int:
         wanted = self._target.touch(names)

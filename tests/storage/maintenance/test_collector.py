@@ -159,6 +159,23 @@ def test_purge_leaves_no_bloom_filter_false_positive(
     assert stored_chunk_ids(node) == {chunk_id(NEW)}
 
 
+def test_purge_of_a_large_store_leaves_no_false_positive_of_its_smaller_filter(
+    node: Repository, clock: FakeClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(collector, "_MAX_PRECISE_CHUNKS", 0)
+    monkeypatch.setattr(marking, "_MIN_BITS", 0)
+    salts = iter([1, 1 << 20, 1 << 40, 1 << 60])
+    monkeypatch.setattr(collector, "randomness", Mock(bits=lambda _: next(salts)))
+    put(node, "/a", NEW)
+    first_marks = marking.BloomFilter(2, 1)
+    first_marks.add(chunk_id(NEW))
+    store_unreferenced(
+        node, next(data for n in count() if chunk_id(data := b"secret %d" % n) in first_marks)
+    )
+    assert collect_garbage(node, clock, erase_all=True).chunks == 1
+    assert stored_chunk_ids(node) == {chunk_id(NEW)}
+
+
 def test_chunks_stay_for_a_day_after_they_were_put(node: Repository, clock: FakeClock) -> None:
     store_unreferenced(node)
     assert collect_garbage(node, clock, DAY_MS).chunks == 0

@@ -1,5 +1,6 @@
 """Tests that moving a node to another store preserves it, even if interrupted."""
 
+import sqlite3
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
@@ -222,6 +223,16 @@ def test_damaged_data_is_reported_and_not_moved(
         move(folder, shared)
     with open_node(folder) as node:
         assert node.head.seq
+
+
+def test_node_is_not_moved_without_chunks_that_its_position_index_omits(
+    shared: Open, folder: Open, tmp_path: Path
+) -> None:
+    fill(folder)
+    with closing(sqlite3.connect(tmp_path / "node/meta.sqlite3")) as database, database:
+        database.execute("DELETE FROM chunk_positions WHERE at = 57")  # the first chunk
+    with pytest.raises(CorruptError, match="1 chunks or tree nodes"):
+        move(folder, shared)
 
 
 def test_a_node_whose_packs_are_not_there_is_not_moved(
