@@ -24,6 +24,7 @@ from tests.benchmarks.cluster_costs import CLUSTER_COST_WORKS
 from tests.benchmarks.cluster_lines import LINE_CASES
 from tests.benchmarks.comparison import CONTEST_WORKS
 from tests.benchmarks.deltas import DELTA_WORKS
+from tests.benchmarks.first_sync import FIRST_SYNC_WORKS
 from tests.benchmarks.folder import FOLDER_WORKS
 from tests.benchmarks.growth import GROWTH_WORKS
 from tests.benchmarks.history import HISTORY_WORKS
@@ -48,6 +49,7 @@ from tests.benchmarks.shared_store_growth import SHARED_GROWTH_WORKS
 from tests.benchmarks.slow_line import SLOW_LINE_WORKS
 from tests.benchmarks.small_requests import SMALL_REQUEST_WORKS
 from tests.benchmarks.stages import STAGES_WORKS
+from tests.benchmarks.terabytes import TERABYTE_WORKS
 from tests.benchmarks.timeline import TIMELINE_WORKS
 from tests.benchmarks.transfers import TRANSFER_WORKS
 from tests.support.nodes import NodeProcess
@@ -85,6 +87,8 @@ WORKS: dict[str, Callable[[Path, Figures], None]] = {
     **MEMBER_WORKS,
     **BACKUP_WORKS,
     **HUGE_FILE_WORKS,
+    **FIRST_SYNC_WORKS,
+    **TERABYTE_WORKS,
 }
 
 
@@ -125,6 +129,19 @@ def parse() -> argparse.Namespace:
         default=usual.gib,
         help="for `huge-file`: use a real file of this many GiB instead of the model",
     )
+    parser.add_argument(
+        "--files",
+        type=lambda text: tuple(int(count) for count in text.split(",")),
+        default=usual.files,
+        help="numbers of files for `first-sync` (default: 100000,1000000)",
+    )
+    parser.add_argument(
+        "--terabytes",
+        type=lambda text: tuple(float(size) for size in text.split(",")),
+        default=usual.terabytes,
+        help="modelled sizes for `upkeep` (default: 0.4,4), which needs 3 GB of disk for each "
+        "terabyte, and for `first-download` (default: 0.1,1)",
+    )
     words = {"type": lambda text: tuple(text.split(",")), "default": ()}
     parser.add_argument(
         "--rows",
@@ -132,14 +149,15 @@ def parse() -> argparse.Namespace:
         help="workloads for `peers` (big,small,photos,write,tiny), `transfers` "
         "(big,big-tls,photos,big-chain,small-chain) or `slow-line` "
         "(saved,large,edited,photos,small,random); for `photos`, lines in Mbit/s (300,1000); "
+        "for `upkeep`, its rows (start,collection,purge,verify); "
         "for `cluster`, numbers of nodes (3,6,12,25) "
         f"and lines ({','.join(LINE_CASES)}); default: all",
     )
     parser.add_argument(
         "--tools",
         **words,
-        help="tools for `peers` (nodes,rsync,...) or `cluster` (nodes, syncthing, or the "
-        "name of a baseline's directory); default: all",
+        help="tools for `peers` (nodes,rsync,...), `first-sync` (nodes,syncthing) or `cluster` "
+        "(nodes, syncthing, or the name of a baseline's directory); default: all",
     )
     parser.add_argument(
         "--baseline",
@@ -178,6 +196,8 @@ def main() -> None:
         options.tools,
         tuple(options.baseline),
         gib=options.gib,
+        files=options.files,
+        terabytes=options.terabytes,
     )
     machine = machine_info.facts()
     works: recording.Works = {}

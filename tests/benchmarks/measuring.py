@@ -11,6 +11,7 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import NamedTuple
 
 import aiohttp
 from rich.console import Console
@@ -46,6 +47,8 @@ class Wanted:
         tools: The tools to compare. Empty means all.
         baselines: Directories with other versions of the package, to compare this one with.
         gib: The size of the real file for `huge-file`. With 0, it uses a model.
+        files: The numbers of files for `first-sync`.
+        terabytes: The modelled sizes. Empty means the usual ones of each benchmark.
     """
 
     rounds: int = 5
@@ -55,10 +58,23 @@ class Wanted:
     tools: tuple[str, ...] = ()
     baselines: tuple[Path, ...] = ()
     gib: float = 0
+    files: tuple[int, ...] = (100_000, 1_000_000)
+    terabytes: tuple[float, ...] = ()
+
+    def includes_row(self, row: str) -> bool:
+        """Return whether a row is to be measured."""
+        return not self.rows or row in self.rows
 
     def includes(self, tool: str) -> bool:
         """Return whether a tool is to be measured."""
         return not self.tools or tool in self.tools
+
+
+class ProcessCost(NamedTuple):
+    """The peak memory and the processor time of one process."""
+
+    peak_mib: float
+    processor_s: float
 
 
 class WrongError(Exception):
@@ -94,6 +110,13 @@ class Figures:
             row["spread"] = [round(side, 4) for side in spread]
         self.rows.append(row)
         print(f"  {name}: {value:,.2f} {unit}  (target {target})", file=sys.stderr, flush=True)
+
+    def add_cost(self, name: str, cost: ProcessCost, max_mib: int | None = None) -> None:
+        """Add the two figures of a process."""
+        target = "" if max_mib is None else f"<= {max_mib}"
+        is_met = max_mib is None or cost.peak_mib <= max_mib
+        self.add(f"{name}: peak memory", cost.peak_mib, "MiB", target, met=is_met)
+        self.add(f"{name}: processor time", cost.processor_s, "s", "", met=True)
 
     def show(self) -> None:
         table = Table("figure", "value", "unit", "target", "met")
@@ -144,6 +167,11 @@ def process_seconds(pid: int) -> float:
     """Processor time of one process."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def running_cost(pid: int) -> ProcessCost:
+    """Return what a running process has cost since its start."""
+    return ProcessCost(process_peak_mib(pid), process_seconds(pid))
 
 
 def pack_bytes(node: NodeProcess) -> int:

@@ -24,6 +24,7 @@ from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
+from xml.etree import ElementTree as ET
 
 from tests.benchmarks.measuring import WrongError
 from tests.benchmarks.our_tools import until
@@ -62,8 +63,8 @@ class Peer:
     ) -> None:
         self._stack.close()
 
-    def serve(self, *command: object, **environment: str) -> None:
-        """Run a server until the end."""
+    def serve(self, *command: object, **environment: str) -> int:
+        """Run a server until the end, and return its process id."""
         process = subprocess.Popen(
             [str(word) for word in command], env=os.environ | environment, **QUIET
         )
@@ -77,6 +78,7 @@ class Peer:
                 process.wait()
 
         self._stack.callback(end)
+        return process.pid
 
 
 class Rsync(Peer):
@@ -188,21 +190,35 @@ class SyncthingDaemon:
         (root / ".stfolder").mkdir()
         flags = [f"--gui-address=127.0.0.1:{self._gui}", f"--gui-apikey={self._key}"]
         quiet = {"STNOUPGRADE": "1", "STNODEFAULTFOLDER": "1"}
-        peer.serve(
+        self._write_options(home / "config.xml")
+        self._pid = peer.serve(
             "syncthing", "serve", f"--home={home}", "--no-browser", "--no-restart", *flags, **quiet
         )
         wait_for(self._gui)
-        options = self.ask("GET", "/rest/config/options") | {
-            "listenAddresses": [self.address],
-            "globalAnnounceEnabled": False,
-            "localAnnounceEnabled": False,
-            "relaysEnabled": False,
-            "natEnabled": False,
-            "crashReportingEnabled": False,
-            "urAccepted": -1,
-            "reconnectionIntervalS": 1,
+
+    def _write_options(self, config: Path) -> None:
+        """Set the options before the first start, so that the daemon never calls another host."""
+        options = {
+            "listenAddress": self.address,
+            "globalAnnounceEnabled": "false",
+            "localAnnounceEnabled": "false",
+            "relaysEnabled": "false",
+            "natEnabled": "false",
+            "crashReportingEnabled": "false",
+            "urAccepted": "-1",
+            "reconnectionIntervalS": "1",
         }
-        self.ask("PUT", "/rest/config/options", options)
+        tree = ET.parse(config)  # noqa: S314 - Syncthing has just written it
+        for name, value in options.items():
+            (element,) = tree.findall(f"options/{name}")
+            element.text = value
+        tree.write(config)
+
+    def worker_pid(self) -> int:
+        """Return the id of the process that does the work, which a monitor process has started."""
+        threads = Path(f"/proc/{self._pid}/task").iterdir()
+        children = [pid for one in threads for pid in (one / "children").read_text().split()]
+        return int(children[0]) if children else self._pid
 
     @property
     def address(self) -> str:
