@@ -121,7 +121,8 @@ def parse() -> argparse.Namespace:
         "--sizes",
         type=lambda text: tuple(int(size) for size in text.split(",")),
         default=usual.sizes,
-        help="tree sizes for the growth benchmark (default: 10000,100000,1000000)",
+        help="tree sizes for `growth`; `idle-large` takes the last two "
+        "(default: 10000,100000,1000000)",
     )
     parser.add_argument(
         "--gib",

@@ -1,25 +1,31 @@
 """The cost of a node and a watching client while nothing happens. Requires root.
 
     idle-watch  processor time and packets in ten real minutes, with 20,000 files
+    idle-large  the share of a core, for the last two `--sizes`, with enough and with too few
+                inotify watches
     idle-disk   disk writes in an hour, with 100 files and clocks that libfaketime speeds up
 
-All rounds of this version and of each `--baseline` run at the same time, each in its own network
-namespace. Each round ends with a save, which shows that the client was still watching.
+`idle-large` measures this version once, from the end of the second full scan to the end of the
+third. With a million files, it takes about an hour.
+
+Otherwise, all rounds of this version and of each `--baseline` run at the same time, each in its
+own network namespace. Each round ends with a save, which shows that the client was still watching.
 The simulated hour includes the daily maintenance if it overlaps with 03:00 to 04:00 UTC.
 """
 
 import os
+import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from tests.benchmarks import measuring
-from tests.benchmarks.folder import make_tiny, run
+from tests.benchmarks.folder import client, make_tiny, run
 from tests.benchmarks.idle_sync import (
     Results,
     add_comparison,
@@ -27,7 +33,7 @@ from tests.benchmarks.idle_sync import (
     install_versions,
     version_environment,
 )
-from tests.benchmarks.measuring import Figures, NodeProcess
+from tests.benchmarks.measuring import Figures, NodeProcess, WrongError
 from tests.benchmarks.our_tools import Line, until
 from tests.support.namespaces import isolate_thread
 from tests.tools.folders.clients import FolderProcess
@@ -36,11 +42,65 @@ _SETTLE_S: Final = 30
 _SPEED: Final = 20
 _WARM_UP_S: Final = 3900
 """The simulated time until the hourly cleanup after the last change is over."""
+_WITH_ONE_WATCH: Final = (
+    *("unshare", "--user", "--map-root-user", "sh", "-c"),
+    *('echo 1 > /proc/sys/user/max_inotify_watches && exec "$@"', "-"),
+)
+"""Runs a command in a user namespace, whose limit does not affect other processes."""
+_MAX_IDLE_PERCENT: Final = 2
 
 
 def bench_idle_watch(folder: Path, figures: Figures) -> None:
     """Measure processor time and packets."""
     _run_rounds(folder / "idle-watch", figures, "ten idle minutes", _ten_minutes)
+
+
+def bench_idle_large(folder: Path, figures: Figures) -> None:
+    """Measure the share of a core that a client takes to watch a large folder."""
+    for size in map(measuring.scaled, figures.wanted.sizes[-2:]):
+        work = folder / f"idle-large-{size}"
+        work.mkdir()
+        with NodeProcess(work / "node") as node:
+            watcher = client(work, "idle", node, "/idle")
+            make_tiny(watcher.root, size)
+            run(watcher)
+            run(watcher)  # stores the digests of the listings
+            for watches, wrapper in (("too few", _WITH_ONE_WATCH), ("enough", ())):
+                seconds, used_s = _measure_scan_period(watcher, wrapper)
+                title = f"idle with {size:,} files and {watches} watches"
+                percent, target = 100 * used_s / seconds, f"< {_MAX_IDLE_PERCENT}"
+                is_met = percent < _MAX_IDLE_PERCENT
+                figures.add(f"{title}, share of a core", percent, "%", target, met=is_met)
+                figures.add(f"{title}, time between scans", seconds, "s", "", met=True)
+        shutil.rmtree(work)
+
+
+def _measure_scan_period(watcher: FolderProcess, wrapper: Sequence[str]) -> tuple[float, float]:
+    """Return the elapsed and the processor seconds of one wait and the scan that follows it."""
+    with watcher, watcher.log_file.open("wb") as log:
+        command = [*wrapper, *watcher.command("--watch", "--json")]
+        watcher.process = subprocess.Popen(command, stdout=log, env=watcher.environment)
+        pid = watcher.process.pid
+        _await_passes(watcher, 2)  # the second one confirms the cost of the first
+        began, used_before = time.monotonic(), measuring.process_seconds(pid)
+        _await_passes(watcher, 3)
+        return time.monotonic() - began, measuring.process_seconds(pid) - used_before
+
+
+def _await_passes(watcher: FolderProcess, count: int) -> None:
+    """Wait until a client has ended a number of full passes."""
+    while True:
+        is_full, ended = False, 0
+        for event in watcher.events():
+            if event["event"] == "pass-started":
+                is_full = event["is_full"]
+            elif event["event"] == "pass-ended" and is_full:
+                ended += 1
+        if ended >= count:
+            return
+        if not watcher.is_running:
+            raise WrongError("the watching client has exited")
+        time.sleep(0.5)
 
 
 def bench_idle_disk(folder: Path, figures: Figures) -> None:
@@ -177,4 +237,8 @@ def _modification_times(root: Path) -> set[tuple[str, int]]:
     return {(str(path.relative_to(root)), path.stat().st_mtime_ns) for path in root.rglob("*")}
 
 
-IDLE_WATCH_WORKS = {"idle-watch": bench_idle_watch, "idle-disk": bench_idle_disk}
+IDLE_WATCH_WORKS = {
+    "idle-watch": bench_idle_watch,
+    "idle-large": bench_idle_large,
+    "idle-disk": bench_idle_disk,
+}
