@@ -53,6 +53,12 @@ _TRIGGERS: Final = {
         f"AFTER UPDATE OF id, pack, at, stored ON chunks BEGIN {_REMOVE_ROW} {_ADD_ROW} END"
     ),
 }
+# Each step is sorted, so that it writes each page once, however many packs there are.
+_GROUP_STEP: Final = """
+INSERT OR IGNORE INTO chunks_by_pack
+SELECT * FROM (SELECT pack, id, at FROM chunks WHERE id > ? ORDER BY id LIMIT ?) ORDER BY pack, id
+"""
+_LAST_OF_STEP: Final = "SELECT id FROM chunks WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
 _COUNT_TOTALS: Final = "SELECT count(*), CAST(total(stored) AS INTEGER) FROM chunks"
 _READ_TOTALS: Final = "SELECT chunks, stored FROM chunk_totals"
 _PAGE_FROM_INDEX: Final = """
@@ -156,10 +162,8 @@ def _fill_positions(db: sqlite3.Connection, count: int) -> Iterator[int]:
     yield 0
     done, after = 0, b""
     for _ in range(0, count, _BUILD_STEP):
-        remaining = "FROM chunks WHERE id > ? ORDER BY id LIMIT"
-        copy = f"INSERT OR IGNORE INTO chunks_by_pack SELECT pack, id, at {remaining} ?"
-        done += db.execute(copy, (after, _BUILD_STEP)).rowcount
-        last = db.execute(f"SELECT id {remaining} 1 OFFSET ?", (after, _BUILD_STEP - 1)).fetchone()
+        done += db.execute(_GROUP_STEP, (after, _BUILD_STEP)).rowcount
+        last = db.execute(_LAST_OF_STEP, (after, _BUILD_STEP - 1)).fetchone()
         if last is not None:
             (after,) = last
         yield 50 * done // count
