@@ -116,7 +116,8 @@ def plan_eviction(
     lacking = (
         total // _FREE_SPACE_DIVISOR - disk_space.available_bytes() if disk_space.is_low else 0
     )
-    if held <= total // VERSION_SPACE_DIVISOR and lacking <= 0:
+    budget = total // VERSION_SPACE_DIVISOR
+    if lacking <= 0 and (held <= budget or _size_of_all_versions(repository, check) <= budget):
         return NO_EVICTION
     # Trees of snapshots list replaced versions, too, but need none of their bytes.
     marks = GarbageMarker(repository.store, randomness.bits(64), check, replaced_since=sys.maxsize)
@@ -130,13 +131,21 @@ def plan_eviction(
     if lacking > 0:
         swept = repository.store.compact(pack_garbage, lambda: True, dry_run=True).freed_bytes
         lacking = max(0, lacking - swept - _unused_bytes(repository, marks, check))
-    since = _cutoff_for_budget(
-        versions, min(total // VERSION_SPACE_DIVISOR, sum(one.size for one in versions) - lacking)
-    )
+    since = _cutoff_for_budget(versions, min(budget, sum(one.size for one in versions) - lacking))
     since = min(since, now_ms - HOUR_MS)
     evicted = [one for one in versions if one.replaced_ms < since]
     is_short = sum(one.size for one in evicted) < lacking
     return EvictionPlan(since, frozenset(protected), evicted, last_good if is_short else ())
+
+
+def _size_of_all_versions(repository: Repository, check: Callable[[], None]) -> int:
+    """Return the size of all replaced versions, as if they shared no chunks."""
+    size = 0
+    with repository.view() as view:
+        for _, versions in replaced_by_path(view):
+            check()
+            size += sum(one.past.version.content.size for one in versions)
+    return size
 
 
 def _split_protected_versions(

@@ -188,10 +188,10 @@ class SharedRecords:
 
     def sizes(self) -> StoreSizes:
         (row,) = self._postgres.rows(
-            "SELECT (SELECT count(*) FROM chunks), (SELECT coalesce(sum(stored), 0)::bigint"
-            " FROM chunks), (SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class"
+            "SELECT count(*), coalesce(sum(stored), 0)::bigint,"
+            " (SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class"
             " WHERE relnamespace = current_schema::regnamespace AND relkind = 'r'),"
-            " (SELECT count(*) FROM conflicts)"
+            " (SELECT count(*) FROM conflicts) FROM chunks"
         )
         return StoreSizes(*map(int, row))
 

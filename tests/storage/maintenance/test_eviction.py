@@ -65,6 +65,16 @@ def test_a_flood_of_versions_does_not_evict_the_last_good_ones(
     assert "too full" not in (eviction.describe_evictions(node, clock.now) or "")
 
 
+def test_versions_are_not_listed_while_they_take_under_a_quarter_of_the_disk(
+    node: Repository, clock: FakeClock
+) -> None:
+    rewrite(node, "first", PATHS)
+    rewrite(node, "second", PATHS[:1])
+    clock.now += 9 * DAY_MS
+    node.store.disk_space = FakeDisk(size=8 * SIZE, free=SIZE)  # type: ignore[misc]
+    assert eviction.plan_eviction(node, clock.now, lambda: None, 0.2) is eviction.NO_EVICTION
+
+
 def test_no_version_is_evicted_within_an_hour_of_its_replacement(
     node: Repository, clock: FakeClock
 ) -> None:
