@@ -204,6 +204,7 @@ class _PushCycle:
             excludes=connection.effective_excludes,
             kept_back=page.has_hidden_changes,
             said_filters=connection.said_filters,
+            skips_rejected=self.report.is_partial or not self._records_position,
         )
         frames = entry_frames(page.items)
         files = await blocking.run(_page_file_keys, page) if page.items else {}

@@ -132,7 +132,7 @@ class WakeReply(msgspec.Struct, frozen=True):
 
 @schema_name("CycleTold")
 class ReportedCycle(RequestBody, omit_defaults=True):
-    """The report of a finished sync cycle that changed something.
+    """The report of a finished sync cycle that changed or rejected something.
 
     Attributes:
         direction: ``pull`` or ``push``, as seen from the node that ran the cycle.
@@ -189,7 +189,7 @@ class CycleReports(RequestBody, omit_defaults=True):
     """A report of the sync cycles that the calling node ran with this node.
 
     Attributes:
-        cycles: The cycles that changed something, oldest first.
+        cycles: The cycles that changed or rejected something, oldest first.
         taken: The caller's current acknowledgement; None if it is unchanged.
         lists: The value from an earlier response. It replaces `hears` and the members in `taken`,
             which are unchanged.

@@ -29,6 +29,7 @@ class OfferHeader(msgspec.Struct, frozen=True, kw_only=True):
     excludes: tuple[str, ...] | None = None
     kept_back: bool = False  # whether it left out changes because of these globs
     said_filters: ConfiguredFilters | None = None  # as in `wire.sync.DiffHeader`
+    skips_rejected: bool = False  # whether the page lies past entries that the receiver rejected
 
     @property
     def link_filters(self) -> ConfiguredFilters:

@@ -9,7 +9,9 @@ import pytest
 from tests.support.aeordb import AeorDB, serving
 from tests.support.commands.processes import SOON
 from tests.support.cycles import random_bytes
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, is_active, wait_until
+from tests.support.patches import patched
 
 
 class Two:
@@ -62,9 +64,9 @@ def two(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Two]:
 
 
 @contextmanager
-def joined(folder: Path) -> Iterator[Two]:
+def joined(folder: Path, **environment: str) -> Iterator[Two]:
     """Start an aeorsync node and an activated AeorDB node that has joined it."""
-    with NodeProcess(folder / "a", *SOON) as ours, serving(AeorDB()) as theirs:
+    with NodeProcess(folder / "a", *SOON, **environment) as ours, serving(AeorDB()) as theirs:
         theirs.join(ours.url, ours.key or "", theirs.url)
         theirs.peers[0].state = "active"
         wait_until(lambda: is_active(ours))
@@ -298,3 +300,30 @@ def test_large_clock_skew_keeps_the_peer_in_its_honeymoon(tmp_path: Path) -> Non
         assert ours.peers()[0]["presence"] == "active"
         answer = ours.request("POST", "/sync/trigger?force_activate=true").json()
         assert answer["peers_synced"] == 1
+
+
+def test_a_file_too_large_for_aeordb_is_omitted_and_listed_until_it_is_gone(
+    tmp_path: Path,
+) -> None:
+    def attention() -> list[dict[str, str]]:
+        return list(two.ours.get("/attention")["items"])
+
+    lower_limit = "from aeorsync.wire import limits; limits.UNANNOUNCED_MAX_FILE = 1000"
+    with joined(tmp_path, **patched(lower_limit)) as two:
+        two.put("/grown", b"small")
+        two.settle()
+        two.put("/grown", bytes(1001))
+        two.put("/large", bytes(1001))
+        two.put("/later", bytes(1000))
+        two.exchange_until(lambda: "/later" in two.theirs.files())
+        two.exchange()
+        assert two.theirs.files() == {"/grown": b"small", "/later": bytes(1000)}
+        assert two.read("/grown") == two.read("/large") == bytes(1001)
+        two.ours.restart()
+        wait_until(attention)
+        [entry] = attention()
+        assert_mentions(entry["text"], "/grown", "/large")
+        two.put("/grown", b"small again")
+        two.delete("/large")
+        assert attention() == []
+        two.settle()

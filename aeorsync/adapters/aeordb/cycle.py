@@ -57,7 +57,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.compression import compress_chunk
 from aeorsync.storage.store.disk_space import no_space_message
 from aeorsync.storage.tree.views import View
-from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE, MAX_FILE_CHUNKS, MIB
+from aeorsync.wire.limits import MAX_CHUNK, MAX_FILE_CHUNKS, MIB, UNANNOUNCED_MAX_FILE
 
 MAX_BATCH_PATHS: Final = 500
 """The maximum number of paths in a batch."""
@@ -459,8 +459,10 @@ def _is_deferred(context: AeordbContext, key: bytes, sent: Sequence[SentState]) 
 
 
 def _to_file_chunks(item: AeordbFile) -> _FileChunks:
-    if item.size > MAX_FILE or len(item.chunk_hashes) > MAX_FILE_CHUNKS:
-        raise BadRequestError(f"the file is larger than {MAX_FILE} bytes, or in too many chunks")
+    if item.size > UNANNOUNCED_MAX_FILE or len(item.chunk_hashes) > MAX_FILE_CHUNKS:
+        raise BadRequestError(
+            f"the file is larger than {UNANNOUNCED_MAX_FILE} bytes, or in too many chunks"
+        )
     return _FileChunks([parse_hash(text) for text in item.chunk_hashes], item.size)
 
 

@@ -21,7 +21,8 @@ AeorDB node does not send its ID, so this node identifies it as follows:
 The response contains what the peer lacks, not what came from the peer. It has the paths that
 changed here since the last request, and paths that were sent earlier but not applied, if they
 differ from the peer's known state (`adapters.aeordb.state_store`). States are recorded before they
-are sent, so they do not count as the peer's own changes when it reports them later.
+are sent, so they do not count as the peer's own changes when it reports them later. A path whose
+file is too large for the peer is left out, so the peer keeps whatever it has there (`omissions`).
 """
 
 import asyncio
@@ -36,6 +37,11 @@ import msgspec
 
 from aeorsync.adapters.aeordb.adopt import aeordb_mark_of_version
 from aeorsync.adapters.aeordb.cycle import AeordbContext, run_aeordb_cycle
+from aeorsync.adapters.aeordb.omissions import (
+    forget_omitted_files,
+    list_omitted_files,
+    record_omitted_file,
+)
 from aeorsync.adapters.aeordb.remote import AeordbPeer, identify_peer
 from aeorsync.adapters.aeordb.state_store import AeordbStateStore, reject_shared_store
 from aeorsync.adapters.aeordb.states import (
@@ -47,7 +53,7 @@ from aeorsync.adapters.aeordb.states import (
     is_aeordb_internal,
     parse_token,
 )
-from aeorsync.api.sync.diff_page import DiffPage
+from aeorsync.api.sync.diff_page import DiffPage, is_too_large_for_aeordb
 from aeorsync.cluster.connections.peer_connection import PeerConnection, PullTrigger
 from aeorsync.cluster.connections.session import ClockOffError
 from aeorsync.cluster.connections.status import (
@@ -67,7 +73,7 @@ from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionS
 from aeorsync.cluster.peers.scope import PeerScope, WriteRights, intersect_scopes
 from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.merge import visible_versions
-from aeorsync.core.paths import from_key
+from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.replication.cursors import Cursor, parse_hex
 from aeorsync.core.replication.peer_state import ConnectionEvent
 from aeorsync.core.versions import Entry, covers
@@ -192,6 +198,11 @@ class AeordbPeers:
     async def delete_peer_state(self, connection: int) -> None:
         """Delete all stored data of a peer connection."""
         await blocking.run(self._book.delete_peer, connection)
+        await blocking.run(forget_omitted_files, self._repository, connection)
+
+    async def omitted_files(self, connection: int) -> list[TreePath]:
+        """Return the current files that were not sent to a peer because they are too large."""
+        return await blocking.run(list_omitted_files, self._repository, connection)
 
     async def respond_to_pull(
         self,
@@ -286,6 +297,9 @@ class _PageFiller:
         """Add a path, unless the peer has the same state."""
         key, entry = step.key, step.entry
         if key is None or key in self._sent or is_aeordb_internal(from_key(key)):
+            return
+        if is_too_large_for_aeordb(entry):
+            record_omitted_file(self._repository, self._connection, key)
             return
         observed = self._book.observed_states(self._connection, [key]).get(key)
         state = self._state_to_send(key, entry, observed)

@@ -7,6 +7,7 @@ files-damaged          a current file needs a chunk that was found damaged    ye
 disk-full              the data folder's disk is over 90% full, or read-only  yes
 backup-…               see `api.state.backups`                                yes
 certificate-expiring   the renewal fails, and under 14 days are left          yes
+rejected-…             see `replication_entries`                              no
 node-lost:ID           an offline, unpaused peer has not synced for a day     no
 old-key:ID             a member has not confirmed the new signing key         no
 
@@ -21,6 +22,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from aeorsync.api.attention.replication_entries import list_replication_entries
 from aeorsync.api.cluster.peers import describe_peers
 from aeorsync.api.state.damaged_files import DamagedFiles
 from aeorsync.api.state.data_disk import describe_full_disk, disk_used_fraction
@@ -52,6 +54,7 @@ async def list_for_administrator(node: Node) -> list[AttentionItem]:
     return [
         *await list_own_entries(node),
         *await _entries_of_peers(node),
+        *await list_replication_entries(node),
         *await _lost_nodes(node),
         *_nodes_with_old_key(node),
     ]

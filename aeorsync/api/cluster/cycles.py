@@ -6,6 +6,7 @@ With ``/sync/cycles``, peers report the cycles that they ran with this node, and
 import msgspec
 
 from aeorsync.api.request.credentials import caller_node_id, caller_run_id
+from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     Call,
     Json,
@@ -101,8 +102,24 @@ async def record_cycles(call: Call) -> Json[CycleReportsReply]:
         taken = guarantees.positions.restore_lists(peer, taken, request.lists)
     if request.cycles:
         await blocking.run(call.node.sync_stats.record_peer_cycles, peer, address, request.cycles)
+    if connection is not None and call.caller.is_peer:
+        connection.rejections.record_peer_pulls(request.cycles, taken)
+        lacks_cursor = taken is not None and taken.cursor is None
+        if lacks_cursor and await blocking.run(_may_reject_silently, call.node, peer):
+            connection.rejections.record_silent_rejection()
     if taken is None:
         return json_response(CycleReportsReply(len(request.cycles)))
     await guarantees.record_acknowledgement(peer, taken, caller_run_id(call.request.scope) or 0)
     lists = lists_digest(taken.standing.members, taken.hears)
     return json_response(CycleReportsReply(len(request.cycles), lists))
+
+
+def _may_reject_silently(node: Node, peer_id: int) -> bool:
+    """Whether a peer's acknowledgement without a cursor stands for a rejection. Blocking.
+
+    A node that announces no file limit does not report a cycle that only rejected entries. If
+    folders limit their copies, the cursor is also absent while the peer fetches content.
+    """
+    metadata = node.member.roster.facts.all().get(peer_id)
+    is_older = metadata is not None and not metadata.max_file_size
+    return is_older and not node.repository.placement.is_limited

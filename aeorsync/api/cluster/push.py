@@ -13,11 +13,13 @@ from aeorsync.api.bodies.frames import MAX_CHUNK_FRAME
 from aeorsync.api.cluster.members import register_calling_node, require_may_sync
 from aeorsync.api.request import permissions
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response, text_header
+from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.pull.cycle import summarize_rejections
 from aeorsync.cluster.push import read_offer
 from aeorsync.errors import BadRequestError, ConflictError, StaleError, TooLargeError
 from aeorsync.wire.framing import Decoder, Frame
 from aeorsync.wire.limits import MAX_FRAME
-from aeorsync.wire.push import OfferedChunksReply, OfferReply
+from aeorsync.wire.push import OfferedChunksReply, OfferHeader, OfferReply
 from aeorsync.wire.sync import (
     FRAMES_TYPE,
 )
@@ -46,11 +48,24 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     await node.member.connections.record_peer_filters(offer.header)
     reply = await node.member.push_receiver.receive_offer(node.repository, offer, policy)
     connection = node.member.connections.by_node_id(sender)
-    if connection is not None and reply.receipt is not None and not reply.problem_count:
-        connection.status.record_received_push()
+    if connection is not None and reply.receipt is not None:
+        _record_applied_offer(connection, offer.header, reply)
     return json_response(
         replace(reply, standing=await node.member.guarantees.vote.voting_status())
     )
+
+
+def _record_applied_offer(
+    connection: PeerConnection, header: OfferHeader, reply: OfferReply
+) -> None:
+    summary = None
+    if reply.problems:
+        first = reply.problems[0]
+        summary = summarize_rejections(reply.problem_count, first.path, first.text)
+    else:
+        connection.status.record_received_push()
+    if not reply.linked:  # otherwise this node's own pulls find the rejections
+        connection.rejections.record_received(summary, is_whole=not header.skips_rejected)
 
 
 @routes.add(

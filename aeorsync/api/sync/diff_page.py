@@ -48,6 +48,14 @@ def projected_json_size(size: int) -> int:
     return size * 4 // 3 + 64 + 64
 
 
+def is_too_large_for_aeordb(entry: Entry | None) -> bool:
+    """Whether a path has a file that an AeorDB node would request forever without storing it."""
+    if entry is None:
+        return False
+    winner = visible_versions(entry).winner
+    return winner.is_live_file and winner.content.size > limits.UNANNOUNCED_MAX_FILE
+
+
 def _unchanged_target(_path: TreePath, target: str) -> str:
     return target
 
@@ -57,7 +65,8 @@ class DiffPage:
 
     A page ends after `limits.MAX_PAGE` changes or about `_MAX_PAGE_BYTES` bytes. A versionless
     peer fetches all chunks of a page in one request, so a page for a peer also ends when its
-    chunks would not fit into one response. A single file may exceed all these limits.
+    chunks would not fit into one response. A single file may exceed all these limits, but a
+    path is left out if its file is too large for such a peer.
     """
 
     def __init__(  # noqa: PLR0913  # what the client asks for
@@ -125,6 +134,8 @@ class DiffPage:
             return
         path = from_key(step.key)
         entry = step.entry
+        if self._limits_chunk_bytes and is_too_large_for_aeordb(entry):
+            return
         visible = None if entry is None else self._visible_versions(path, entry)
         now = kind_of(visible)
         was = 0

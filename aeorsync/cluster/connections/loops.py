@@ -39,6 +39,7 @@ from typing import Final, Generic, TypeVar
 from msgspec.structs import replace
 
 from aeorsync.cluster.connections.context import PeerConnectionContext
+from aeorsync.cluster.connections.rejections import Rejections
 from aeorsync.cluster.feed import has_relevant_changes
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.peers.scope import intersect_scopes
@@ -77,13 +78,14 @@ _log = get_logger(__name__)
 class PushLoop:
     """Pushes over one peer connection. Belongs to one event loop."""
 
-    def __init__(self, context: PeerConnectionContext) -> None:
+    def __init__(self, context: PeerConnectionContext, rejections: Rejections) -> None:
         # When the peer last acknowledged everything this node has, in milliseconds since the Unix
         # epoch; None if it never did, or pulls itself.
         self.pushed_at: int | None = None
         # Why the last push failed or was incomplete; None when nothing is wrong.
         self.error: str | None = None
         self._context = context
+        self._rejections = rejections
         self._is_idle = True
         self._is_pushing = False
         self._pulls_until = 0.0
@@ -233,6 +235,8 @@ class PushLoop:
         )
         if pushed.problem_summary is not None or is_whole:
             self.error = pushed.problem_summary
+        if not pushed.peer_pulls:  # a peer that pulls reports its rejections itself
+            self._rejections.record_pushed(pushed.problem_summary, is_whole=is_whole)
         if is_whole and not self._is_idle and self.error is None:
             self.pushed_at = self._context.wall.now_ms()
         if pushed.changed or pushed.is_partial:

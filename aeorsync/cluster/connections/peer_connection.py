@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.connections.context import PeerConnectionContext
 from aeorsync.cluster.connections.loops import PushLoop, RepairLoop, ReportWaiters
+from aeorsync.cluster.connections.rejections import Rejections
 from aeorsync.cluster.connections.status import PeerConnectionStatus, PeerPresence
 from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore, PeerState
 from aeorsync.cluster.peers.sync_stats import CycleStoppedError, PeerChanged
@@ -79,7 +80,8 @@ class PeerConnection:
         self.record = record
         self.status = PeerConnectionStatus(context.wall, is_paused=not record.enabled)
         self.presence = PeerPresence(context.defaults.detector, self._on_presence_change)
-        self.pusher = PushLoop(context)
+        self.rejections = Rejections()
+        self.pusher = PushLoop(context, self.rejections)
         self.repairs = RepairLoop(self.status.record_failure, auto_sync=context.defaults.auto_sync)
         # The adapter's state for a connected versionless peer (`cluster.connections.versionless`);
         # None for all other peers.
@@ -370,6 +372,7 @@ class PeerConnection:
             raise
         self._reset_backoff()
         self.status.record_space_needed(self.record, report.space_needed, is_whole=ahead is None)
+        self.rejections.record_received(report.problem_summary, is_whole=ahead is None)
         is_behind = ahead is not None or report.is_partial
         # If the filters changed during this cycle, the next one begins at the recorded cursor.
         self._partial_cursor = report.final_cursor if is_behind and record is self.record else None

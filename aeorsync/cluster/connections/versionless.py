@@ -12,6 +12,7 @@ from typing import Protocol
 from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.peers.scope import WriteRights
+from aeorsync.core.paths import TreePath
 from aeorsync.remote.peer import PeerClient
 from aeorsync.wire.sync import DiffReply
 
@@ -60,6 +61,9 @@ class VersionlessPeers(Protocol):
 
     async def record_missing_chunks(self) -> None:
         """Record that a peer did not get all chunks that it requested."""
+
+    async def omitted_files(self, connection: int) -> list[TreePath]:
+        """Return the current files that are too large for the peer of this peer connection."""
 
     async def delete_peer_state(self, connection: int) -> None:
         """Remove all that is stored for the peer connection with this id; durable on return."""

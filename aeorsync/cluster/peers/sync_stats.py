@@ -324,7 +324,7 @@ class SyncStats:
 
         The history row is created concurrently, so the cycle does not wait for it. A cycle that
         only checks for work (``is_enquiry``) is routine, and is not even counted unless there was
-        work. ``tell`` reports a cycle that changed something to the peer.
+        work. ``tell`` reports a cycle that changed or rejected something to the peer.
         """
         peer, began_ms = connection.peer_id, self._wall.now_ms()
         row = _HistoryRow(self.history, connection, direction, began_ms)
@@ -332,7 +332,8 @@ class SyncStats:
         async def end(report: CycleCounts) -> None:
             await self._record_report(peer, direction, row, report)
             took_ms = max(0, self._wall.now_ms() - began_ms)
-            if tell is not None and (report.files or report.changed):
+            has_rejections = report.entries_sent > 0 and report.problem_summary is not None
+            if tell is not None and (report.files or report.changed or has_rejections):
                 counts = report.files, report.skipped, report.bytes
                 tell(ReportedCycle(direction, took_ms, *counts, report.problem_summary))
 

@@ -53,6 +53,16 @@ _ONLY_RECORDS: Final = Filter.parse(None, ("/**",))
 """Excludes all files. The cluster's records pass every filter."""
 
 
+def summarize_rejections(count: int, first_path: str, first_reason: str) -> str:
+    """Return the summary of rejected entries that statuses and peers show."""
+    return f"{count} rejected, first {first_path}: {first_reason}"
+
+
+def is_rejection_summary(text: str) -> bool:
+    """Whether the error of a cycle is a result of `summarize_rejections`, in any release."""
+    return text.partition(" ")[2].startswith("rejected, first ")
+
+
 class CycleReport(msgspec.Struct, frozen=True):
     """The result of a sync cycle."""
 
@@ -89,7 +99,7 @@ class CycleReport(msgspec.Struct, frozen=True):
         if not self.problems:
             return None
         first = self.problems[0]
-        return f"{self.problem_count} rejected, first {first.path}: {first.text}"
+        return summarize_rejections(self.problem_count, first.path, first.text)
 
     def with_page(
         self, complete: ApplicablePlan, applied: MergeCounts, entries_sent: int

@@ -25,7 +25,8 @@ from aeorsync.errors import DECODE_ERRORS, AeorError, BadRequestError, CorruptEr
 from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import View, is_system_key
-from aeorsync.wire.limits import KIB, MAX_PAGE, MAX_REPLICATED_FILE
+from aeorsync.wire import limits
+from aeorsync.wire.limits import KIB, MAX_PAGE
 from aeorsync.wire.sync import KeyedEntry
 
 MAX_RECORD_BYTES: Final = 64 * KIB
@@ -215,8 +216,8 @@ def _to_incoming(
         if (content_hash(target), len(target)) != (link.content.hash, link.content.size):
             raise BadRequestError("the target of the symlink does not match its hash")
     # Not the limit on new files: what a node has accepted must reach all others.
-    if any(content.size > MAX_REPLICATED_FILE for content in lacking):
-        raise BadRequestError(f"the file is larger than {MAX_REPLICATED_FILE} bytes")
+    if any(content.size > limits.MAX_REPLICATED_FILE for content in lacking):
+        raise BadRequestError(f"the file is larger than {limits.MAX_REPLICATED_FILE} bytes")
     return IncomingEntry(
         key, entry, tuple(lacking), _delta_base(ours) if ours and lacking else None, held
     )
