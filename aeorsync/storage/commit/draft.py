@@ -310,6 +310,11 @@ class Draft:
         return self._open.keys()
 
     @property
+    def edited_entries(self) -> Iterable[tuple[bytes, Entry]]:
+        """The keys that the current operation writes, with their new entries."""
+        return self._open.items()
+
+    @property
     def leading_tombstones(self) -> Collection[bytes]:
         """The keys that the current operation has passed to `write_leading_tombstone`."""
         return self._leading_tombstones
@@ -317,29 +322,6 @@ class Draft:
     def is_edited(self, key: bytes) -> bool:
         """Whether the current operation writes a key."""
         return key in self._open
-
-    def added_files_over(self, size: int) -> list[tuple[bytes, Version]]:
-        """Return the keys and versions of the large files that the current operation adds.
-
-        A file is not added if an edited entry had its content before, as in a move, the resolution
-        of a conflict or a restore from the trash.
-        """
-        large = [
-            (key, version)
-            for key, entry in self._open.items()
-            for version in entry.versions
-            if version.content.size > size and not version.deleted
-        ]
-        if not large:
-            return []
-        before = (old for _, old, _ in self.edits() if old is not None)
-        known = {
-            version.content.hash
-            for old in before
-            for version in old.versions
-            if version.content.size > size
-        }
-        return [(key, version) for key, version in large if version.content.hash not in known]
 
     def list_prior_contents(self) -> set[Content]:
         """Return the live contents, before this operation, of the entries that it has read."""

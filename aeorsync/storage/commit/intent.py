@@ -14,11 +14,10 @@ import msgspec
 
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.paths import TreePath, from_key
-from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.errors import ReadOnlyError, StaleError
 from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.commit.file_sizes import check_file_sizes
 from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire import limits
 from aeorsync.wire.file_limit import FileLimit
 
 WriteCheck: TypeAlias = Callable[[TreePath], str | None]
@@ -99,12 +98,7 @@ class Intent(msgspec.Struct, frozen=True, gc=False):
                     error.path = path
                     raise error
         if self.file_limit is not None:
-            for key, version in draft.added_files_over(limits.UNANNOUNCED_MAX_FILE):
-                self.file_limit().check(
-                    None if is_system_key(key) else from_key(key),
-                    version.content.size,
-                    is_encrypted=version.media_type == SEALED_TYPE,
-                )
+            check_file_sizes(draft, self.file_limit)
         if self.observer is not None:
             self.observer.check_edits(draft)
 
