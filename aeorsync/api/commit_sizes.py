@@ -1,18 +1,54 @@
-"""Refuses the files of a commit that are over the limit, before their chunks are read.
+"""Refuses a commit with too many changes or too large a file, before costly work is done.
 
-This only saves work. The writer thread decides (`storage.commit.file_sizes`). Blocking.
+The check of file sizes only saves reading the files. The writer thread decides
+(`storage.commit.file_sizes`). Blocking.
 """
 
 from collections.abc import Collection
 from dataclasses import dataclass
 
+import msgspec
+
 from aeorsync.api.state.node import Node
 from aeorsync.core.private.layout import SEALED_TYPE
 from aeorsync.core.versions import Content
+from aeorsync.errors import DECODE_ERRORS, TooLargeError
 from aeorsync.storage.content.assembly import FilePlan
 from aeorsync.wire import limits
 from aeorsync.wire.blobs import CommitRequest
 from aeorsync.wire.file_limit import may_exceed_limit
+
+_ARRAY_HEADER_SIZES = {b"\xdc": 3, b"\xdd": 5}
+"""The first byte of a msgpack array, and the offset at which its length field ends."""
+
+
+class _RawHeaderLists(msgspec.Struct, frozen=True):
+    """The unparsed lists of a header."""
+
+    deletes: msgspec.Raw = msgspec.Raw()
+    folders: msgspec.Raw = msgspec.Raw()
+    files: msgspec.Raw = msgspec.Raw()
+    links: msgspec.Raw = msgspec.Raw()
+    origins: msgspec.Raw = msgspec.Raw()
+
+
+def count_header_changes(header: bytes) -> int:
+    """Count a header's changes or origins without parsing them. Ignores lists under 16."""
+    try:
+        lists = msgspec.structs.astuple(msgspec.msgpack.decode(header, type=_RawHeaderLists))
+    except DECODE_ERRORS:
+        return 0
+    heads = (bytes(memoryview(one)[:5]) for one in lists)
+    *changes, declared = (
+        int.from_bytes(head[1 : _ARRAY_HEADER_SIZES.get(head[:1], 0)]) for head in heads
+    )
+    return max(sum(changes), declared)
+
+
+def check_change_count(count: int) -> None:
+    """Raise `TooLargeError` if a commit has too many changes."""
+    if count > limits.MAX_COMMIT:
+        raise TooLargeError(f"a commit may contain at most {limits.MAX_COMMIT} changes")
 
 
 @dataclass(frozen=True, slots=True)

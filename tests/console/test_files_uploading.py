@@ -308,6 +308,18 @@ def test_rejected_file_does_not_block_other_uploads(
     assert len(file_sizes(client, folder)) == 15
 
 
+def test_a_file_over_the_limit_is_refused_before_it_is_sent(
+    folder_page: Page, tmp_path: Path
+) -> None:
+    image = tmp_path / "disk.img"
+    image.touch()
+    os.truncate(image, 100 * 1024 * MIB + 1)
+    with requests(folder_page) as sent:
+        choose_uploads(folder_page, "Files", image)
+        expect_text(upload_panel(folder_page), containing("the limit of 100 GiB"))
+    assert not [request.url for request in sent if UPLOAD_ROUTES.search(request.url)]
+
+
 def test_unreadable_folder_is_reported_and_does_not_block_other_uploads(
     folder_page: Page, local_folder: Path
 ) -> None:

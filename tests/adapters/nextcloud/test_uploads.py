@@ -9,6 +9,7 @@ from blake3 import blake3
 
 from aeorsync.adapters.nextcloud import upload_records
 from aeorsync.storage.content.files import FileReader
+from aeorsync.wire import limits
 from tests.support.api.apps import DESKTOP, FILES, UPLOADS, App
 
 DAY_MS = 86_400_000
@@ -25,6 +26,21 @@ def test_parts_are_joined_in_order_however_they_are_named_and_sent(call, app, na
     assert app.finish("up", "/ada/file").status_code == 201
     assert call.read("/ada/file") == b"abcde"
     assert app("PROPFIND", f"{UPLOADS}/up").status_code == 404
+
+
+def test_a_file_in_parts_may_be_larger_than_a_single_request(call, app, monkeypatch):
+    monkeypatch.setattr(limits, "MAX_BODY", 3)
+    app.send_parts("up", {"1": b"abc", "2": b"de"})
+    assert app.finish("up", "/ada/file").status_code == 201
+    assert call.read("/ada/file") == b"abcde"
+
+
+def test_parts_that_add_up_to_more_than_the_limit_store_nothing(call, app, monkeypatch):
+    app.send_parts("up", {"1": bytes(3000), "2": bytes(2001)})
+    monkeypatch.setattr(limits, "UNANNOUNCED_MAX_FILE", 5000)
+    monkeypatch.setattr(limits, "MAX_FILE", 5000)
+    assert app.finish("up", "/ada/file").status_code == 413
+    assert call.read("/ada/file") is None
 
 
 @pytest.mark.parametrize(

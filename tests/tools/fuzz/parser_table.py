@@ -828,7 +828,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         (
             "api.commits:_parse_header",
             "api.commits:_unpack_header",
-            "api.commits:_count_header_changes",
+            "api.commit_sizes:count_header_changes",
         ),
         PACK,
     ),
