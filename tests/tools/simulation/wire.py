@@ -189,8 +189,13 @@ class Wire:
         return WakeReply(linked=self._stance.pulls_from_peer)
 
     async def push_entries(
-        self, header: OfferHeader, entries: Sequence[bytes], missing: Collection[bytes]
+        self,
+        header: OfferHeader,
+        entries: Sequence[bytes],
+        missing: Collection[bytes],
+        file_bytes: int = 0,
     ) -> OfferReply:
+        del file_bytes
         lost = [encode(Kind.MISSING, b"".join(missing))] if missing else []
         first, last = encode(Kind.HEADER, pack(header)), encode(Kind.END, pack({}))
         body = b"".join((first, *entries, *lost, last))
