@@ -41,6 +41,8 @@ _TINY_CHUNKS: Final = (
     "chunker = pyfastcdc.FastCDC(avg_size=1024, min_size=1024, max_size=2048)",
     "chunking._get_chunker = lambda: chunker",
     "chunking.Chunking.longest = 2048",
+    # Request more chunks at a time, or a download would take ten thousand requests.
+    "import aeorsync.folder.download.large_files as files; files._AVERAGE_CHUNK_SIZE = 4096",
     # Treat all stored chunks as old, as they are when an archived file is edited.
     "import aeorsync.storage.store.embedded as store; store.TOUCH_MS = 0",
 )
