@@ -26,6 +26,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.core.chunks.packed import in_windows
 from aeorsync.core.plurals import format_count
 from aeorsync.core.times import DAY_MS, HOUR_MS, utc_datetime
 from aeorsync.runtime import randomness
@@ -190,12 +191,17 @@ def _mark_and_measure_versions(
         check()
         entry = view.entry(key)
         for version in () if entry is None else entry.versions:
-            names = file_chunk_ids(repository, version.content)
-            sizes = repository.store.chunk_sizes([one for one in names if one not in marks.chunks])
-            for name in sizes:
-                marks.chunks.add(name)
-            if sizes:
-                stored.append(_StoredVersion(version.updated, sum(sizes.values()), min(sizes)))
+            size, lowest_ids = 0, []
+            for names in in_windows(file_chunk_ids(repository, version.content)):
+                unmarked = [one for one in names if one not in marks.chunks]
+                sizes = repository.store.chunk_sizes(unmarked)
+                for name in sizes:
+                    marks.chunks.add(name)
+                if sizes:
+                    size += sum(sizes.values())
+                    lowest_ids.append(min(sizes))
+            if lowest_ids:
+                stored.append(_StoredVersion(version.updated, size, min(lowest_ids)))
     return stored
 
 
