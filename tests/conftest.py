@@ -16,7 +16,7 @@ import structlog
 from hypothesis import settings
 
 from aeorsync.runtime import log, resources
-from tests.support import loops, processes, seeded
+from tests.support import loops, processes, seeded, slices
 from tests.support.networks import NO_MULTICAST
 from tests.support.time_fixtures import real_time, virtual_time
 
@@ -50,6 +50,8 @@ os.environ.update(NO_MULTICAST)
 
 if "sniffio" not in sys.modules and find_spec("sniffio") is None:
     sys.modules["sniffio"] = None  # or httpx searches the disk for it with each request
+
+slices.apply()
 
 # Collecting tests makes a million objects that stay, and the default searches them all the time.
 resources.reduce_gc_frequency()

@@ -10,13 +10,21 @@ from msgspec.structs import replace
 
 from aeorsync.core.private.layout import IGNORE_FILE, SUFFIX
 from aeorsync.core.versions import MAX_SIZE, Kind
-from aeorsync.folder.disk import directory_ids
+from aeorsync.folder.disk import directory_ids, identity
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
-from aeorsync.folder.model.events import Outcome, Phase, Problem, ProblemReason, Progress, Report
+from aeorsync.folder.model.events import (
+    Event,
+    Outcome,
+    Phase,
+    Problem,
+    ProblemReason,
+    Progress,
+    Report,
+)
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.permissions import remembered
 from aeorsync.folder.model.remote import RemoteScope, Server, is_folder
@@ -28,7 +36,7 @@ from aeorsync.wire.blobs import CommitReply
 
 MAX_TRIES: Final = 5
 """A path that changes during this many consecutive passes is reported as changing."""
-_MAX_PROBLEMS: Final = 10_000
+MAX_PROBLEMS: Final = 10_000
 _READ_FAILURES: Final = frozenset((ProblemReason.UNREADABLE, ProblemReason.DISK))
 """A directory with one of these problems may contain undetected changes."""
 _LATE_EVENTS_S: Final = 1.0
@@ -95,6 +103,9 @@ class PassStats(msgspec.Struct):
         commits: Number of commits that were started.
         retried: Paths that the server rejected once.
         synced_paths: Paths that are now in sync.
+        has_forgotten_paths: Whether more paths were synced than ``synced_paths`` still has.
+        missing_paths: The synced paths that the last full scan of this run found missing.
+        max_problems: Further problems are not reported.
         unscanned: Paths that a scan could not read (`Scan.unread`).
         transfers_began: The monotonic time at which the earliest background transfer that is
             counted here began, or infinity if there is none.
@@ -112,9 +123,17 @@ class PassStats(msgspec.Struct):
     problems: dict[str, Problem] = {}
     retried: set[str] = set()
     synced_paths: set[str] = set()
+    has_forgotten_paths: bool = False
+    missing_paths: set[str] = set()
+    max_problems: int = MAX_PROBLEMS
     unscanned: set[str] = set()
     transfers_began: float = math.inf
     first_guard_ms: int = 0
+
+    @property
+    def has_synced(self) -> bool:
+        """Whether any path was synced."""
+        return bool(self.synced_paths) or self.has_forgotten_paths
 
     def add_transfer(self, transfer: "PassStats") -> None:
         """Count a finished background transfer, which may have begun in an earlier pass."""
@@ -217,6 +236,15 @@ class PassContext(msgspec.Struct):
             missing_directories=self.missing_directories,
         )
 
+    def without_progress(self) -> "PassContext":
+        """Return a context with the same statistics, for steps whose caller counts them."""
+
+        def report(event: Event) -> None:
+            if not isinstance(event, Progress):
+                self.report(event)
+
+        return replace(self, report=report)
+
     def may_create_directory(self, path: str) -> bool:
         """Whether a download may create a directory that is not on the disk. Blocking.
 
@@ -243,7 +271,7 @@ class PassContext(msgspec.Struct):
             and before.why in _READ_FAILURES
         ):
             return
-        if len(self.stats.problems) < _MAX_PROBLEMS and before != problem:
+        if len(self.stats.problems) < self.stats.max_problems and before != problem:
             self.stats.problems[path] = problem
             self.report(problem)
 
@@ -271,6 +299,12 @@ class PassContext(msgspec.Struct):
     def record_scanned_as_synced(self, states: Mapping[str, SyncedState | None]) -> None:
         """Record paths at which the scan found both sides equal. Blocking."""
         self.record_synced({path: one and self.mark_if_racy(one) for path, one in states.items()})
+
+    def record_equal_paths(self, states: Mapping[str, SyncedState | None]) -> None:
+        """Record the paths that a plan has found equal, before any of its steps. Blocking."""
+        # Mark the folder before recording any state, so no other folder is mistaken for it.
+        identity.store_id(self.ledger, self.root.ensure_id())
+        self.record_scanned_as_synced(states)
 
     def record_commit(
         self,

@@ -17,6 +17,7 @@ from aeorsync.folder.model.options import Options
 from aeorsync.runtime.concurrency import threads
 from aeorsync.wire.limits import KIB
 from tests.folder.scenarios import NO_DELETE_LIMIT, InProcessPerson, Person, PersonFactory
+from tests.support import slices
 from tests.support.crews import InlineCrew
 from tests.support.folders import ScannedFolder
 from tests.support.hosts import Host
@@ -84,6 +85,13 @@ def _rules_without_threads(request: pytest.FixtureRequest) -> Iterator[None]:
 @pytest.fixture
 def real_threads() -> None:
     """Keep the worker threads in a test of a rule module, so that a call may wait for another."""
+
+
+@pytest.fixture
+def whole_plans() -> Iterator[None]:
+    """Ignore ``TEST_SLICES`` in a test that counts the passes, requests or commits of a sync."""
+    with slices.of_size(None):
+        yield
 
 
 @pytest.fixture

@@ -39,7 +39,7 @@ from aeorsync.cli.devices import service
 from aeorsync.core.private.slots import Kdf
 from aeorsync.remote.trust import system_trust
 from aeorsync.runtime.system import processes
-from tests.support import patches
+from tests.support import patches, slices
 from tests.support.fast_kdf import derive_keys
 from tests.support.fork_server import CA_VARIABLES
 from tests.support.processes import forkable_command, has_same_interpreter_settings
@@ -204,6 +204,7 @@ def _run(
     _forget_earlier_commands(environment)
     os.environ.clear()
     os.environ.update(environment)
+    slices.apply()
     sys.argv = [str(program), *words]
     with tempfile.TemporaryFile() as stdout, tempfile.TemporaryFile() as stderr:
         _connect_streams(stdin, stdout, stderr)

@@ -27,7 +27,7 @@ from typing import Any, Final
 
 import aeorsync
 from aeorsync.remote.trust import system_trust
-from tests.support import patches
+from tests.support import patches, slices
 from tests.support.namespaces import THREAD_NAMESPACE, enter_namespace
 
 _REQUEST_BYTES: Final = 1 << 20
@@ -148,6 +148,7 @@ def main() -> None:
     request = next_request(channel)
     signal.signal(signal.SIGINT, on_interrupt)
     apply_request(request)
+    slices.apply()
     patches.apply()
     try:
         if request["module"]:

@@ -23,6 +23,7 @@ _BUSY_TIMEOUT_S: Final = 10.0
 _BUSY_RETRY_S: Final = 0.01
 MAX_PARAMETERS: Final = 500
 """Values in one ``IN`` list. Older SQLite versions accept at most 999 parameters."""
+_SCRATCH_SETTINGS: Final = ("locking_mode=EXCLUSIVE", "synchronous=OFF", "secure_delete=OFF")
 
 SCHEMA_VERSION: Final = 1
 PRIVATE_SCHEMA_VERSION: Final = 2
@@ -173,6 +174,7 @@ class LedgerFile:
         self.lock = threading.RLock()
         self.cache_epoch = 0
         self._is_durable = True
+        self._scratch_names: set[str] = set()
         try:
             self._db = _open(path, read_only=read_only)
             permissions.add_table(self._db, read_only=read_only)
@@ -285,6 +287,38 @@ class LedgerFile:
             others = self.select("PRAGMA data_version")
             self.cache_epoch += others != self._data_version
             self._data_version = others
+
+    def create_scratch_tables(self, name: str, schema: Iterable[str]) -> None:
+        """Create empty tables in a file beside the ledger, for data that no crash has to spare.
+
+        The system's temporary directory may be in memory. The statements of the ``schema`` put
+        ``name`` before each table. Call this and `remove_scratch_tables` outside of a transaction.
+        """
+        with self.lock:
+            self.remove_scratch_tables(name)
+            path = self._scratch_path(name)
+            try:
+                self._db.execute(f"ATTACH ? AS {name}", (str(path if self._inode else self.path),))
+                self._scratch_names.add(name)
+                for setting in _SCRATCH_SETTINGS:
+                    self._db.execute(f"PRAGMA {name}.{setting}")
+                for statement in schema:
+                    self._db.execute(statement)
+            except sqlite3.Error as error:
+                raise LedgerWriteError(path, error) from error
+
+    def remove_scratch_tables(self, name: str) -> None:
+        """Delete the file of `create_scratch_tables`, also one that a killed process has left."""
+        with self.lock:
+            if name in self._scratch_names:
+                self._db.execute(f"DETACH {name}")
+                self._scratch_names.remove(name)
+            for suffix in ("-journal", ""):
+                with suppress(OSError):
+                    files.remove(self._scratch_path(name + suffix))
+
+    def _scratch_path(self, name: str) -> Path:
+        return self.path.with_name(f"{self.path.name}-{name}")
 
     def close(self) -> None:
         """Close the file."""

@@ -98,6 +98,17 @@ class PlaceholderDetector:
         )
 
 
+def without_new_placeholders(local_changes: LocalChanges) -> dict[str, LocalChange]:
+    """Return the changes without the new files that are placeholders."""
+    remaining = dict(local_changes)
+    for path, change in local_changes.items():
+        now = change.fingerprint
+        is_new_file = now is not None and change.synced is None and now.kind is Kind.FILE
+        if now and is_new_file and program_files.is_placeholder(local.name(path), now.size):
+            del remaining[path]
+    return remaining
+
+
 def filter_local_changes(
     root: SafeRoot, ledger: Ledger, local_changes: LocalChanges
 ) -> tuple[dict[str, LocalChange], bool]:
@@ -107,17 +118,14 @@ def filter_local_changes(
         The other local changes, and whether synced state was dropped, so that a full listing is
         needed.
     """
-    remaining = dict(local_changes)
+    remaining = without_new_placeholders(local_changes)
     recorded = ledger.journal.placeholders.all().keys()
     with_placeholder, lost = set[str](), set[str]()
     placeholders = PlaceholderDetector(root)
     for path, change in local_changes.items():
-        now = change.fingerprint
-        if now is not None:
-            is_new_file = change.synced is None and now.kind is Kind.FILE
-            if is_new_file and program_files.is_placeholder(local.name(path), now.size):
-                del remaining[path]
-        elif change.copy is None and placeholders.has_placeholder(path):
+        if change.fingerprint is not None:
+            continue
+        if change.copy is None and placeholders.has_placeholder(path):
             with_placeholder.add(path)
         elif path in recorded:
             lost.add(path)

@@ -229,10 +229,16 @@ async def _find_local_only(
     if is_rolled_back:
         return new, copies
     # Other files that the server has deleted are left to `plan.stale_copies`.
-    is_first_sync = bool(copies) and await blocking.run(context.ledger.is_empty)
+    is_first_sync = bool(copies) and await blocking.run(_is_first_sync, context.ledger)
     if is_first_sync:
         return copies, copies
     return set(), copies
+
+
+def _is_first_sync(ledger: Ledger) -> bool:
+    """Whether no pass has checked the folder yet. `stages.equal_files` may have recorded files."""
+    is_unchecked = ledger.journal.fresh_start is not None and not ledger.journal.last_full_pass_ms
+    return is_unchecked or ledger.is_empty()
 
 
 def _without_renamed(

@@ -12,6 +12,7 @@ directory.
 import os
 import stat
 import struct
+import sys
 from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from itertools import starmap
@@ -404,6 +405,13 @@ def ancestor_folders(paths: Iterable[str]) -> set[str]:
             above.add(folder)
             folder = parent(folder)
     return above
+
+
+def range_inside(folder: str) -> tuple[str, str]:
+    """Return two texts between which exactly the paths beneath a folder are sorted."""
+    if not folder:
+        return "", chr(sys.maxunicode) * 2
+    return f"{folder}/", f"{folder}0"  # "0" is the character after "/"
 
 
 def is_inside(path: str, folder: str) -> bool:

@@ -39,7 +39,7 @@ def needs_full_scan(
         return True
     # A download can start a pass before the watcher has reported the rename of its directory.
     directories = (path for path in missing if is_folder(changes[path].synced))
-    if pair.ledger.has_pending() and any(map(pair.ledger.pending_inside, directories)):
+    if pair.ledger.has_pending() and any(map(pair.ledger.has_pending_inside, directories)):
         return True
     return _has_passed_through(pair, scanned, changes)
 

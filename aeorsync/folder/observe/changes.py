@@ -30,7 +30,7 @@ altogether. The journal records that doubt, and if the server has never seen the
 the user decides (`plan.deletion_guard`).
 """
 
-from collections.abc import Container, Mapping, Sequence
+from collections.abc import Collection, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -44,12 +44,13 @@ from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
-from aeorsync.folder.disk.names import path_error
+from aeorsync.folder.ledger import backlog
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.ledger.listed import ListedPaths
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.events import Phase, Progress
-from aeorsync.folder.model.local import SyncedState, ancestor_folders, parent
+from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope, RemoteState, RemoteStates, Server
 from aeorsync.folder.model.steps import SentChange
 from aeorsync.folder.observe import interrupted
@@ -72,6 +73,8 @@ class RemoteReport(msgspec.Struct):
 
     Attributes:
         paths: Paths that have a new pending change.
+        has_more_paths: Whether there are more such paths than a pass plans at once, so that
+            ``paths`` has only some of them.
         is_listing: Whether the server listed everything, as it does when the key's rules changed.
         recreated: Paths that were deleted on both sides and exist on the server again.
         recovered_paths: Paths where a commit without a response turned out to have succeeded. They
@@ -84,12 +87,20 @@ class RemoteReport(msgspec.Struct):
     """
 
     paths: set[str] = set()
+    has_more_paths: bool = False
     is_listing: bool = False
     recreated: set[str] = set()
     recovered_paths: set[str] = set()
     unreported_edits: set[str] = set()
     has_new_etags: bool = False
     is_continuation: bool = False
+
+    def add_paths(self, paths: Collection[str]) -> None:
+        """Note paths that have a new pending change."""
+        if len(self.paths) + len(paths) > backlog.MAX_PLANNED_PATHS:
+            self.has_more_paths = True
+        else:
+            self.paths.update(paths)
 
 
 class OnlineStore(Protocol):
@@ -136,6 +147,7 @@ class RemoteChangeReader:
         self._is_known_cluster = False
         self._is_verified = False
         self._has_remote_root = False
+        self._listed = ListedPaths(context.ledger)
         self._report = RemoteReport()
 
     async def run(self, inline_contents: Sequence[bytes]) -> RemoteReport:
@@ -144,13 +156,16 @@ class RemoteChangeReader:
         ``inline_contents`` are the hashes of the files to request with them (`stages.announced`).
         """
         cursor = await blocking.run(self._initial_cursor)
-        changed = await self._read_changes(cursor, inline_contents)
-        if self._has_lost_deletions:
-            changed |= await self._read_changes(None, may_doubt_server=False)
+        try:
+            await self._read_changes(cursor, inline_contents)
+            if self._has_lost_deletions:
+                await self._read_changes(None, may_doubt_server=False)
+        finally:
+            if self._report.is_listing:
+                await blocking.run_shielded(self._listed.end)
         if self._unconfirmed:
             # All changes were read, so commits that were not recognized in them never arrived.
             await blocking.run(self._journal.unconfirmed_commits.clear)
-        self._report.paths = changed
         self._report.is_continuation = self._is_known_cluster and not self._report.is_listing
         return self._report
 
@@ -164,9 +179,9 @@ class RemoteChangeReader:
 
     async def _read_changes(
         self, cursor: str | None, inline: Sequence[bytes] = (), *, may_doubt_server: bool = True
-    ) -> set[str]:
-        changed: set[str] = set()
-        listed: set[str] | None = None
+    ) -> None:
+        listed: ListedPaths | None = None
+        count = 0
         is_new = await blocking.run(self._ledger.is_empty)
         is_doubtful = False
         diff = partial(self._context.server.diff, inline=inline)
@@ -180,27 +195,29 @@ class RemoteChangeReader:
                 self._context.inline_chunks = read_inline_chunks(page)
                 self._context.stats.bytes_received += sum(len(one.data) for one in page.inline)
             if await self._needs_listing(page, cursor):
-                return await self._read_changes(None)
+                await self._read_changes(None)
+                return
             if page.full and (listed is None or page.begins):
                 # A listing also restarts if the server was replaced in the middle of it.
-                listed, changed = set(), set()
+                listed, count = self._listed, 0
+                await blocking.run(listed.begin)
                 self._report.is_listing, self._has_remote_root = True, False
                 is_doubtful = may_doubt_server and not (is_new or self._is_verified)
             resumes = listed is None and page.more
-            paths, new_changes = await blocking.run(
+            changed = await blocking.run(
                 self._store_page,
                 page,
+                listed,
                 is_new=is_new and self._online is None,
                 is_doubtful=is_doubtful,
                 resumes=resumes,
             )
-            changed.update(new_changes)
-            if listed is not None:
-                listed.update(paths)
+            self._report.add_paths(changed)
+            count += len(changed)
             cursor = page.root_hash
-            self._context.report(Progress(Phase.LISTING, len(changed) + self._online_count, 0))
-        changed.update(await blocking.run(self._store_final_cursor, listed, page.root_hash))
-        return changed
+            self._context.report(Progress(Phase.LISTING, count + self._online_count, 0))
+        gone = await blocking.run(self._store_final_cursor, listed, page.root_hash)
+        self._report.add_paths(gone)
 
     async def _needs_listing(self, page: DiffReply, cursor: str | None) -> bool:
         """Whether a full listing is needed, because the cluster or what it reports changed."""
@@ -272,9 +289,15 @@ class RemoteChangeReader:
             self._journal.cluster = name
 
     def _store_page(
-        self, page: DiffReply, *, is_new: bool, is_doubtful: bool, resumes: bool
-    ) -> tuple[list[str], list[str]]:
-        """Store the changes of a page. Return all its paths, and those that have changed.
+        self,
+        page: DiffReply,
+        listed: ListedPaths | None,
+        *,
+        is_new: bool,
+        is_doubtful: bool,
+        resumes: bool,
+    ) -> list[str]:
+        """Store the changes of a page, and its paths as ``listed``. Return the changed ones.
 
         ``is_new`` means that nothing was synced yet. ``is_doubtful`` means that the page may come
         from a different server. ``resumes`` means that an interrupted pass can resume after this
@@ -308,11 +331,13 @@ class RemoteChangeReader:
                 self._context.stats.synced_paths.update(ended)
                 self._ledger.clear_pending(ended)
             self._ledger.add_pending(new_changes)
+            if listed is not None:
+                listed.add(states)
             if is_doubtful:
                 self._journal.server_in_doubt = True
             if resumes:
                 self._journal.cursor = page.root_hash
-        return list(states), list(new_changes)
+        return list(new_changes)
 
     def _classify_states(
         self,
@@ -429,7 +454,7 @@ class RemoteChangeReader:
             return False  # its download may have been requested
         return (state.version, state.base) == (synced.version, synced.base)
 
-    def _store_final_cursor(self, listed: set[str] | None, cursor: str) -> list[str]:
+    def _store_final_cursor(self, listed: ListedPaths | None, cursor: str) -> list[str]:
         """Store the last cursor, and return the paths that turned out to be gone."""
         with self._ledger.transaction():
             gone = (
@@ -464,28 +489,28 @@ class RemoteChangeReader:
             self._ledger.items.report(dict.fromkeys(gone))
         return gone
 
-    def _record_unlisted_as_deleted(self, listed: set[str]) -> list[str]:
+    def _record_unlisted_as_deleted(self, listed: ListedPaths) -> list[str]:
         """Store the paths that a full listing omits as deleted, and return them."""
         if self._context.scope.globs is None and self._online is None:
-            implied = _find_unlisted_parents(listed)
-            listed |= implied
+            implied = listed.unlisted_parents()
+            listed.add(implied)
             new = implied - self._ledger.synced_states(implied).keys()
             self._ledger.clear_pending(implied)
             self._ledger.add_pending(
                 dict.fromkeys(new, remote.encode(RemoteState(Kind.DIRECTORY)))
             )
-        for path in self._unconfirmed.keys() - listed:
+        for path in listed.unlisted_among(self._unconfirmed):
             self._match_unconfirmed(path, None)
-        gone = [path for path in self._ledger.synced_paths() if path not in listed]
-        stale = self._ledger.pending_paths() - listed
-        has_contents = listed and not self._context.scope.is_home  # shares prove nothing
+        gone = listed.unlisted_synced()
+        stale = listed.unlisted_pending()
+        has_contents = not (
+            listed.is_empty() or self._context.scope.is_home
+        )  # shares prove nothing
         if gone and not (has_contents or self._has_remote_root):
             self._journal.remote_root_gone = True
         self._journal.unreported_changes.clear()
         self._ledger.clear_pending(stale)
-        unlisted = (
-            {*self._ledger.items.paths()} - listed - ({""} if self._has_remote_root else set())
-        )
+        unlisted = set(listed.unlisted_items()) - ({""} if self._has_remote_root else set())
         self._ledger.items.report(dict.fromkeys(unlisted))
         self._ledger.add_pending(dict.fromkeys(gone, b""))
         return gone
@@ -514,13 +539,6 @@ async def server_recognizes_ledger(
         await blocking.run(_store_cluster_name, ledger, name)
         return True
     return False
-
-
-def _find_unlisted_parents(listed: set[str]) -> set[str]:
-    """Return the directories that a listing omits because they merely lead to shares."""
-    orphans = (path for path in listed if parent(path) not in listed)
-    parents = ancestor_folders(path for path in orphans if path_error(path) is None)
-    return parents - listed
 
 
 def _sample_versions(ledger: Path) -> dict[str, ClientVersion]:

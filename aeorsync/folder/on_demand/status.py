@@ -32,6 +32,7 @@ def find_unsent(backing: Path, ledger: Path) -> list[str]:
             for path in opened.online.unlinked_below()
             if not root.exists(path)
             and (path in copies or opened.synced_state(path))
-            and not opened.pending_inside(path)  # the server keeps a directory with ignored files
+            # The server keeps a directory with ignored files.
+            and not opened.has_pending_inside(path)
         }
         return sorted(changed | removed | scan.unread)

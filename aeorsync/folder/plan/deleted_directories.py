@@ -22,6 +22,7 @@ deleted again, and deletes it on the server once the ignored files are gone.
 import struct
 from collections.abc import Container, Iterable
 from contextlib import suppress
+from itertools import chain
 from typing import Final
 
 from aeorsync.core.hashing import content_hash
@@ -83,8 +84,8 @@ def adjust_remote_deletions(ledger: Ledger, selection: PathFilter, plan: Plan) -
     outermost = (path for path in directories if local.parent(path) not in directories)
     dropped = paths_of(plan.remote_deletes)
     system_files, others = list[DeleteRemote](), list[str]()
-    for path in sorted(set[str]().union(*map(ledger.pending_inside, outermost))):
-        state = ledger.pending_state(path)
+    for path, row in chain.from_iterable(map(ledger.each_pending, sorted(outermost))):
+        state = remote.decode(row)
         if state is None or selection.includes(path, is_folder=remote.is_folder(state)):
             continue
         if state.is_file and _is_remote_system_file(path, state.size, dropped):

@@ -27,6 +27,7 @@ Memory use is bounded by the largest single directory: its names, and the stats 
 
 import os
 from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing
 from typing import Final
 
 import msgspec
@@ -133,8 +134,10 @@ class Scan:
         self._root.require_present()
         self._flush_to_ledger()
 
-    def changes_at(self, paths: Iterable[str]) -> Iterator[LocalChange]:
-        """Yield the local changes at and below the given paths.
+    def changes_at(
+        self, paths: Iterable[str], *, with_contents: bool = True
+    ) -> Iterator[LocalChange]:
+        """Yield the local changes at the given paths, and ``with_contents`` those below them.
 
         Raises the same errors as `all_changes`.
         """
@@ -149,8 +152,12 @@ class Scan:
             frame = self._open_path(path)
             if frame is None:
                 continue
-            yield from self._walk(frame, named)
-            done.update(local.join(path, name) for name in named)
+            if with_contents:
+                yield from self._walk(frame, named)
+                done.update(local.join(path, name) for name in named)
+            else:
+                with closing(frame):
+                    yield from self._compare_named_entries(frame, named)
         self._root.require_present()
         self._flush_to_ledger()
 

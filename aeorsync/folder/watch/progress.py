@@ -1,8 +1,8 @@
 """Reports how much of a folder is not in sync yet.
 
-That includes paths that wait for a pass, the rest of a running pass, files that a program is
-writing, and running transfers of large files. A folder is never reported as in sync before all of
-that is done.
+That includes paths that wait for a pass, the rest of a running pass, the backlog, files that a
+program is writing, and running transfers of large files. A folder is never reported as in sync
+before all of that is done.
 """
 
 import asyncio
@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterator, Sized
 from contextlib import asynccontextmanager
 from typing import Final
 
+from aeorsync.folder.ledger.backlog import Backlog
 from aeorsync.folder.model.events import (
     DelayReason,
     Event,
@@ -45,6 +46,8 @@ class ProgressMeter:
         queued_paths: Sized = (),
         paths_being_written: Callable[[], Collection[str]] = tuple,
         pace: Pace | None = None,
+        *,
+        backlog: Backlog | None = None,
     ) -> None:
         """Prepare the meter.
 
@@ -54,6 +57,7 @@ class ProgressMeter:
         """
         self._pace = pace or Pace()
         self._traffic = traffic
+        self._backlog = backlog
         self._report = report
         self._queued_paths = queued_paths
         self._paths_being_written = paths_being_written
@@ -76,6 +80,7 @@ class ProgressMeter:
                 self._pace.record_activity()
             case Progress(phase, done, total):
                 self._left[phase] = max(0, total - done)
+                event = self._with_backlog(event)
             case PassEnded():
                 self._began, self._has_failed = None, False
                 self._left.clear()
@@ -94,6 +99,25 @@ class ProgressMeter:
         finally:
             await cancel_and_wait([task])
 
+    def _with_backlog(self, event: Progress, *, is_of_queue: bool = False) -> Progress:
+        """Return the progress of a slice, or of the large transfers, as that of all slices."""
+        if not self._backlog or event.phase not in _DELAY_REASONS:
+            return event
+        is_local = event.phase is Phase.PUSH
+        taken, left = self._backlog.done[is_local], self._backlog.left[is_local]
+        if not left.paths:
+            return event
+        queue = list(self._traffic.uploads if is_local else self._traffic.downloads)
+        files_done = taken.paths - len(queue)
+        bytes_done = taken.size - sum(one.size - one.bytes_done for one in queue)
+        if not is_of_queue:
+            files_done += event.files_done
+            bytes_done += event.bytes_done
+        files, size = taken.paths + left.paths, taken.size + left.size
+        return Progress(
+            event.phase, min(max(files_done, 0), files), files, min(max(bytes_done, 0), size), size
+        )
+
     async def _report_periodically(self) -> None:
         while True:
             if self._began is not None or self._reported.paths:
@@ -106,7 +130,8 @@ class ProgressMeter:
                         sum(one.bytes_done for one in queue),
                         sum(one.size for one in queue),
                     )
-                    self._report(Progress(phase, 0, len(queue), done, size))
+                    progress = Progress(phase, 0, len(queue), done, size)
+                    self._report(self._with_backlog(progress, is_of_queue=True))
             self._report_waiting()
 
     def _report_waiting(self) -> None:
@@ -133,8 +158,13 @@ class ProgressMeter:
         waiting = len(self._queued_paths) + len(late)
         now = loop_time()
         is_long = self._began is not None and now - self._began >= _MIN_REPORTED_PASS_S
-        waiting += max(sum(self._left.values()), int(is_long and not self._has_failed))
+        paths_left = max(sum(self._left.values()), int(is_long and not self._has_failed))
         left = sum(one.size - one.done for one in late)
+        if self._backlog:
+            # The status adds the downloads in the backlog, because they are pending in the ledger.
+            paths_left = max(paths_left, self._backlog.left[True].paths, 1)
+            left += sum(amount.size for amount in self._backlog.left.values())
+        waiting += paths_left
         return Waiting(waiting, left, tuple(late[:_MAX_LISTED_PATHS]))
 
     def _queues(self) -> Iterator[tuple[Phase, list[Transfer]]]:
