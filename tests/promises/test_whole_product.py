@@ -5,6 +5,7 @@ from random import Random
 
 import pytest
 
+from tests.support import slices
 from tests.support.command_runner import CommandRunner, runner
 from tests.support.mounted import skip_without_fuse
 from tests.tools.folders.trees import Leaf, Seen
@@ -42,6 +43,14 @@ def test_the_four_invariants_hold_for_a_random_script(
     result = run_seed(base / "run", seed, runner=runner)
     require_invariants(result)
     assert result.covered
+
+
+@pytest.mark.parametrize("seed", [1, FIRST_DESKTOP_SEED + HOME_SEED_OFFSET])
+def test_the_four_invariants_hold_with_slices_of_two(
+    base: Path, runner: CommandRunner, seed: int
+) -> None:
+    with slices.of_size(2):
+        require_invariants(run_seed(base / "run", seed, runner=runner))
 
 
 def test_the_four_invariants_hold_with_windows_and_macos_laptops(
