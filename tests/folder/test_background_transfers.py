@@ -280,6 +280,7 @@ class InterruptedClient(AsyncClient):
             yield chunk
 
 
+@pytest.mark.usefixtures("whole_plans")
 async def test_one_retry_resumes_all_transfers_that_an_outage_has_interrupted(
     a: Person, b: Person, big: bytes
 ) -> None:

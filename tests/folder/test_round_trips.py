@@ -29,6 +29,8 @@ from tests.support.nodes import NodeProcess
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
 
+pytestmark = pytest.mark.usefixtures("whole_plans")
+
 BATCHES = 6
 FILE_SIZE = 100 * KIB
 

@@ -175,6 +175,7 @@ class RecordingClient(AsyncClient):
 
 
 @pytest.mark.parametrize("is_edited", [True, False])
+@pytest.mark.usefixtures("whole_plans")
 async def test_new_edits_are_uploaded_before_the_report_of_a_large_push_is_read(
     a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, *, is_edited: bool
 ) -> None:

@@ -11,7 +11,7 @@ from aeorsync.core.copy_names import looks_like_copy, original_name
 from aeorsync.core.versions import Kind
 from aeorsync.folder.model import local, remote
 from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChanges
-from aeorsync.folder.model.remote import PendingChanges, RemoteState
+from aeorsync.folder.model.remote import PendingChanges, RemoteState, is_folder
 from aeorsync.folder.pair import SyncPair
 
 _GIT_MERGE_NAMES: Final = ("HEAD", "packed-refs")
@@ -35,6 +35,8 @@ class NewRemotePaths:
                 self._needed.add(local.sibling(path, original_name(name)))
         references = (path for name in _GIT_MERGE_NAMES for path in ledger.pending_named(name))
         self.repositories = {local.parent(path) for path in references if pair.root.exists(path)}
+        files = [path for path, change in changes.items() if not is_folder(change.fingerprint)]
+        self._needed_directories = self.repositories | ledger.pending_among(files)
 
     def select_plain(self, rows: PendingChanges) -> dict[str, RemoteState]:
         """Return the states of the additions among some rows that the pass does not need."""
@@ -42,17 +44,18 @@ class NewRemotePaths:
         known = {*self._ledger.synced_states(paths), *self._find_deleted_before(paths)}
         plain = {}
         for path, row in rows:
-            if path in known or path in self._needed or self._is_in_repository(path):
+            if path in known or path in self._needed or self._is_in_needed_directory(path):
                 continue
             state = remote.decode(row)
             if state is not None and state.kind != Kind.SYMLINK and not state.losers:
                 plain[path] = state
         return plain
 
-    def _is_in_repository(self, path: str) -> bool:
-        if not self.repositories:
+    def _is_in_needed_directory(self, path: str) -> bool:
+        directories = self._needed_directories
+        if not directories:
             return False
-        return WHOLE_FOLDER in self.repositories or local.is_within(path, self.repositories)
+        return WHOLE_FOLDER in directories or local.is_within(path, directories)
 
     def _find_deleted_before(self, paths: Collection[str]) -> list[str]:
         """Return the paths that both sides have deleted earlier, alone or with a directory."""

@@ -62,20 +62,20 @@ def guess_saves(
     documents = [
         (source, document)
         for source, backup in moves
-        for document in _possible_documents(backup)
+        for document in possible_documents(backup)
         if document in new_files
     ]
     yield from documents
     edits = ((path, path) for path in edited)
     sources = group_pairs((target, source) for source, target in chain(moves, documents, edits))
     for backup in new_files:
-        for document in _possible_documents(backup):
+        for document in possible_documents(backup):
             candidates = sources.get(document, [])
             if len(candidates) <= MAX_CANDIDATES:
                 yield from ((source, backup) for source in candidates)
 
 
-def _possible_documents(backup: str) -> set[str]:
+def possible_documents(backup: str) -> set[str]:
     """Return the paths of the documents whose backups could have this path."""
     without_extension = splitext(backup)[0]  # as in ``plan.txt.bak``
     without_number = backup.rstrip("~0123456789")  # as in ``plan.txt~`` or ``scene.blend1``

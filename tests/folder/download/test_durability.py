@@ -11,6 +11,8 @@ from tests.folder.scenarios import Person, create_and_sync
 from tests.support.restricted.selection import needs
 from tests.support.restricted.systems import Capability
 
+pytestmark = pytest.mark.usefixtures("whole_plans")
+
 NAMES = [f"d{n}/f" for n in range(2 * local_writer.MAX_INDIVIDUAL_FSYNCS)]
 
 

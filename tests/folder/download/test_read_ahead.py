@@ -19,6 +19,8 @@ from aeorsync.wire.limits import KIB
 from tests.folder.scenarios import Person, are_equal
 from tests.support.loops import until
 
+pytestmark = pytest.mark.usefixtures("whole_plans")
+
 PHOTOS = [f"photo{number:02}" for number in range(12)]
 PHOTO_BYTES = 60 * KIB  # a single chunk
 
