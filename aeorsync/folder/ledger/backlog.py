@@ -109,7 +109,8 @@ class Backlog:
         """Yield the local additions that the server has too, or those that it lacks, by path."""
         text = (
             "SELECT path, size FROM found WHERE path > ? AND is_local"
-            " AND EXISTS (SELECT 1 FROM pending WHERE pending.path = found.path) = ? LIMIT ?"
+            " AND EXISTS (SELECT 1 FROM pending WHERE pending.path = found.path) = ?"
+            " ORDER BY path LIMIT ?"
         )
         last = ""
         while rows := self._file.select(text, (last, on_server, SLICE_PATHS)):

@@ -3,12 +3,11 @@
 Blocking and thread-safe.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import Final
 
-from aeorsync.folder.disk.names import path_error
 from aeorsync.folder.ledger.database import LedgerFile
-from aeorsync.folder.model.local import ancestor_folders, parent
+from aeorsync.folder.model.local import WHOLE_FOLDER, parent
 
 _SCHEMA: Final = ("CREATE TABLE listing.listed (path TEXT PRIMARY KEY) WITHOUT ROWID",)
 _PAGE_PATHS: Final = 5000
@@ -42,16 +41,13 @@ class ListedPaths:
         rows = self._file.select_among("SELECT path FROM listed WHERE path", unlisted)
         return unlisted.difference(path for (path,) in rows)
 
-    def unlisted_parents(self) -> set[str]:
-        """Return the directories that the listing omits because they merely lead to shares."""
-        parents: set[str] = set()
-        text, last = "SELECT path FROM listed WHERE path > ? LIMIT ?", ""
+    def orphans(self) -> Iterator[str]:
+        """Yield the listed paths that are in a directory that was not listed."""
+        text, last = "SELECT path FROM listed WHERE path > ? ORDER BY path LIMIT ?", ""
         while paths := self._file.select_column(text, (last, _PAGE_PATHS)):
-            unlisted = self.unlisted_among(map(parent, paths))
-            orphans = (path for path in paths if parent(path) in unlisted)
-            parents |= ancestor_folders(path for path in orphans if path_error(path) is None)
+            unlisted = self.unlisted_among(map(parent, paths)) - {WHOLE_FOLDER}
+            yield from (path for path in paths if parent(path) in unlisted)
             last = paths[-1]
-        return self.unlisted_among(parents)
 
     def unlisted_synced(self) -> list[str]:
         """Return the paths with a synced state that were not listed."""

@@ -44,13 +44,14 @@ from aeorsync.client.calls.changes import diff_pages
 from aeorsync.core.versions import Kind
 from aeorsync.errors import ConflictError, CorruptError, UnavailableError
 from aeorsync.folder.context import PassContext
+from aeorsync.folder.disk.names import path_error
 from aeorsync.folder.ledger import backlog
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.listed import ListedPaths
 from aeorsync.folder.model import remote
 from aeorsync.folder.model.events import Phase, Progress
-from aeorsync.folder.model.local import SyncedState
+from aeorsync.folder.model.local import SyncedState, ancestor_folders
 from aeorsync.folder.model.remote import RemoteScope, RemoteState, RemoteStates, Server
 from aeorsync.folder.model.steps import SentChange
 from aeorsync.folder.observe import interrupted
@@ -492,7 +493,7 @@ class RemoteChangeReader:
     def _record_unlisted_as_deleted(self, listed: ListedPaths) -> list[str]:
         """Store the paths that a full listing omits as deleted, and return them."""
         if self._context.scope.globs is None and self._online is None:
-            implied = listed.unlisted_parents()
+            implied = _find_unlisted_parents(listed)
             listed.add(implied)
             new = implied - self._ledger.synced_states(implied).keys()
             self._ledger.clear_pending(implied)
@@ -539,6 +540,12 @@ async def server_recognizes_ledger(
         await blocking.run(_store_cluster_name, ledger, name)
         return True
     return False
+
+
+def _find_unlisted_parents(listed: ListedPaths) -> set[str]:
+    """Return the directories that a listing omits because they merely lead to shares."""
+    parents = ancestor_folders(path for path in listed.orphans() if path_error(path) is None)
+    return listed.unlisted_among(parents)
 
 
 def _sample_versions(ledger: Path) -> dict[str, ClientVersion]:
