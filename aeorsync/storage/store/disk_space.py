@@ -174,10 +174,15 @@ class DiskSpace(StorageSpace):
             try:
                 return work()
             except (UnavailableError, OSError) as error:
-                if not self._is_lack_of_space(error) or not (
-                    self._release_reserve() or self.on_reserve_exhausted()
-                ):
+                if not self._is_lack_of_space(error) or not self._make_room():
                     raise
+
+    def _make_room(self) -> bool:
+        """Free some space for the database, and return whether that was possible."""
+        try:
+            return self._release_reserve() or bool(self.on_reserve_exhausted())
+        except OSError:  # on btrfs, even truncating a file needs space
+            return False
 
     def _is_lack_of_space(self, error: Exception) -> bool:
         if isinstance(error, DiskFullError) or (isinstance(error, OSError) and is_full(error)):

@@ -192,6 +192,17 @@ def test_reserve_is_released_when_a_quota_is_exceeded(
     assert found.run_with_reserve(work) == "done"
 
 
+def test_a_disk_that_is_too_full_to_shrink_the_reserve_is_reported_as_full(tmp_path: Path) -> None:
+    found = DiskSpace(tmp_path, FakeClock())
+    found.maintain_reserve()
+
+    def work() -> None:
+        raise DiskFullError("the disk is full")
+
+    with patch.object(os, "ftruncate", raise_no_space), pytest.raises(DiskFullError):
+        found.run_with_reserve(work)
+
+
 def test_disk_with_unknown_free_space_rejects_nothing(tmp_path: Path) -> None:
     found = DiskSpace(tmp_path / "gone", FakeClock())
     found.claim_bytes(MIB)
