@@ -30,7 +30,7 @@ from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.moves.synced_path import PathMovedError
 from aeorsync.folder.observe.changes import OtherClusterError
 from aeorsync.folder.plan.holds import MassDeletionError
-from aeorsync.folder.session import Status
+from aeorsync.folder.status import Status
 from aeorsync.folder.watch.retry import describe_error
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import start_over_command

@@ -28,7 +28,7 @@ from aeorsync.folder.ledger.registry import (
 )
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event, Failure, Outcome, Problem
-from aeorsync.folder.session import Status
+from aeorsync.folder.status import Status
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.pace import Pace

@@ -30,6 +30,7 @@ from tests.folder.scenarios import (
 )
 from tests.support import slices
 from tests.support.loops import until
+from tests.support.seeded import seeded_bytes
 
 SLICE = 5
 PHOTOS = [f"{year}/{month}/{day}.jpg" for year in "ab" for month in "123" for day in range(10)]
@@ -233,7 +234,7 @@ def test_progress_covers_all_slices(a: Person, b: Person) -> None:
 def test_small_files_arrive_before_large_ones(a: Person) -> None:
     a.create_files(*PHOTOS)
     for number in range(SLICE):
-        a.write(f"a/1/film {number}", os.urandom(2 << 20))
+        a.write(f"a/1/film {number}", seeded_bytes(2 << 20))
     a.sync()
     paths = [event.path for event in a.events if isinstance(event, Uploaded)]
     assert all("film" in path for path in paths[-SLICE:])

@@ -16,7 +16,7 @@ from aeorsync.folder.model.events import (
     Problem,
     ProblemReason,
 )
-from aeorsync.folder.session import Status
+from aeorsync.folder.status import Status
 from aeorsync.service import status_writer
 from aeorsync.service.status_writer import StatusWriter
 

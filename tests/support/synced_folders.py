@@ -14,7 +14,8 @@ from aeorsync.folder.model.events import (
 )
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.pair import ScanScope
-from aeorsync.folder.session import FolderSync, Status
+from aeorsync.folder.session import FolderSync
+from aeorsync.folder.status import Status
 from tests.support.loops import run
 from tests.support.nodes import NodeProcess
 

@@ -37,7 +37,8 @@ from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Outcome, Phase, PlannedAction, ProblemReason, Report, Side
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan.holds import MassDeletionError
-from aeorsync.folder.session import FolderSync, Status
+from aeorsync.folder.session import FolderSync
+from aeorsync.folder.status import Status
 from aeorsync.folder.watch import retry
 from aeorsync.service import runner
 from aeorsync.service.failures import sync_command
