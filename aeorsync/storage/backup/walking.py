@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Final
 
 from aeorsync.core.chunks.manifest import check_piece, check_references
+from aeorsync.core.digest_set import DigestSet
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import from_key
 from aeorsync.core.policies import Policy, PolicyTable
@@ -22,7 +23,6 @@ from aeorsync.errors import AeorError, CorruptError
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
-from aeorsync.storage.digest_set import DigestSet
 from aeorsync.storage.records.placement import COMPLETE_DIGEST_KEY, MISSING_CONTENT_KEY
 from aeorsync.storage.records.policies import POLICIES, build_table, parse_policy
 from aeorsync.storage.store.embedded import EmbeddedStore

@@ -17,12 +17,12 @@ from typing import Final
 from blake3 import blake3
 
 from aeorsync.core.chunks.manifest import check_piece, check_references
+from aeorsync.core.digest_set import DigestSet
 from aeorsync.core.tree.nodes import EMPTY_ROOT, Node, child_id, decode_node
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlacement
-from aeorsync.storage.digest_set import DigestSet
 from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.store.base import LOST_CHUNKS, Store
 from aeorsync.storage.tree.snapshot_records import REPLACED, history_owner_key

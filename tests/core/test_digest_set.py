@@ -1,7 +1,7 @@
 """Tests that the compact set of hashes is exact."""
 
+from aeorsync.core.digest_set import DigestSet
 from aeorsync.core.hashing import chunk_id
-from aeorsync.storage.digest_set import DigestSet
 
 
 def test_set_contains_exactly_the_added_hashes() -> None:
