@@ -24,7 +24,7 @@ T = TypeVar("T")
 
 
 class ProcessorMeter:
-    """Adds up the processor time of blocking calls. See `metered`."""
+    """Adds up the processor time of blocking calls. See `count_processor_time`."""
 
     def __init__(self) -> None:
         self.seconds = 0.0
@@ -98,7 +98,7 @@ _current_meter: contextvars.ContextVar[ProcessorMeter | None] = contextvars.Cont
 
 
 @contextmanager
-def metered(meter: ProcessorMeter | None) -> Iterator[None]:
+def count_processor_time(meter: ProcessorMeter | None) -> Iterator[None]:
     """Count each `run` in the block, and in the tasks that it starts, on ``meter``.
 
     The innermost block decides, so None excludes a part of an outer block.

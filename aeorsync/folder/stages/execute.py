@@ -17,7 +17,8 @@ from aeorsync.runtime import blocking
 
 async def execute_steps(pair: SyncPair, context: PassContext, plan: Plan) -> None:
     """Download, upload, send edited conflict copies, then write new copies."""
-    with blocking.metered(None):  # transfers are no part of a scan's cost (`watch.scan_interval`)
+    # Transfers are no part of a scan's cost (`watch.scan_interval`).
+    with blocking.count_processor_time(None):
         await _execute_in_order(pair, context, plan)
 
 
