@@ -399,6 +399,14 @@ def test_remove_names_unsent_ignored_and_refused_files(
     assert (home / "same.txt").exists()
 
 
+def test_remove_names_a_trash_directory_that_has_files(laptop: Machine) -> None:
+    for name in (".stfolder", ".stversions"):
+        (laptop.home / "Work" / name).mkdir(parents=True)
+    (laptop.home / "Work/.stversions/thesis.txt").write_text("the only copy")
+    add(laptop, "~/Work")
+    assert_mentions(remove(laptop, "~/Work"), "Do not delete", "1 path", ".stversions")
+
+
 def test_remove_names_withheld_files(laptop: Machine, server: NodeProcess) -> None:
     server.post("/auth/shares", path="/Photos", person="Bo", role="edit")
     photos = laptop.home / "All/Shared with me/Photos"

@@ -36,6 +36,7 @@ from aeorsync.folder.scan import listing
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.system import files
 
 _FILES_PER_CHECK: Final = 500
 _FETCH_BATCH: Final = 64
@@ -179,7 +180,9 @@ class SpaceFreer:
                 self._keep(path, "it is synced separately", is_folder=True)
                 return None
             if not selection.may_sync_inside(path) or root.is_on_other_device(path):
-                self._keep(path, "it is not synced", is_folder=True)
+                is_system = self._is_system_file(path, True)  # noqa: FBT003
+                if not is_system or any(files.list_entries(folder.handle)):
+                    self._keep(path, "it is not synced", is_folder=True)
                 return None
             found = listing.read(folder.handle)
             if path and self._is_excluded(path, is_folder=True):
@@ -191,7 +194,12 @@ class SpaceFreer:
             return found
 
     def _keep(self, path: str, why: str, *, is_folder: bool = False) -> None:
-        if self._is_excluded(path, is_folder=is_folder):
+        """Report an excluded path that stays, unless it is a system file such as ``.DS_Store``.
+
+        A system directory is reported, because it may be a trash with the only copy of a file.
+        """
+        is_system_file = not is_folder and self._is_system_file(path, is_folder)
+        if self._matches(path, is_folder) and not is_system_file:
             self._kept.append(KeptFile(local.printable(path), why))
 
     async def _list_remote(self, paths: Container[str]) -> dict[str, RemoteState | None]:
