@@ -14,11 +14,13 @@ class SyncRun(msgspec.Struct):
     Attributes:
         began: Monotonic start time.
         paths: The local paths that were scanned, or None for all.
+        needs_full_pass: Whether its last pass has asked for a full one.
     """
 
     began: float
     urgent_changes: UrgentChanges = msgspec.field(default_factory=UrgentChanges)
     paths: frozenset[str] | None = frozenset()
+    needs_full_pass: bool = False
     stats: PassStats = msgspec.field(default_factory=PassStats)
 
     def make_recheck_test(self) -> Callable[[str], bool]:

@@ -203,6 +203,19 @@ def test_many_files_stay_withheld_when_someone_else_removes_their_rule(
     assert sorted(a.texts) == [".aeorsyncignore", *PHOTOS[30:]]
 
 
+def test_a_refused_upload_does_not_stop_the_slices_of_a_first_download(
+    a: Person, b: Person
+) -> None:
+    a.create_files(*PHOTOS)
+    a.sync()
+    b.token = a.root_request("POST", "/auth/keys", json={"rules": [{"**": "-r--l---"}]}).json()[
+        "key"
+    ]
+    b.write("stray", "stray")
+    assert [problem.path for problem in b.sync().problems] == ["stray"]
+    assert sorted(b.texts) == [*PHOTOS, "stray"]
+
+
 def test_a_killed_first_sync_does_not_count_as_complete_and_resumes(a: Person, b: Person) -> None:
     a.create_files(*PHOTOS)
     with before_commit(4, kill), pytest.raises(KeyboardInterrupt):

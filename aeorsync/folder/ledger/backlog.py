@@ -18,12 +18,12 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import Final, NamedTuple
 
 from aeorsync.core.batches import split_into_batches
-from aeorsync.folder.ledger.database import LedgerFile
+from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.wire.limits import GIB, MIB
 
 MAX_PLANNED_PATHS: Final = 25_000
-"""A pass plans so many changes of each side at once: 20,000 files, and their directories."""
+"""The most changes of one side in a plan. A folder of 20,000 files and its directories fit."""
 MAX_PLANNED_BYTES: Final = 24 * MIB
 """The same limit for the rows of remote changes, which list the chunks of about 100 GB."""
 BATCH_BYTES: Final = 2 * MIB
@@ -72,7 +72,7 @@ class Backlog:
         fresh_start: `Journal.fresh_start` of the pass that set the additions aside.
     """
 
-    def __init__(self, file: LedgerFile) -> None:
+    def __init__(self, file: Ledger) -> None:
         self._file = file
         self.is_in_use = False
         self._next_rank = _SMALL_RANK
@@ -101,6 +101,7 @@ class Backlog:
         if not self.is_in_use:
             self._file.create_scratch_tables("backlog", _SCHEMA)
             self.is_in_use = True
+            self.is_first_sync = self._file.is_empty()
         self.has_found = True
         rows = [(path, size, int(is_local), _rank(size)) for path, size, is_local in additions]
         self._write("INSERT OR REPLACE INTO found VALUES (?,?,?,?)", rows)
@@ -150,11 +151,11 @@ class Backlog:
         if self.has_found:
             self._write(f"DELETE FROM found WHERE {_IS_INSIDE}", [_inside(directory)])  # noqa: S608
 
-    def discard_found(self) -> None:
-        """Forget what was found, because the pass collects again or plans everything."""
+    def discard_found(self, *, only_local: bool = False) -> None:
+        """Forget what was found, because the pass collects or scans again."""
         if self.has_found:
-            self._write("DELETE FROM found", [()])
-            self.has_found = False
+            self._write("DELETE FROM found WHERE is_local OR NOT ?", [(only_local,)])
+            self.has_found = bool(self._file.select("SELECT 1 FROM found LIMIT 1"))
 
     def accept_found(self, *, replaces_all: bool) -> None:
         """Let slices take what was found. With ``replaces_all``, nothing else waits any more."""

@@ -289,7 +289,7 @@ class LedgerFile:
             self._data_version = others
 
     def create_scratch_tables(self, name: str, schema: Iterable[str]) -> None:
-        """Create empty tables in a file beside the ledger, for data that no crash has to spare.
+        """Create empty tables in a file beside the ledger, for data that may be lost in a crash.
 
         The system's temporary directory may be in memory. The statements of the ``schema`` put
         ``name`` before each table. Call this and `remove_scratch_tables` outside of a transaction.

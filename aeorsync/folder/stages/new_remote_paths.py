@@ -19,7 +19,7 @@ _GIT_MERGE_NAMES: Final = ("HEAD", "packed-refs")
 
 
 class NewRemotePaths:
-    """Tells the server's additions from the changes that the current pass has to plan.
+    """Distinguishes the server's additions from the changes that the current pass has to plan.
 
     Attributes:
         repositories: The directories that may be git repositories on both sides.

@@ -14,6 +14,9 @@ is an ordinary partial pass. So an addition may be set aside unless a check need
       deleted one of the local additions
     the folder is private or backs a mount,       their checks and reports are not made for slices
       or the pass is a dry run or a restore
+    the disk changes the Unicode form of names    only a full pass matches the two forms
+    the folder has hidden files, or a deselection the checks of such files need all local
+      has left files behind                       additions; remote ones are still set aside
 
     an addition stays in the pass if              because
     --------------------------------              -------
@@ -101,7 +104,6 @@ class AdditionSorter:
         """
         if not self._may_set_local_aside():
             return {change.path: change for change in changes}
-        self._backlog.is_first_sync |= self._ledger.is_empty()
         is_plain = self._make_local_test()
         kept: dict[str, LocalChange] = {}
         latest: dict[str, tuple[int, LocalChange]] = {}
@@ -114,7 +116,8 @@ class AdditionSorter:
                     kept[change.path] = change
                     continue
                 additions.append(Addition(change.path, fingerprint.size, is_local=True))
-                # Without any file, a directory that was moved in whole would look like a copy.
+                # One file always stays: only the change times of files let `growing_directories`
+                # distinguish a directory that was moved in from a running copy.
                 if fingerprint.ctime_ns >= recent_ns or (fingerprint.is_file and not latest):
                     directory = local.parent(change.path)
                     if directory not in latest or fingerprint.ctime_ns > latest[directory][0]:
@@ -176,7 +179,7 @@ class AdditionSorter:
         if not additions:
             return
         self._backlog.add_found(additions)
-        # If a renamed directory was empty, no path has vanished after another took its name.
+        # Detect an empty directory that was renamed and replaced. No path is missing in that case.
         directories = local.ancestor_folders(addition.path for addition in additions)
         if detection.find_moved_directories(self._context, {}, suspects=directories):
             self._has_replaced_directory = True
@@ -221,7 +224,6 @@ class AdditionSorter:
     def _set_remote_aside(
         self, rows: Iterable[tuple[str, bytes]], changes: LocalChanges, rules: Ignore
     ) -> PendingChanges:
-        self._backlog.is_first_sync |= self._ledger.is_empty()
         new_remote = NewRemotePaths(self._pair, changes, self._wanted)
         selection = PathFilter(self._pair.root, rules)
         kept: dict[str, bytes] = {}
