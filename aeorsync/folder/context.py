@@ -103,7 +103,7 @@ class PassStats(msgspec.Struct):
         commits: Number of commits that were started.
         retried: Paths that the server rejected once.
         synced_paths: Paths that are now in sync.
-        has_forgotten_paths: Whether more paths were synced than ``synced_paths`` still has.
+        has_forgotten_paths: Whether paths were dropped from ``synced_paths`` to save memory.
         missing_paths: The synced paths that the last full scan of this run found missing.
         max_problems: Further problems are not reported.
         unscanned: Paths that a scan could not read (`Scan.unread`).

@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 from aeorsync.errors import TooLargeError
 from aeorsync.wire import limits
 
-_PADDING_SHARE: Final = 25
-"""Encryption adds less than one byte for every so many bytes of a large file."""
+_PADDING_DIVISOR: Final = 25
+"""Encryption adds less than 4% to a large file."""
 
 
 class FileLimit(NamedTuple):
@@ -38,7 +38,7 @@ class FileLimit(NamedTuple):
         """
         allowed = self.max_bytes
         if is_encrypted and self.size:
-            allowed += allowed // _PADDING_SHARE
+            allowed += allowed // _PADDING_DIVISOR
         if size <= allowed:
             return
         text = f"the file is larger than the limit of {format_limit(self.max_bytes)}"

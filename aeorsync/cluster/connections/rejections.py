@@ -32,7 +32,8 @@ class Rejections:
     def record_received(self, summary: str | None, *, is_whole: bool) -> None:
         """Record what this node has rejected of a pull or an offer.
 
-        Unless that began at the recorded position (``is_whole``), earlier rejections still stand.
+        ``is_whole`` means that it began at the recorded position. Otherwise earlier rejections
+        are kept.
         """
         self.here = summary if is_whole else self.here or summary
 

@@ -336,7 +336,7 @@ class _GroupDownload:
 
 
 def exempt_large_files(on_stored: Callable[[Content], None], contents: Iterable[Content]) -> None:
-    """Spare the writer thread another lookup of large files, during which no one can commit.
+    """Exempt large files from the writer thread's check of chunks, which blocks all commits.
 
     ``on_stored`` comes from `Repository.register_upload`, called before the files were looked up.
     """

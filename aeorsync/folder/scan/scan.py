@@ -61,7 +61,7 @@ PRIVATE_EXCLUSION: Final = "private folder"
 """The exclusion kind of a folder that only its own encrypted sync may upload."""
 _FLUSH_BATCH_SIZE: Final = 512
 _MAX_SINGLE_LOOKUPS: Final = 4096
-"""So many lookups of a content cost about as much as finding all duplicates at once."""
+"""After this many lookups of a content, one query for all duplicates is cheaper."""
 _MAX_OPEN_DEPTH: Final = 64
 """Levels of folders that are held open; deeper ones are opened again from the root."""
 
@@ -207,7 +207,7 @@ class Scan:
             )
 
     def _may_have_duplicate(self, content: bytes) -> bool:
-        """Whether to look for other files with a content. In a copied folder, every file asks."""
+        """Whether other files may have a content. A copied folder calls this for every file."""
         self._duplicate_lookups += 1
         if self._duplicate_lookups <= _MAX_SINGLE_LOOKUPS:
             return True

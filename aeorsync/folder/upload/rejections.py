@@ -1,4 +1,4 @@
-"""Tells the errors of a commit that was refused from those that leave its outcome unknown."""
+"""Distinguishes the errors of a refused commit from those that leave its outcome unknown."""
 
 from aeorsync.errors import (
     AeorError,

@@ -4,13 +4,13 @@ SQLite writes the index of its log, the ``-shm`` file, through a memory map. If 
 a new block and the volume has none, the kernel sends SIGBUS. On btrfs every write needs a new
 block. On XFS only a block that is shared with a reflink copy does.
 
-    measure                     effect                          does not help
-    no copy-on-write on btrfs   Writes need no new block.       after a snapshot or reflink copy,
-                                                                or if the kernel reserves space for
-                                                                such a write anyway
-    `MappedIndex.is_writable`   The caller reports an error.    before Linux 5.14, or if the pages
-                                                                are flushed just after the check
-    a handler for SIGBUS        The write waits for space.
+Three measures prevent that, and each covers the gaps of the one before:
+
+1. On btrfs, the index is not copied on write, so writes need no new block. This does not help
+   after a snapshot or reflink copy, or if the kernel reserves space for such a write anyway.
+2. `MappedIndex.is_writable` lets the caller report an error. This does not help before Linux 5.14,
+   or if the pages are flushed just after the check.
+3. A handler for SIGBUS makes the write wait for space.
 
 The index stays where SQLite expects it, so other programs and versions can share the database.
 """
