@@ -403,7 +403,7 @@ def test_remove_names_a_trash_directory_that_has_files(laptop: Machine) -> None:
     for name in (".stfolder", ".stversions"):
         (laptop.home / "Work" / name).mkdir(parents=True)
     (laptop.home / "Work/.stversions/thesis.txt").write_text("the only copy")
-    add(laptop, "~/Work")
+    add(laptop, "~/Work", "--yes")
     assert_mentions(remove(laptop, "~/Work"), "Do not delete", "1 path", ".stversions")
 
 
