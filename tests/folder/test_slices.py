@@ -195,12 +195,12 @@ def test_the_files_of_a_first_sync_stay_protected_by_the_guard(a: Person) -> Non
 def test_many_files_stay_withheld_when_someone_else_removes_their_rule(
     a: Person, b: Person
 ) -> None:
-    a.write(".aeorsyncignore", "a/\n")
+    a.write(".aeorsyncignore", "b/\n")
     sync(a, b)
     b.create_files(*PHOTOS)
     a.write(".aeorsyncignore", "# nothing\n")
     sync(a, b, b, a)
-    assert sorted(a.texts) == [".aeorsyncignore", *PHOTOS[30:]]
+    assert sorted(a.texts) == [".aeorsyncignore", *PHOTOS[:30]]
 
 
 def test_a_refused_upload_does_not_stop_the_slices_of_a_first_download(
