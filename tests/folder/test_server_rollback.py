@@ -42,6 +42,7 @@ from tests.folder.scenarios import (
 from tests.support.api.nodes import StandaloneMember
 from tests.support.hosts import Host, KilledError, pull
 from tests.support.repositories import get
+from tests.support.seeded import seeded_bytes
 from tests.support.synced_folders import tree
 
 
@@ -93,6 +94,22 @@ def test_changes_that_the_server_silently_lost_are_uploaded_again(
     sync(a, b)
     assert a.sync().changes == 0
     assert a.texts == b.texts == {"x": "x", "y": "y", name: "after"}
+
+
+def test_small_files_that_the_server_lost_are_sent_again_in_one_commit(
+    a: InProcessPerson, b: Person
+) -> None:
+    create_and_sync(a, b, "x")
+    a.loop.run(a.host.back_up())
+    for number in range(20):
+        a.write(f"note {number}", seeded_bytes(8000))
+    a.sync()
+    a.loop.run(a.host.restore_backup())
+    requests = []
+    a.hook = lambda path, is_done: None if is_done else requests.append(path)
+    sync(a, b)
+    assert requests.count("/blobs/commit") == 1
+    assert are_equal(a, b)
 
 
 @pytest.mark.parametrize("name", ["x", "new"])

@@ -96,7 +96,9 @@ def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> se
     for upload in uploads:
         if upload.content is not None:
             own = chunk_ids(upload.content.chunks)
-            synced = find_synced_chunks(context, upload)
+            # An unchanged file is uploaded only because the server has lost its version.
+            is_lost = upload.synced is not None and upload.synced.fingerprint == upload.fingerprint
+            synced = None if is_lost else find_synced_chunks(context, upload)
             names.update(
                 own if synced is None else (one for one in own if one not in synced.index)
             )
