@@ -23,6 +23,7 @@ from tests.folder.scenarios import (
     Person,
     are_equal,
     create_public_link,
+    deny,
     idle,
     sync,
     watching,
@@ -152,6 +153,22 @@ def test_a_directory_that_is_renamed_during_its_upload_is_moved_and_not_deleted(
     b.sync()
     assert b.all_contents == sorted(PHOTOS)
     assert are_equal(a, b)
+
+
+@pytest.mark.parametrize("paths", [SLICE, None], ids=["in-slices", "whole"])
+def test_a_denial_follows_a_file_that_is_moved_onto_one_that_waits_for_its_upload(
+    a: Person, b: Person, paths: int | None
+) -> None:
+    a.create_files("secret")
+    a.sync()
+    deny(b, "secret")
+    a.create_files(*PHOTOS)
+    few_per_commit = patch("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", SLICE)
+    move = before_commit(2, lambda: a.move("secret", PHOTOS[-1]))
+    with slices.of_size(paths), few_per_commit, move:
+        a.sync()
+    sync(a, b)
+    assert b.all_contents == PHOTOS[:-1]
 
 
 def test_a_rename_among_many_additions_is_no_mass_deletion(a: Person, b: Person) -> None:

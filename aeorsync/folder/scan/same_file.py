@@ -159,6 +159,18 @@ def find_replacing_inodes(changes: LocalChanges) -> set[int]:
     }
 
 
+def find_arrived_inodes(changes: LocalChanges, since_ns: int) -> set[int]:
+    """Return the inode numbers of the new files that may have been renamed since some time."""
+    return {
+        now.inode
+        for change in changes.values()
+        if change.is_untracked
+        and (now := change.fingerprint)
+        and now.inode > 0
+        and local.is_recent_timestamp(now.ctime_ns, since_ns)
+    }
+
+
 def find_begun_saves(root: SafeRoot, changes: LocalChanges, now_ns: int) -> list[str]:
     """Return the vacant paths whose files may have become backups a moment ago."""
     vacant = []
