@@ -266,6 +266,8 @@ class SpaceFreer:
         found = folder.fingerprint(name)
         if found is None or found.kind != state.kind:
             return _DIFFERS
+        if found.is_file and found.size != state.size:
+            return _DIFFERS
         synced = self._ledger.synced_state(local.join(folder.path, name))
         if synced is not None and synced.fingerprint == found and not synced.is_racy:
             content = synced.content
