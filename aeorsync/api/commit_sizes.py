@@ -11,7 +11,7 @@ import msgspec
 
 from aeorsync.api.state.node import Node
 from aeorsync.core.private.layout import SEALED_TYPE
-from aeorsync.core.versions import Content
+from aeorsync.core.versions import MAX_SIZE, Content
 from aeorsync.errors import DECODE_ERRORS, TooLargeError
 from aeorsync.storage.content.assembly import FilePlan
 from aeorsync.wire import limits
@@ -66,7 +66,8 @@ class EarlySizeCheck:
     def check_declared_sizes(self) -> None:
         """Raise `TooLargeError` if the request states a size that is over the limit."""
         for file in self.request.files:
-            if file.size is not None and file.size > limits.UNANNOUNCED_MAX_FILE:
+            # A number that no version can have is invalid, which the assembly reports.
+            if file.size is not None and may_exceed_limit(file.size) and file.size < MAX_SIZE:
                 self._check(file.path, file.size)
 
     def check_assembled_size(self, plan: FilePlan, size: int) -> None:
