@@ -96,13 +96,14 @@ def test_changes_that_the_server_silently_lost_are_uploaded_again(
     assert a.texts == b.texts == {"x": "x", "y": "y", name: "after"}
 
 
-def test_small_files_that_the_server_lost_are_sent_again_in_one_commit(
-    a: InProcessPerson, b: Person
+@pytest.mark.parametrize(("count", "size"), [(20, 8000), (1, 12_000_000)])
+def test_files_that_the_server_lost_are_sent_again_in_one_commit(
+    a: InProcessPerson, b: Person, count: int, size: int
 ) -> None:
     create_and_sync(a, b, "x")
     a.loop.run(a.host.back_up())
-    for number in range(20):
-        a.write(f"note {number}", seeded_bytes(8000))
+    for number in range(count):
+        a.write(f"note {number}", seeded_bytes(size))
     a.sync()
     a.loop.run(a.host.restore_backup())
     requests = []

@@ -96,9 +96,7 @@ def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> se
     for upload in uploads:
         if upload.content is not None:
             own = chunk_ids(upload.content.chunks)
-            # An unchanged file is uploaded only because the server has lost its version.
-            is_lost = upload.synced is not None and upload.synced.fingerprint == upload.fingerprint
-            synced = None if is_lost else find_synced_chunks(context, upload)
+            synced = find_synced_chunks(context, upload)
             names.update(
                 own if synced is None else (one for one in own if one not in synced.index)
             )
@@ -108,7 +106,9 @@ def _find_unsynced_chunks(context: PassContext, uploads: Iterable[Upload]) -> se
 def find_synced_chunks(context: PassContext, upload: Upload) -> ChunkList | None:
     """Return the chunks of a file's synced version, or else of an identical file. Blocking."""
     if upload.synced is not None:
-        return chunk_list(upload.synced.chunks)
+        # An unchanged file is uploaded only because the server has lost its version.
+        is_lost = upload.synced.fingerprint == upload.fingerprint
+        return None if is_lost else chunk_list(upload.synced.chunks)
     if upload.content is not None and upload.content.size >= MIN_LOCAL_COPY_SIZE:
         for _, duplicate in context.ledger.find_by_content(upload.content.hash, limit=1):
             return chunk_list(duplicate.chunks)
