@@ -1,5 +1,6 @@
 """`accept`, `add` and `remove` keep each of a person's files on a computer once."""
 
+import json
 import os
 import shutil
 from collections.abc import Iterator
@@ -425,6 +426,18 @@ def test_remove_without_a_server_stops_the_sync_and_says_that_it_could_not_check
     assert_mentions(output, "check failed", "Do not delete")
     assert ALL_ON_SERVER not in output
     assert "No synced folders" in laptop.run("sync", "status")
+
+
+@pytest.mark.parametrize(("is_online", "expected"), [(True, ["new.txt"]), (False, None)])
+def test_remove_gives_programs_the_result_of_its_check(
+    laptop: Machine, server: NodeProcess, *, is_online: bool, expected: list[str] | None
+) -> None:
+    add(laptop, "~/Work")
+    (laptop.home / "Work/new.txt").write_text("new")
+    if not is_online:
+        server.stop()
+    output = laptop.run_process("remove", "~/Work", "--json", code=0).stdout
+    assert json.loads(output)["local_only"] == expected
 
 
 @pytest.mark.real_processes

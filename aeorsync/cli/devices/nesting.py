@@ -70,8 +70,8 @@ class Subfolder(NamedTuple):
 
         wait_for_client(is_applied)
 
-    def free_space(self) -> None:
-        """Remove its files that the server has, once it is deselected."""
+    def free_space(self) -> list[str]:
+        """Remove its files that the server has, once it is deselected; return the paths kept."""
         only_this = replace(self.outer, exclude=(exclusion_pattern(self.relative),))
         try:
             freed = asyncio.run(free_space(only_this))
@@ -88,6 +88,7 @@ class Subfolder(NamedTuple):
                 f"Kept there, and no longer synced: {format_count(len(freed.kept), 'path')}"
             )
         print_kept_files(freed.kept)
+        return [one.path for one in freed.kept]
 
 
 def print_kept_files(kept: Sequence[KeptFile]) -> None:
