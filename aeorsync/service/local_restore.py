@@ -297,7 +297,7 @@ class LocalFolder:
         # The server's state of a path that is left out stays pending.
         paths = {
             path
-            for path, row in ledger.pending()
+            for path, row in ledger.each_pending()
             if row and self.restored.covers(path) and is_left_out(path, is_folder(decode(row)))
         }
         outermost = (self._scope.absolute(one) for one in paths if local.parent(one) not in paths)
@@ -382,7 +382,9 @@ class LocalFolder:
     ) -> dict[str, Problem]:
         """Return the problems in the restored path, and those of directories above it."""
         # Inner private folders and aeorsync's own data are reported, but never synced.
-        own_there = exclusions.find_remote_own_data(ledger, dict(ledger.pending()), is_all=True)
+        own_there = exclusions.find_remote_own_data(
+            ledger, dict(ledger.each_pending()), is_all=True
+        )
         skipped = {*ledger.journal.exclusions.all(), *own_there} - {
             *local.path_and_ancestors(self._restored_path)
         }

@@ -34,7 +34,7 @@ def find_remote_names(ledger: Ledger, changes: LocalChanges) -> dict[str, list[s
         for path, change in changes.items()
         if not path.isascii() and change.fingerprint and not (change.synced or change.copy)
     }
-    listed = {path for path, row in ledger.pending() if row} if new else set()
+    listed = {path for path, row in ledger.each_pending() if row} if new else set()
     found: dict[str, list[str]] = {}
     for path in sorted(listed):
         scanned = new.get(to_nfc(path))

@@ -116,7 +116,7 @@ def _guess_reupload_sources(
     conflicts = context.ledger.journal.conflicts
     in_conflict = (path for path in chain.from_iterable(reuploads.values()) if path in conflicts)
     yield from context.ledger.items.guess_earlier_paths(in_conflict)
-    for source, change in context.ledger.pending():
+    for source, change in context.ledger.each_pending():
         state = remote.decode(change)
         if state is None:
             continue
