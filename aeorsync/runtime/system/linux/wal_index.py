@@ -22,6 +22,7 @@ import os
 import signal
 import stat
 import struct
+import traceback
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import cache
@@ -155,7 +156,8 @@ def _install_handler(wait: Callable[[str], None]) -> _SignalAction:
     A handler of the `signal` module would run only after the write, which never completes. This
     one runs in the writing thread, and the write is repeated when it returns. Running Python code
     there is safe: the thread was interrupted in SQLite's own code, not in the interpreter or the
-    C library's allocator.
+    C library's allocator. It holds the connection's mutex and needs the GIL, so no other thread
+    may use that connection at the same time.
     """
     previous = _SignalAction()
 
@@ -169,6 +171,9 @@ def _install_handler(wait: Callable[[str], None]) -> _SignalAction:
                 wait(path)
         except KeyboardInterrupt:  # no exception can pass through SQLite
             os._exit(_EXIT_INTERRUPTED)
+        except BaseException:  # noqa: BLE001  # ctypes would drop it, and the fault would repeat
+            traceback.print_exc()
+            os._exit(1)
 
     action = _SignalAction(handler=_Handler(handle), flags=_WITH_SIGNAL_INFO)
     _libc.sigaction(signal.SIGBUS, ctypes.byref(action), ctypes.byref(previous))
