@@ -33,7 +33,7 @@ class _RawHeaderLists(msgspec.Struct, frozen=True):
 
 
 def count_header_changes(header: bytes) -> int:
-    """Count a header's changes or origins without parsing them. Ignores lists under 16."""
+    """Count a header's changes or origins without parsing them; fewer than 16 count as 0."""
     try:
         lists = msgspec.structs.astuple(msgspec.msgpack.decode(header, type=_RawHeaderLists))
     except DECODE_ERRORS:

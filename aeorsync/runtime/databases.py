@@ -50,7 +50,7 @@ def connect(
 
 
 class _CheckingConnection(sqlite3.Connection):
-    """A connection that starts no transaction or checkpoint while its index cannot be written."""
+    """A connection that tests its index before ``BEGIN IMMEDIATE``, ``with`` and checkpoints."""
 
     index: WalIndex
     path: Path

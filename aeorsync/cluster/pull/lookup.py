@@ -48,7 +48,7 @@ class SpaceCheck:
         self._refused: set[Content] = set()
 
     def has_space(self, contents: Sequence[Content], size: int) -> bool:
-        """Return whether all files fit, if they lack ``size`` bytes together."""
+        """Return whether all files fit; ``size`` is the total size of their missing chunks."""
         spare = self._repository.store.disk_space.available_bytes()
         return size <= spare and self._refused.isdisjoint(contents)
 
@@ -116,9 +116,9 @@ class ChunkLookup:
     """Repeatedly looks up the missing chunks of some files while they arrive. Blocking.
 
     A *full* lookup visits all chunks. It protects the stored ones, and fails the files that cannot
-    be completed. If more than one window lacks chunks, the next lookups resume at the last window
-    instead, so that the total work is linear. They can only name chunks to fetch. Whenever they
-    find none, or find any obstacle, a full lookup decides.
+    be completed. If more than one window lacks chunks, the next lookups resume at the window that
+    was returned last, so that the total work is linear. They can only name chunks to fetch.
+    Whenever they find none, or find any obstacle, a full lookup decides.
     """
 
     def __init__(self) -> None:

@@ -25,7 +25,7 @@ from aeorsync.wire.limits import GIB, MIB
 MAX_PLANNED_PATHS: Final = 25_000
 """The most changes of one side in a plan. A folder of 20,000 files and its directories fit."""
 MAX_PLANNED_BYTES: Final = 24 * MIB
-"""The same limit for the rows of remote changes, which list the chunks of about 100 GB."""
+"""The most bytes of remote changes in a plan. They list the chunks of about 100 GB."""
 BATCH_BYTES: Final = 2 * MIB
 """The rows of remote changes that are sorted at a time."""
 SLICE_PATHS: Final = 10_000
@@ -46,7 +46,7 @@ _IS_INSIDE: Final = "(path = ? OR (path > ? AND path < ?))"
 
 
 class Addition(NamedTuple):
-    """A file or directory that one side has, and that has no synced state."""
+    """A file or directory on either side or both, which has no synced state."""
 
     path: str
     size: int

@@ -35,7 +35,7 @@ async def select_pending(
 def _read_up_to_limit(
     pair: SyncPair, scan_scope: ScanScope, changes: Changes
 ) -> tuple[PendingChanges | None, _Rows | None]:
-    """Return the changes in the scope. If they are too many, the first ones and all others."""
+    """Return the changes in the scope; if too many, those read and an iterator over the rest."""
     ledger = pair.ledger
     is_all = scan_scope.paths is None or scan_scope.all_pending
     if not (is_all or ledger.has_pending()):

@@ -27,7 +27,7 @@ is an ordinary partial pass. So an addition may be set aside unless a check need
       conflict copy
     it is withheld, or about to be                only this pass still knows the former rules
     it is the latest file in its directory        it shows whether the directory is still growing
-    it may be the backup of an edited file        it must get the denials of that file
+    it may be the backup of an edited file        it must inherit that file's denied access
     a local file is in its directory's place      the clash is reported once for all contents
     it is a share                                 its size decides whether it is downloaded
     both sides have deleted it before             the server may have lost the whole deletion
@@ -143,7 +143,7 @@ class AdditionSorter:
         directories = new_remote.repositories | equal_files.kept_directories
         changes = await blocking.run(self._take_back, changes, directories, scan)
         set_aside = (addition.path for addition in self._backlog.each_found(on_server=False))
-        if await self._is_checked_with_all_files(changes, set_aside):
+        if await self._needs_all_additions(changes, set_aside):
             return None
         return changes
 
@@ -217,7 +217,7 @@ class AdditionSorter:
 
         Iterating over ``rows`` is blocking.
         """
-        if await self._is_checked_with_all_files(changes, ()):
+        if await self._needs_all_additions(changes, ()):
             return await blocking.run(list, rows)
         return await blocking.run(self._set_remote_aside, rows, changes, rules)
 
@@ -243,9 +243,7 @@ class AdditionSorter:
 
     # Whether anything may be set aside
 
-    async def _is_checked_with_all_files(
-        self, changes: LocalChanges, set_aside: Iterable[str]
-    ) -> bool:
+    async def _needs_all_additions(self, changes: LocalChanges, set_aside: Iterable[str]) -> bool:
         """Whether a check of this pass needs all additions. ``set_aside`` are the local ones."""
         if not await blocking.run(self._has_only_additions_and_edits, changes):
             return True
@@ -273,7 +271,7 @@ class AdditionSorter:
         return not (journal.held or journal.folder_hold)
 
     def _has_only_additions_and_edits(self, changes: LocalChanges) -> bool:
-        """Whether every synced item is still at its path, on both sides. Blocking."""
+        """Whether no item has left its path, except where that is a lasting problem. Blocking."""
         ledger = self._ledger
         if self._has_replaced_directory or not self._is_state_reliable():
             return False

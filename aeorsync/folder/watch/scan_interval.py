@@ -5,7 +5,7 @@ waiting, so neither a slow line nor a busy machine lengthens the interval.
 
     rule                                             reason
     ----                                             ------
-    the interval is `_COST_RATIO` times the cost     An idle client takes under 1% of a core.
+    the interval is `_COST_RATIO` times the cost     The scans take under 1% of a core.
     the cheaper of the last two passes counts        One pass may have read or planned many files.
     the first pass counts up to `_MAX_FIRST_COST_S`, No second one confirms it yet.
     and not at all if it synced many files
