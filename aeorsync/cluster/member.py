@@ -47,6 +47,7 @@ from aeorsync.cluster.members.roster import RejectionState, Roster
 from aeorsync.cluster.members.tombstones import MAX_INTERVAL_S, TombstoneCollector
 from aeorsync.cluster.members.version_cleanup import thin_versions_periodically
 from aeorsync.cluster.on_demand import RepairSummary, TriggerReport, repair_all, run_cycles
+from aeorsync.cluster.overtaking.offers import OvertakingReceiver
 from aeorsync.cluster.peers.records import (
     LOST_ADDRESSES,
     PeerConnectionDefaults,
@@ -144,6 +145,7 @@ class Member:
         self.referrals = Referrals()
         # Receives changes from peers that this node cannot connect to.
         self.push_receiver = PushReceiver(self.downloads)
+        self.overtaking_receiver = OvertakingReceiver(self.push_receiver)
         self._context = PeerConnectionContext(
             repository,
             self.node_id,

@@ -46,7 +46,7 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     sender = offer.header.node_id
     policy = node.member.push_policy(sender)
     await node.member.connections.record_peer_filters(offer.header)
-    reply = await node.member.push_receiver.receive_offer(node.repository, offer, policy)
+    reply = await node.member.overtaking_receiver.receive_offer(node.repository, offer, policy)
     connection = node.member.connections.by_node_id(sender)
     if connection is not None and reply.receipt is not None:
         _record_applied_offer(connection, offer.header, reply)

@@ -283,7 +283,9 @@ class ConsistencyGuarantees:
         if position is None:
             return None
         writers = [one for one in self.writers.waiting if one.seq]
-        waiting = [one for one in writers if not position.covers(one.seq, one.filter_generation)]
+        waiting = [
+            one for one in writers if not position.covers(one.seq, one.filter_generation, one.keys)
+        ]
         voters, elsewhere = self.writers.voters, position.direct_sources | {node_id}
         lacking = [
             row.seq

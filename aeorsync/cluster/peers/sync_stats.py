@@ -171,7 +171,9 @@ class CycleProgressTracker:
         self.remaining_bytes = 0  # bytes still to come of the files planned so far
         self.sent = 0  # bytes of the chunks that were transferred, as they were sent
         self.on_transfer: Callable[[], None] = lambda: None  # called by `start_files`
-        self._total = 0
+        self.total_bytes = 0  # of all files planned so far
+        self._has_line = asyncio.Event()
+        self._has_line.set()
         self._before = 0
         self._keys: list[bytes] = []
         self._ends: list[int] = []
@@ -182,20 +184,31 @@ class CycleProgressTracker:
         self.on_transfer()
         self._before += len(self._keys)
         self._keys = list(files.values())
-        _, *self._ends = accumulate((file.size for file in files), initial=self._total)
+        _, *self._ends = accumulate((file.size for file in files), initial=self.total_bytes)
         self.remaining_bytes = sum(file.size for file in files)
-        self._total += self.remaining_bytes
+        self.total_bytes += self.remaining_bytes
 
     def record_transfer(self, size: int, sent: int) -> None:
         """Count transferred chunks by their uncompressed size and their size on the wire."""
         self.remaining_bytes = max(0, self.remaining_bytes - size)
         self.sent += sent
 
+    def set_yielding(self, *, is_yielding: bool) -> None:
+        """Set whether the cycle leaves the line to a smaller transfer that overtakes it."""
+        if is_yielding:
+            self._has_line.clear()
+        else:
+            self._has_line.set()
+
+    async def wait_for_line(self) -> None:
+        """Wait until the cycle may start another batch of chunks."""
+        await self._has_line.wait()
+
     def current_state(self, direction: str, started_at: int) -> CycleProgress | None:
         """Return the current progress; None while there is nothing to transfer."""
         if not self._keys:
             return None
-        done = self._total - self.remaining_bytes
+        done = self.total_bytes - self.remaining_bytes
         at = bisect_right(self._ends, done)
         path = from_key(self._keys[min(at, len(self._keys) - 1)])
         return CycleProgress(
@@ -203,7 +216,7 @@ class CycleProgressTracker:
             files_done=self._before + at,
             files_total=self._before + len(self._keys),
             bytes_done=done,
-            bytes_total=self._total,
+            bytes_total=self.total_bytes,
             path=None if is_system(path) else path,
             started_at=started_at,
         )

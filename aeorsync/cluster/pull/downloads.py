@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cached_property
 from math import ceil
 from typing import Final
 
@@ -62,6 +63,14 @@ class Downloads:
         # The running verification of each file. Its result is all the files that have passed it.
         self._verifications: dict[Content, asyncio.Future[Collection[Content]]] = {}
         self._changed = asyncio.Event()
+        self._overtaken: Downloads | None = None
+
+    @cached_property
+    def overtaking(self) -> "Downloads":
+        """The small downloads that overtake these. They never wait for a claim of these."""
+        overtaking = Downloads()
+        overtaking._overtaken = self
+        return overtaking
 
     def is_worth_dividing(self, size: int) -> bool:
         """Return whether a download of ``size`` bytes should begin with small batches."""
@@ -83,6 +92,8 @@ class Downloads:
         for download in self._running:
             download.record_arrivals(names)
         self.notify()
+        if self._overtaken is not None:
+            self._overtaken.record_stored(names)
 
     def release(self, claim: Claim) -> None:
         """End a claim, unless it has ended. Other downloads may then claim its missing chunks."""
@@ -177,6 +188,8 @@ class Download:
     chunk_bytes: float = MAX_CHUNK  # the average size of the chunks
     # Called with the ids of missing chunks when they arrive, whoever has fetched them.
     on_arrival: Callable[[list[bytes]], None] | None = None
+    # Awaited before each batch, so that a smaller download can have the line.
+    wait_for_line: Callable[[], Awaitable[None]] | None = None
     # This download's chunks in each claim. They are queued again when that claim ends.
     _watched_claims: dict[Claim, list[bytes]] = field(default_factory=dict)
     # The chunks that were stored while the lookup was running. None after `expect`.

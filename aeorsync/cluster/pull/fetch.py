@@ -307,6 +307,7 @@ class _GroupDownload:
                 await fetch(claim.names, manner="coming")
 
         download.on_arrival = record_arrival
+        download.wait_for_line = self.progress.wait_for_line
         await self._choose_transfer(download, request, is_own=is_own).run()
         if again := sorted(bad.keys() - stored):
             # Most likely the peer's chunks are damaged, and it does not know that yet: it checks

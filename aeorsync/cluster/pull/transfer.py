@@ -18,6 +18,8 @@ BATCH_BYTES: Final = 8 * MIB
 MAX_BATCHES_IN_FLIGHT: Final = 3
 BATCH_TARGET_S: Final = 1.0
 """Time that one batch should take."""
+_FIRST_BATCH_BYTES: Final = MIB
+"""The first batches of a long download measure the line, and do not occupy a slow one for long."""
 _MIN_DIVIDED_BATCHES: Final = 4 * MAX_BATCHES_IN_FLIGHT
 """With this many batches, no source holds more than a quarter of a download at a time."""
 
@@ -43,7 +45,9 @@ class ChunkTransfer:
     def choose_batch_sizes(self) -> ChunkSource:
         """Return the peer's initial state. In a divided download, its batches are small."""
         if not self.download.is_worth_dividing:
-            return new_source(self.remote, BATCH_BYTES, BATCH_BYTES)
+            is_long = self.download.missing_bytes > BATCH_BYTES
+            first_bytes = _FIRST_BATCH_BYTES if is_long else BATCH_BYTES
+            return new_source(self.remote, first_bytes, BATCH_BYTES)
         part_bytes = self.download.missing_bytes // _MIN_DIVIDED_BATCHES
         return new_source(self.remote, SMALL_BATCH_BYTES, max(SMALL_BATCH_BYTES, part_bytes))
 
@@ -56,6 +60,8 @@ class ChunkTransfer:
     async def _fetch_from_peer(self) -> None:
         download = self.download
         while download.missing:
+            if download.wait_for_line is not None:
+                await download.wait_for_line()
             claim = download.claim_free(self.source)
             if claim is None:
                 claim = await self.find_more_work()

@@ -88,9 +88,14 @@ def parse_cursor(text: str, mark: str = "") -> Cursor | None:
     return cursor if is_ours else None
 
 
+def cursor_mark(text: str) -> str:
+    """Return the mark in the output of `format_cursor`."""
+    return text.partition(".")[2]
+
+
 def epoch_and_mark(text: str) -> tuple[int, str] | None:
     """Return the epoch and the mark in the output of `format_cursor`; None for any other text."""
-    mark = text.partition(".")[2]
+    mark = cursor_mark(text)
     cursor = parse_cursor(text, mark)
     return None if cursor is None else (cursor.epoch, mark)
 

@@ -381,11 +381,6 @@ def is_system_key(key: bytes) -> bool:
     return SYSTEM_KEY <= key < _SYSTEM_END
 
 
-def is_after_system_keys(key: bytes) -> bool:
-    """Whether a key sorts after all keys of the system namespace."""
-    return key >= _SYSTEM_END
-
-
 class PinnedViews:
     """Views that are held open across requests. Thread-safe.
 

@@ -8,6 +8,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from aeorsync.cluster.overtaking.offers import OvertakingReceiver
 from aeorsync.cluster.push import PushPolicy, PushReceiver
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
@@ -36,6 +37,7 @@ def node(call: NodeClient) -> NodeClient:
     member.connections.record_peer_filters = AsyncMock()
     member.push_policy.return_value = PushPolicy()
     member.push_receiver = PushReceiver()
+    member.overtaking_receiver = OvertakingReceiver(member.push_receiver)
     object.__setattr__(call.here.node, "member", member)
     return call
 

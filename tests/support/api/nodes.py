@@ -38,6 +38,7 @@ from aeorsync.cluster.connections.versionless import VersionlessPeers
 from aeorsync.cluster.member import Member
 from aeorsync.cluster.members.absence import MissedDeletionGuard
 from aeorsync.cluster.members.roster import Roster
+from aeorsync.cluster.overtaking.offers import OvertakingReceiver
 from aeorsync.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, PeerScope
 from aeorsync.cluster.placement.rebalancer import NO_MOVES
 from aeorsync.cluster.pull.downloads import Downloads
@@ -147,6 +148,7 @@ class StandaloneMember:
     rights = UNRESTRICTED_WRITE_RIGHTS
     downloads = Downloads()
     push_receiver = PushReceiver()
+    overtaking_receiver = OvertakingReceiver(push_receiver)
     versionless: VersionlessPeers
     policies: Policies
     roster: Roster

@@ -819,7 +819,7 @@ PARSERS: Final[tuple[Parser, ...]] = (
         "chunk ids that a peer requests",
         lambda data: push._parse_chunk_ids(text(data).split(",")),
         lines(HEX, f"{HEX},{HEX}"),
-        ("cluster.push:_parse_chunk_ids",),
+        ("cluster.push:parse_chunk_ids",),
     ),
     Parser(
         "commit header",

@@ -1,0 +1,109 @@
+"""Runs a reader beside a cycle, from the moment at which the cycle turns out to be slow.
+
+The reader records no cursor, adds no knowledge and earns no vote. The cycle later reads the same
+entries again, so the reader may fail or be cancelled at any moment.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from copy import copy
+from typing import Final, TypeVar
+
+from msgspec.structs import replace
+
+from aeorsync.cluster.peers.sync_stats import CycleProgressTracker
+from aeorsync.cluster.pull.cycle import CycleReport, PeerContext
+from aeorsync.core.globs import Filter
+from aeorsync.errors import AeorError
+from aeorsync.runtime.concurrency.task_group import cancel_and_wait, loop_time
+from aeorsync.runtime.concurrency.throttle import PriorityThrottle
+from aeorsync.runtime.log import get_logger
+from aeorsync.wire.limits import KIB
+
+CHECK_INTERVAL_S: Final = 0.25
+SLOW_S: Final = 1.0
+"""A cycle is slow if its files need this much longer, or if it is this old and others wait."""
+MIN_SLOW_BYTES: Final = 256 * KIB
+RETRY_S: Final = 5.0
+ALL_FILES: Final = ("/**",)
+"""Excluding these leaves the cluster's records, which pass every filter."""
+ONLY_RECORDS: Final = Filter.parse(None, ALL_FILES)
+
+R = TypeVar("R", bound=CycleReport)
+_log = get_logger(__name__)
+
+
+class Overtaking:
+    """The state that a cycle shares with its reader. Belongs to one event loop.
+
+    Attributes:
+        cycle: The context of the cycle.
+        news: Set when the sender has changes that the reader has not read.
+    """
+
+    def __init__(self, cycle: PeerContext, news: asyncio.Event) -> None:
+        self.cycle = cycle
+        self.news = news
+        self._done = CycleReport()
+
+    def make_context(self) -> PeerContext:
+        """Return a context that waits for neither the claims nor the bandwidth of the cycle."""
+        remote = copy(self.cycle.remote)
+        remote.throttle = PriorityThrottle(self.cycle.remote.throttle)
+        return replace(
+            self.cycle,
+            remote=remote,
+            wants_knowledge=False,
+            progress=CycleProgressTracker(),
+            downloads=self.cycle.downloads.overtaking,
+            merged_roots=None,
+        )
+
+    def count(self, done: CycleReport) -> None:
+        """Count work of the reader, which the cycle's report will include."""
+        self._done = _add_counts(self._done, done)
+
+    async def run(
+        self,
+        cycle: Callable[[], Awaitable[R]],
+        reader: Callable[["Overtaking"], Awaitable[None]],
+    ) -> R:
+        """Run a cycle, and beside it ``reader``, which is cancelled when the cycle ends."""
+        self.news.clear()
+        task = asyncio.create_task(self._read_when_slow(reader))
+        try:
+            report = await cycle()
+        finally:
+            await cancel_and_wait([task])
+        if not task.cancelled():
+            task.result()
+        return _add_counts(report, self._done) if self._done.changed else report
+
+    async def _read_when_slow(self, reader: Callable[["Overtaking"], Awaitable[None]]) -> None:
+        began_at = loop_time()
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        while not self._is_slow(loop_time() - began_at):  # noqa: ASYNC110  # it depends on time
+            await asyncio.sleep(CHECK_INTERVAL_S)
+        while True:
+            try:
+                return await reader(self)
+            except AeorError as error:
+                _log.info("changes could not overtake a transfer", why=error.message)
+            await asyncio.sleep(RETRY_S)
+
+    def _is_slow(self, age_s: float) -> bool:
+        progress = self.cycle.progress
+        done_bytes = progress.total_bytes - progress.remaining_bytes
+        has_much_left = progress.remaining_bytes > max(MIN_SLOW_BYTES, done_bytes * SLOW_S / age_s)
+        return has_much_left or (age_s >= SLOW_S and self.news.is_set())
+
+
+def _add_counts(report: R, other: CycleReport) -> R:
+    return replace(
+        report,
+        changed=report.changed + other.changed,
+        files=report.files + other.files,
+        conflicts=report.conflicts + other.conflicts,
+        chunks=report.chunks + other.chunks,
+        bytes=report.bytes + other.bytes,
+    )
