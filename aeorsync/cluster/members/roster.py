@@ -237,7 +237,7 @@ class DuplicateNodes:
 
     The copy is refused, with the reason, for as long as the other run sends requests. Afterwards
     it is accepted: a request that a broken network held up for very long must not lock out the
-    only process.
+    only process. An open connection is no evidence, since it can outlive its process.
 
     The versions of both processes are distinct, since each run writes under an incarnation of its
     own. But peers do not send a node the changes that came from it, so neither process would get
@@ -255,13 +255,7 @@ class DuplicateNodes:
         node = self._nodes.setdefault(node_id, _NodeRuns(run, now, now))
         if run in node.copies and now - node.last_request_at > RUN_EXPIRY_S:
             node.copies.remove(run)
-        if run in node.copies:
-            raise DuplicateNodeError(
-                f"node {node_id} runs twice, and this is the one that was started later, from "
-                "a copy of its data folder. Stop one of the two. To keep both, stop this "
-                "one, make it a standalone node with aeorsync leave -D DATA, which keeps its "
-                "files, and start it with --join URL --merge"
-            )
+        self.reject_if_copy(node_id, run)
         if run == node.run:
             node.last_request_at = now
         elif run not in node.past:
@@ -271,6 +265,17 @@ class DuplicateNodes:
             node.past.remove(run)
             node.copies.add(node.run)
             node.run, node.last_request_at = run, now
+
+    def reject_if_copy(self, node_id: int, run: int) -> None:
+        """Raise DuplicateNodeError if a run is known to be a copy. Nothing is recorded."""
+        node = self._nodes.get(node_id)
+        if node is not None and run in node.copies:
+            raise DuplicateNodeError(
+                f"node {node_id} runs twice, and this is the one that was started later, from "
+                "a copy of its data folder. Stop one of the two. To keep both, stop this "
+                "one, make it a standalone node with aeorsync leave -D DATA, which keeps its "
+                "files, and start it with --join URL --merge"
+            )
 
 
 class RejectionState:

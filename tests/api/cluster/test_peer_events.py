@@ -14,6 +14,7 @@ from aeorsync.core.replication.cursors import parse_cursor
 from aeorsync.runtime.concurrency.bus import Batch
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.base import Change, Head
+from aeorsync.wire.headers import FROM_HEADER, RUN_HEADER
 from aeorsync.wire.peers import SyncAcknowledgement
 from tests.api.streams import ServedNode
 from tests.support.api.nodes import NodeClient
@@ -183,3 +184,46 @@ def test_digest_stands_only_for_the_lists_of_the_last_acknowledgement(call: Node
     assert post(json=short | {"lists": digest}).json()["lists"] == digest
     position = call.here.node.member.guarantees.positions.for_node(6)
     assert (position.members, position.direct_sources) == ({6, 7}, {5, 7})
+
+
+def headers_of_run(run: str) -> dict[str, str]:
+    return {FROM_HEADER: "5", RUN_HEADER: run}
+
+
+async def request_status(there: ServedNode, run: str) -> int:
+    """Return the status of a request from one run of node 5."""
+    token = there.here.mint(scope=SYNC_SCOPE)
+    reply = await there.call("POST", "/sync/diff", token, json={}, headers=headers_of_run(run))
+    return reply.status_code
+
+
+@pytest.fixture
+def checks_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Check a stream's caller at each wakeup, and allow no time for late requests."""
+    monkeypatch.setattr(sse, "ACCESS_CHECK_INTERVAL_S", -2.0)
+    monkeypatch.setattr("aeorsync.cluster.members.roster.LATE_REQUEST_GRACE_S", -1.0)
+
+
+@pytest.mark.usefixtures("checks_at_once")
+async def test_stream_left_open_by_a_power_cut_does_not_make_the_restarted_node_a_clone(
+    there: ServedNode,
+) -> None:
+    token = there.here.mint(scope=SYNC_SCOPE)
+    async with there.listen("/sync/events?node_id=5", token, **headers_of_run("a1")) as abandoned:
+        await abandoned.event()
+        assert await request_status(there, "b2") == 200
+        put(there.repository, "/wakes the stream", b"1")
+        await abandoned.next_of_kind("root")
+        assert await request_status(there, "b2") == 200
+
+
+@pytest.mark.usefixtures("checks_at_once")
+async def test_open_stream_of_a_clone_ends_once_the_clone_is_detected(there: ServedNode) -> None:
+    token = there.here.mint(scope=SYNC_SCOPE)
+    assert await request_status(there, "a1") == 200
+    async with there.listen("/sync/events?node_id=5", token, **headers_of_run("b2")) as clone:
+        await clone.event()
+        assert await request_status(there, "a1") == 200
+        put(there.repository, "/wakes the stream", b"1")
+        assert "root" not in {event.kind for event in await clone.read_remaining()}
+    assert await request_status(there, "b2") == 403
