@@ -3,6 +3,7 @@
 Here a slice has `SLICE` paths. ``TEST_SLICES=2`` runs all other folder tests in slices too.
 """
 
+import asyncio
 import os
 import shutil
 from collections.abc import Callable, Iterator
@@ -296,3 +297,32 @@ async def test_a_save_passes_the_backlog(a: Person, monkeypatch: pytest.MonkeyPa
         await until(lambda: sum(isinstance(event, Uploaded) for event in a.events) == 69)
     paths = [event.path for event in a.events if isinstance(event, Uploaded)]
     assert paths.index("z.txt") < 3 * SLICE
+
+
+@pytest.mark.parametrize("name", ["s.txt", "s.jpg"])
+async def test_a_denial_follows_a_file_that_is_moved_into_a_waiting_directory_and_saved(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    secret, moved = f"old {name}", f"b/3/{name}"
+    a.create_files(secret)
+    await asyncio.to_thread(a.sync)
+    deny(b, secret)
+    a.create_files(*PHOTOS)
+    run = sync_pass.SyncPass.run
+
+    async def move_during_first_slice(self):
+        if self._scan_scope.additions and (a.path / secret).exists():
+            monkeypatch.setattr(growing_directories, "QUIET_PERIOD_S", 1.0)
+            a.move(secret, moved)
+            a.write("b/3/t.tmp", "saved")
+            a.move("b/3/t.tmp", moved)
+            await until(lambda: self._context.urgent_changes.is_set)
+        return await run(self)
+
+    monkeypatch.setattr(sync_pass.SyncPass, "run", move_during_first_slice)
+    async with watching(a):
+        await until(
+            lambda: {*PHOTOS, moved} <= {e.path for e in a.events if isinstance(e, Uploaded)}
+        )
+    await asyncio.to_thread(b.sync)
+    assert b.all_contents == PHOTOS

@@ -1,10 +1,11 @@
 """Guesses which uploads are synced files under new paths, so that their denials can follow.
 
 An upload may be a file that was moved and saved (`similar_names`), or one that a restored or
-lagging server still has under an earlier path.
+lagging server still has under an earlier path. A file that waits until it is completely written
+counts as an upload, because no later pass knows which files have vanished in this one.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import chain
 from operator import attrgetter
 
@@ -12,8 +13,8 @@ from aeorsync.core.dicts import group_pairs
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.model import local, remote
-from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChanges
-from aeorsync.folder.model.steps import Plan, paths_of
+from aeorsync.folder.model.local import WHOLE_FOLDER, LocalChange, LocalChanges
+from aeorsync.folder.model.steps import Plan, Upload, paths_of
 from aeorsync.folder.scan.same_file import find_file_moves
 from aeorsync.folder.upload import similar_names
 from aeorsync.folder.upload.denials import UNKNOWN_IDENTITY, announce_copies
@@ -45,7 +46,7 @@ async def announce_likely_moves(
             guesses += _guess_reupload_sources(context, reuploads)
         if plan.lost_items:
             guesses += context.ledger.items.guess_earlier_paths(plan.lost_items)
-        local_moves = list(_guess_moves(context, changes, plan)) if may_have_moves else []
+        local_moves = _guess_moves(context, changes, plan) if may_have_moves else []
         guesses += local_moves
         if plan.has_lost_versions:
             guesses += _guess_sources_before_lost_moves(context, plan, local_moves)
@@ -165,15 +166,28 @@ def _find_former_synced_paths(context: PassContext, configured_path: str | None)
     return sorted(paths - {context.scope.absolute(WHOLE_FOLDER)})
 
 
-def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Iterator[Guess]:
-    """Yield the possible old and new paths of files, unless one commit moves them unchanged.
+def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> list[Guess]:
+    """Return the possible old and new paths of the files that are uploaded now or soon."""
+    waiting = [changes[path] for path in plan.paths_still_written() if path in changes]
+    # Separately, so that the many files of a running copy cannot make a guess too ambiguous.
+    return [
+        *_guess_moves_to(context, changes, plan, plan.uploads),
+        *_guess_moves_to(context, changes, plan, waiting),
+    ]
+
+
+def _guess_moves_to(
+    context: PassContext,
+    changes: LocalChanges,
+    plan: Plan,
+    targets: Iterable[Upload | LocalChange],
+) -> Iterator[Guess]:
+    """Yield the possible old paths of some targets, unless one commit moves them unchanged.
 
     The inode number is the best evidence, so the files that it explains are not matched by name.
     """
     unchanged_moves = plan.find_moves()
-    uploads = {
-        upload.path: upload for upload in plan.uploads if upload.path not in unchanged_moves
-    }
+    uploads = {upload.path: upload for upload in targets if upload.path not in unchanged_moves}
     if not uploads:
         return
     explained = paths_of(unchanged_moves.values())
@@ -192,7 +206,7 @@ def _guess_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> Ite
     new_files = [
         path
         for path, upload in uploads.items()
-        if upload.synced is None and upload.fingerprint.is_file
+        if upload.synced is None and remote.is_file(upload.fingerprint)
     ]
     guesses += similar_names.guess_moves(vanished, new_files)
     yield from guesses
