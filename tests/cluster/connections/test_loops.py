@@ -139,7 +139,7 @@ async def test_caller_gets_the_push_result_even_if_the_connection_then_closes(
 ) -> None:
     pushed, heard = PushReport(acknowledgement=SyncAcknowledgement(None)), asyncio.Event()
 
-    async def push(*_: object, is_asked_for: bool) -> PushReport:
+    async def push(*_: object, is_asked_for: bool, **__: object) -> PushReport:
         return pushed if is_asked_for else PushReport()
 
     async def hear(*_: object) -> None:
