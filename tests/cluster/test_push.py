@@ -130,7 +130,6 @@ def test_large_file_is_pushed_in_bounded_rounds_and_edits_send_few_chunks(
 ) -> None:
     monkeypatch.setattr(limits, "MAX_MISSING_CHUNKS", 20)
     monkeypatch.setattr(push, "UPLOAD_BATCH_BYTES", MIB // 2)
-    monkeypatch.setattr(push, "_CHUNKS_PER_READ", 2)
     data = random_bytes(7 * MIB)
     put_large(ours, "/big", data)
     assert (push_changes(ours, peer).changed, get(theirs, "/big")) == (1, data)

@@ -103,7 +103,9 @@ class _PullReader:
     async def list_records(self, began_at: str | None, listed_key: bytes) -> None:
         """Read all records, and go to the position in the feed at which the listing began."""
         repository = self._context.repository
-        if _parse(began_at) is None or await blocking.run(has_unlisted_files, repository, listed_key):
+        if _parse(began_at) is None or await blocking.run(
+            has_unlisted_files, repository, listed_key
+        ):
             self._waiting.give_up_files()
         self._cursor = None
         await self._read_to_end(records_only(self._context))

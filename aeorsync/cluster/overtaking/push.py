@@ -1,7 +1,7 @@
 """Offers this node's feed ahead of a slow push. The peer selects what goes first (`offers`).
 
 Each round offers the changes since the last one, and uploads some of the chunks that the peer
-then asks for. An upload takes about `_UPLOAD_S`, so that a revocation never waits for a file.
+then asks for. An upload takes about a second, so a revocation waits no longer for a file.
 
 If the push is a listing, the reader lists only the records. It then follows the feed from the
 position at which the listing began, and also offers the directories above each change.
@@ -28,10 +28,8 @@ from aeorsync.cluster.overtaking.waiting import SMALLER_BY
 from aeorsync.cluster.peers.records import PushRecord
 from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.cluster.push import (
-    UPLOAD_BATCH_BYTES,
     PushCycle,
     parse_chunk_ids,
-    read_batch,
     read_push_position,
 )
 from aeorsync.core.batches import batched
@@ -39,15 +37,11 @@ from aeorsync.core.chunks.packed import IdIndex
 from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime import blocking, randomness
-from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.storage.tree.views import is_system_key
-from aeorsync.wire.limits import KIB
 from aeorsync.wire.peers import PositionAhead, SyncAcknowledgement
 from aeorsync.wire.push import OfferHeader, OfferReply, OvertakingOffer, OvertakingResult
 from aeorsync.wire.sync import KeyedEntry
 
-_UPLOAD_S: Final = 0.5
-_MIN_UPLOAD_BYTES: Final = 64 * KIB
 _MAX_INDEXED_PAGES: Final = 1024
 """On a connection with filters, the pages whose chunks the peer may ask for."""
 
@@ -101,7 +95,6 @@ class _PushReader:
         self._takes_files = True
         self._sent = sent
         self._missing: set[bytes] = set()
-        self._upload_bytes = _MIN_UPLOAD_BYTES
         self._offered_directories: set[bytes] = set()
         self._offered_chunks: deque[IdIndex] = deque(maxlen=_MAX_INDEXED_PAGES)
 
@@ -204,20 +197,13 @@ class _PushReader:
         return SyncAcknowledgement(self._mark.cursor, *filters, reply.standing, ahead=ahead)
 
     async def _upload(self, header: OfferHeader, wanted: list[bytes]) -> None:
-        """Send the first of the wanted chunks, and adjust the size of the next upload."""
+        """Send the first of the wanted chunks."""
         if self._context.connection.has_local_filter:
             # A peer may request a chunk of a file that the filters hide from it.
             indexes = self._offered_chunks
             self._missing.update(one for one in wanted if not any(one in ids for ids in indexes))
             wanted = [name for name in wanted if name not in self._missing]
-        began_at = loop_time()
-        batch = await blocking.run(
-            read_batch, self._context.repository, wanted, self._upload_bytes
-        )
+        batch = await self._push.read_batch(wanted)
         self._missing.update(await self._push.upload(header, batch))
         self._sent.update(name for name in wanted[: batch.read] if name not in self._missing)
         self._overtaking.count(CycleReport(chunks=batch.read, bytes=batch.bytes))
-        if loop_time() - began_at > _UPLOAD_S:
-            self._upload_bytes = max(_MIN_UPLOAD_BYTES, self._upload_bytes // 2)
-        elif batch.bytes >= self._upload_bytes:
-            self._upload_bytes = min(UPLOAD_BATCH_BYTES, self._upload_bytes * 2)
