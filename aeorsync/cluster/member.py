@@ -64,7 +64,7 @@ from aeorsync.cluster.placement.departure import Departure
 from aeorsync.cluster.placement.rebalancer import Rebalancer
 from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.pull.referrals import Referrals
-from aeorsync.cluster.push import PushPolicy, PushReceiver
+from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver
 from aeorsync.cluster.rotation.follower import RotationFollower
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.addresses import parse_address

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from aeorsync.cluster import feed, push
 from aeorsync.cluster.peers.records import PeerConnectionStore
-from aeorsync.cluster.push import PushPolicy, PushReport, run_push
+from aeorsync.cluster.push import PushReport, run_push
+from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.replication.knowledge import Knowledge
 from aeorsync.errors import BadRequestError, UnavailableError

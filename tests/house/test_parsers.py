@@ -101,7 +101,7 @@ TRUSTED = {
 ANSWERS = {
     "client.call", "client.calls.events", "client.calls.reads", "client.calls.sync",
     "client.calls.writes", "remote.peer", "remote.admin", "remote.connection",
-    "remote.messages", "remote.invitations", "cluster.push", "api.files.search",
+    "remote.messages", "remote.invitations", "cluster.push_receiver", "api.files.search",
 }  # fmt: skip
 
 

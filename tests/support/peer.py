@@ -9,7 +9,7 @@ import httpx
 import msgspec
 
 from aeorsync.cluster.pull.referrals import Referrals
-from aeorsync.cluster.push import PushPolicy, PushReceiver, read_offer
+from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver, read_offer
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
 from aeorsync.errors import AeorError
 from aeorsync.remote.connection import Connection

@@ -1,7 +1,7 @@
 """``POST /sync/offer`` and ``/sync/offer/chunks``: accept changes that a peer pushes.
 
-They serve peers that this node cannot reach. This module reads the frames, and `cluster.push`
-processes them.
+They serve peers that this node cannot reach. This module reads the frames, and
+`cluster.push_receiver` processes them.
 """
 
 from collections.abc import AsyncIterator
@@ -15,7 +15,7 @@ from aeorsync.api.request import permissions
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response, text_header
 from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.pull.cycle import summarize_rejections
-from aeorsync.cluster.push import read_offer
+from aeorsync.cluster.push_receiver import read_offer
 from aeorsync.errors import BadRequestError, ConflictError, StaleError, TooLargeError
 from aeorsync.wire.framing import Decoder, Frame
 from aeorsync.wire.limits import MAX_FRAME

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.cluster.overtaking.waiting import Batch, WaitingChanges, has_unlisted_files
 from aeorsync.cluster.pull.lookup import ChunkLookup
-from aeorsync.cluster.push import Offer, PushPolicy, PushReceiver, begin_reply, plan_offer
+from aeorsync.cluster.push_receiver import Offer, PushPolicy, PushReceiver, begin_reply, plan_offer
 from aeorsync.core.dicts import evict_oldest
 from aeorsync.errors import StaleError
 from aeorsync.runtime import blocking

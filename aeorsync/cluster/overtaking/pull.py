@@ -71,7 +71,7 @@ async def overtake_pull(
     """Read ahead of a pull until cancelled. ``ahead`` is as in `run_cycle`."""
     recorded = await recorded_cursor(overtaking.cycle)
     resumed_at = ahead or recorded
-    listed_key = last_listed_key(_parse(resumed_at))
+    listed_key = last_listed_key(_peer_cursor(resumed_at))
     reader = _PullReader(overtaking, resumed_at, is_listing=listed_key is not None)
     if listed_key is not None:
         await reader.list_records(resumed_at or overtaking.cycle.state.first_cursor, listed_key)
@@ -103,9 +103,8 @@ class _PullReader:
     async def list_records(self, began_at: str | None, listed_key: bytes) -> None:
         """Read all records, and go to the position in the feed at which the listing began."""
         repository = self._context.repository
-        if _parse(began_at) is None or await blocking.run(
-            has_unlisted_files, repository, listed_key
-        ):
+        can_follow = _peer_cursor(began_at) is not None
+        if not can_follow or await blocking.run(has_unlisted_files, repository, listed_key):
             self._waiting.give_up_files()
         self._cursor = None
         await self._read_to_end(records_only(self._context))
@@ -179,7 +178,7 @@ class _PullReader:
         connection = replace(self._context.connection, sync_paths=tuple(globs))
         cursor = _move_cursor(self._cursor, Phase.LIVE, key_before(keys[0]))
         end = await self._read_page(replace(self._context, connection=connection), cursor)
-        reached = _parse(end.cursor)
+        reached = _peer_cursor(end.cursor)
         keys = keys[: len(globs)]
         if reached is not None and reached.phase is Phase.LIVE:
             keys = [key for key in keys if key <= reached.key]
@@ -258,14 +257,14 @@ class _PullReader:
             await cancel_and_wait([news])
 
 
-def _parse(text: str | None) -> Cursor | None:
+def _peer_cursor(text: str | None) -> Cursor | None:
     """Return a cursor that the peer has issued; None if it has an unknown form."""
     return None if text is None else parse_cursor(text, cursor_mark(text))
 
 
 def _move_cursor(text: str | None, phase: Phase, key: bytes = b"") -> str:
     """Return a peer's cursor with another phase and key, and the same position in the feed."""
-    cursor = _parse(text)
+    cursor = _peer_cursor(text)
     if text is None or cursor is None:
         raise BadRequestError("the peer has sent a cursor of an unknown form")
     return format_cursor(replace(cursor, phase=phase, key=key), cursor_mark(text))

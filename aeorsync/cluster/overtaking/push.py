@@ -27,11 +27,7 @@ from aeorsync.cluster.overtaking.start import CHECK_INTERVAL_S, ONLY_RECORDS, Ov
 from aeorsync.cluster.overtaking.waiting import SMALLER_BY
 from aeorsync.cluster.peers.records import PushRecord
 from aeorsync.cluster.pull.cycle import CycleReport
-from aeorsync.cluster.push import (
-    PushCycle,
-    parse_chunk_ids,
-    read_push_position,
-)
+from aeorsync.cluster.push import PushCycle, parse_chunk_ids, read_push_position
 from aeorsync.core.batches import batched
 from aeorsync.core.chunks.packed import IdIndex
 from aeorsync.core.replication.cursors import Cursor, format_cursor

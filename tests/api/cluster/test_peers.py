@@ -18,7 +18,7 @@ from aeorsync.cluster.peers.records import (
     SyncStatus,
     parse_peer_settings,
 )
-from aeorsync.cluster.push import PushPolicy
+from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.addresses import parse_address
 from aeorsync.core.auth.tokens import SYNC_SCOPE
 from aeorsync.errors import NotFoundError

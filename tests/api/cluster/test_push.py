@@ -9,7 +9,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from aeorsync.cluster.overtaking.offers import OvertakingReceiver
-from aeorsync.cluster.push import PushPolicy, PushReceiver
+from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.core.hlc import MAX_AHEAD_MS, make_stamp
 from aeorsync.core.versions import Content, Entry, Kind, Version, encode_entry, pack_references

@@ -11,7 +11,8 @@ from aeorsync.cluster.connections import loops
 from aeorsync.cluster.connections.loops import RepairLoop
 from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.peers.records import Direction
-from aeorsync.cluster.push import PushPolicy, PushReport
+from aeorsync.cluster.push import PushReport
+from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.errors import AeorError, BadRequestError, ConflictError, UnavailableError
 from aeorsync.runtime.concurrency.bus import Bus
 from aeorsync.storage.commit.writer import Committed

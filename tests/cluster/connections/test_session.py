@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from aeorsync.cluster.connections import cycle_reporter, peer_trees, session
 from aeorsync.cluster.connections.session import INITIAL_CLOCK_PROBES
 from aeorsync.cluster.member import Member
-from aeorsync.cluster.push import PushPolicy
+from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.replication.peer_state import ConnectionState
 from aeorsync.remote.connection import TOKEN_REUSE_S
 from aeorsync.server.open_data import PEER_TOKEN_SECONDS

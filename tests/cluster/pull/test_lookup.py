@@ -6,10 +6,11 @@ from random import Random
 
 import pytest
 
-from aeorsync.cluster import push
+from aeorsync.cluster import push_receiver
 from aeorsync.cluster.pull import fetch, lookup
 from aeorsync.cluster.pull.downloads import FailedFiles
-from aeorsync.cluster.push import PushPolicy, run_push
+from aeorsync.cluster.push import run_push
+from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.versions import Content
 from aeorsync.storage.commit.sweep_guard import SweepGuard
@@ -168,7 +169,7 @@ def test_repeated_offer_waits_for_the_running_verification(
         await asyncio.sleep(300 if contents else 0)
         return {}
 
-    monkeypatch.setattr(push, "verify_contents", verify_slowly)
+    monkeypatch.setattr(push_receiver, "verify_contents", verify_slowly)
     put_parts(ours, "/big", PARTS)
     peer = FakePeer(theirs, stance=PushPolicy())
 

@@ -42,7 +42,7 @@ from aeorsync.cluster.overtaking.offers import OvertakingReceiver
 from aeorsync.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, PeerScope
 from aeorsync.cluster.placement.rebalancer import NO_MOVES
 from aeorsync.cluster.pull.downloads import Downloads
-from aeorsync.cluster.push import PushReceiver
+from aeorsync.cluster.push_receiver import PushReceiver
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, SigningKey

@@ -36,7 +36,7 @@ from aeorsync.api.sync import diff
 from aeorsync.api.web.json_body import parse_body
 from aeorsync.api.web.query import Query
 from aeorsync.client.private import pieces, vault
-from aeorsync.cluster import push
+from aeorsync.cluster import push, push_receiver
 from aeorsync.cluster.peers import records as terms
 from aeorsync.cluster.peers.records import parse_filters, parse_label
 from aeorsync.cluster.pull import plan
@@ -810,14 +810,14 @@ PARSERS: Final[tuple[Parser, ...]] = (
     Parser("nodes answer", node_answer, [NODES], ("remote.peer:read_tree_nodes",)),
     Parser(
         "offer header",
-        lambda data: push.parse_header([framing.Frame(framing.Kind.HEADER, data)]),
+        lambda data: push_receiver.parse_header([framing.Frame(framing.Kind.HEADER, data)]),
         [OFFER],
-        ("cluster.push:parse_header",),
+        ("cluster.push_receiver:parse_header",),
         PACK,
     ),
     Parser(
         "chunk ids that a peer requests",
-        lambda data: push._parse_chunk_ids(text(data).split(",")),
+        lambda data: push.parse_chunk_ids(text(data).split(",")),
         lines(HEX, f"{HEX},{HEX}"),
         ("cluster.push:parse_chunk_ids",),
     ),

@@ -5,7 +5,7 @@ from copy import copy
 from dataclasses import dataclass, field
 
 from aeorsync.cluster.members.tombstones import TombstoneCollector
-from aeorsync.cluster.push import PushReceiver
+from aeorsync.cluster.push_receiver import PushReceiver
 from aeorsync.core.merge import is_same_state, visible_versions
 from aeorsync.core.paths import to_key
 from aeorsync.core.tree import merkle

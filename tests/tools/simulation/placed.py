@@ -26,7 +26,7 @@ from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import Departure
 from aeorsync.cluster.placement.history_handover import fetch_requested_versions
 from aeorsync.cluster.placement.rebalancer import Rebalancer
-from aeorsync.cluster.push import PushPolicy
+from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.cluster.snapshot_trees import SnapshotTreeFetcher
 from aeorsync.core.chunks import manifest
 from aeorsync.core.chunks.manifest import ReferenceListBuilder

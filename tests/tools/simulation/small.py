@@ -18,7 +18,8 @@ import msgspec
 from aeorsync.cluster.connections.loops import repair_or_relist
 from aeorsync.cluster.peers.records import PeerConnectionRecord
 from aeorsync.cluster.pull.cycle import PeerContext, run_cycle
-from aeorsync.cluster.push import PushPolicy, run_push
+from aeorsync.cluster.push import run_push
+from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.versions import Content, Vector, Version
 from aeorsync.errors import AeorError
 from aeorsync.remote.peer import PeerClient

@@ -17,7 +17,7 @@ import msgspec
 from aeorsync.api.sync import diff
 from aeorsync.cluster.feed import ReaderFilter
 from aeorsync.cluster.peers.scope import PeerScope
-from aeorsync.cluster.push import PushPolicy, PushReceiver, read_offer
+from aeorsync.cluster.push_receiver import PushPolicy, PushReceiver, read_offer
 from aeorsync.core.globs import Filter
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.replication.cursors import parse_cursor
