@@ -196,6 +196,7 @@ class PassContext(msgspec.Struct):
             nothing scans the folder.
         refilled_paths: The paths whose synced files are in another synced folder now. The files
             that have taken their place are new items.
+        unsent_renames: See `SyncPair.unsent_renames`.
     """
 
     root: SafeRoot
@@ -215,6 +216,7 @@ class PassContext(msgspec.Struct):
     save_bases: SaveBases | None = None
     missing_directories: frozenset[str] | None = None
     refilled_paths: set[str] = set()
+    unsent_renames: dict[str, str] = {}
 
     @property
     def request_sizer(self) -> RequestSizer:
