@@ -306,6 +306,13 @@ class NodeChangedError(UnavailableError):
     is_transient = False
 
 
+class OtherNodeError(AeorError):
+    """The request was meant for another node. Nothing was done."""
+
+    code = "OTHER_NODE"
+    status = 421
+
+
 class UnconfirmedError(AeorError):
     """The change is stored, but too few nodes acknowledged it before the timeout."""
 

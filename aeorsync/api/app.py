@@ -5,7 +5,8 @@
 `App` runs these steps for each request, until one of them produces the response:
 
 1. CORS preflights and console pages are served without the node.
-2. While the node is starting or stopping, the startup gate responds.
+2. While the node is starting or stopping, the startup gate responds. Otherwise a request that is
+   meant for another node is rejected.
 3. The router finds the endpoint in the route table.
 4. If several processes form one node, some requests are forwarded to the leader.
 5. The authenticator identifies the caller and checks its access to the endpoint.
@@ -127,11 +128,18 @@ from aeorsync.api.web.problems import MethodError, RouteError
 from aeorsync.api.web.raw_headers import header_values
 from aeorsync.api.web.router import Match, Router
 from aeorsync.api.web.startup_gate import StartupGate
-from aeorsync.errors import BadRequestError, ReadOnlyError, UnauthorizedError, UnavailableError
+from aeorsync.errors import (
+    BadRequestError,
+    OtherNodeError,
+    ReadOnlyError,
+    UnauthorizedError,
+    UnavailableError,
+)
 from aeorsync.runtime import long_body, randomness
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.content.files import LostChunkError
+from aeorsync.wire.headers import ANY_NODE, PIN_HEADER
 
 API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
     endpoint
@@ -181,6 +189,7 @@ _Cleanups = list[Callable[[], None]]
 _PEERS_QUOTA_ACCOUNT = b"peers"
 _SAME_ORIGIN_POLICY = (b"cross-origin-resource-policy", b"same-origin")
 """Prevents pages of other origins from loading responses that a cookie authenticated."""
+_PIN_HEADER_NAME = PIN_HEADER.lower().encode()
 _CACHE_CONTROL = b"cache-control"
 _NO_STORE = (_CACHE_CONTROL, b"no-store")
 _PRIVATE_NO_CACHE = (_CACHE_CONTROL, b"private, no-cache")
@@ -274,6 +283,7 @@ class App:
         node = self._gate.node
         if node is None:
             return self._gate.respond(self._find_endpoint(scope))
+        _reject_if_for_other_node(node, scope)
         match = self._router.find(scope["method"], scope["raw_path"], scope["query_string"])
         if node.repository.store.is_shared:
             response = await forward_if_needed(node, match.endpoint, scope)
@@ -401,6 +411,8 @@ class _ResponseSender:
         self.is_started = False
         self.request_id: bytes = scope["request_id"]
         self._extra_headers = [(b"x-request-id", self.request_id), *cors.response_headers(scope)]
+        if node is not None and header_values(scope, _PIN_HEADER_NAME):
+            self._extra_headers.append((_PIN_HEADER_NAME, b"%d" % node.member.node_id))
         self._is_url_secret = query_token(scope["query_string"]) is not None
         if self._is_url_secret:
             self._extra_headers.append((b"referrer-policy", b"no-referrer"))
@@ -441,6 +453,13 @@ def _raw_path(scope: Scope) -> bytes:
         return EXPANDED_APP_PREFIX + path.removeprefix(SHORT_APP_PREFIX)
     # Some WebDAV clients fail on a redirect.
     return DAV_PREFIX if path + b"/" == DAV_PREFIX else path
+
+
+def _reject_if_for_other_node(node: Node, scope: Scope) -> None:
+    """Reject a request that a load balancer has sent to another node than its client uses."""
+    for wanted in header_values(scope, _PIN_HEADER_NAME):
+        if wanted.decode("latin-1") not in {ANY_NODE, str(node.member.node_id)}:
+            raise OtherNodeError("this request is meant for another node; nothing was changed")
 
 
 def _given_request_id(scope: Scope) -> bytes | None:

@@ -258,6 +258,7 @@ class FolderRunner:
             roaming=None if roaming is None else replace(roaming, may_restart=True),
             limit=limit,
             is_home=self._folder.home,
+            stays_on_node=True,
         )
 
     @asynccontextmanager

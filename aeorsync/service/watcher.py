@@ -92,6 +92,7 @@ class Watcher:
         self._has_recorded_patterns = False
         self.is_retired = False
         self._is_roaming = False
+        self._has_changed_node = False
         self._heartbeat = heartbeat.Heartbeat()
         self._heartbeat_lock = threading.Lock()
         self._responsible_for: Path | None = None
@@ -119,8 +120,9 @@ class Watcher:
     async def check_server(self, client: FolderClient) -> None:
         """Before the folder is opened again, make sure that its cluster responds."""
         self._is_roaming = client.is_roaming
-        if self.retry.failure is not None or self._pair.has_lost_ledger:
+        if self.retry.failure is not None or self._pair.has_lost_ledger or self._has_changed_node:
             await self._pair.require_cluster(client)
+        self._has_changed_node = False
         await blocking.run(self._raise_if_forgotten)
 
     async def on_folder_opened(self) -> None:
@@ -148,6 +150,7 @@ class Watcher:
                 await self._wait_until_synced_again()
             except NodeChangedError:
                 # Starting again discards all that the open folder has learned from the old node.
+                self._has_changed_node = True
                 self._report(Noted("", NODE_CHANGED_MESSAGE))
                 await asyncio.sleep(FIRST_PAUSE_S)
             except LedgerLostError as error:
