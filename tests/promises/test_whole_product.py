@@ -87,6 +87,13 @@ def test_backups_made_during_a_script_pass_verification(base: Path, runner: Comm
     assert any(step[0] == "back_up_node" for step in result.script.steps)
 
 
+def test_the_four_invariants_hold_while_changes_overtake_every_cycle(
+    base: Path, runner: CommandRunner
+) -> None:
+    features = frozenset({"peer", "overtaking", "key-rules", "renames", "links", "purge"})
+    require_invariants(run_seed(base / "run", FIRST_DESKTOP_SEED, 30, features, runner=runner))
+
+
 def test_the_four_invariants_hold_through_key_rotations(base: Path, runner: CommandRunner) -> None:
     features = frozenset({"rotation", "conflicts", "links", "renames"})
     seed = FIRST_DESKTOP_SEED + ROTATION_SEED_OFFSET

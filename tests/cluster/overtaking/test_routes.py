@@ -14,6 +14,7 @@ from aeorsync.core.paths import parse
 from aeorsync.errors import UnconfirmedError
 from aeorsync.storage.changes.moves import move
 from aeorsync.storage.changes.operations import FileState, delete, put_file
+from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.accounts import KEY_SCHEMA
 from aeorsync.storage.records.json_records import RecordStore
@@ -49,7 +50,7 @@ class Pair(Whole):
             self.restart(node)
             await self.begin(node)
 
-    async def send_video(self, path="/films/video.mp4", seconds=5, **settings) -> None:
+    async def send_video(self, path="/films/video.mp4", **settings) -> None:
         """Return when the video is on its way. Members have synced all earlier changes."""
         ends = (0, 1) if self._route.endswith("push") else (1, 0)
         is_first_sync = self._route.startswith("first")
@@ -60,7 +61,7 @@ class Pair(Whole):
         await self.put(path, VIDEO)
         if is_first_sync:
             await self.set_link(*ends, PeerSettings(**settings))
-        await asyncio.sleep(seconds)
+        await asyncio.sleep(5)
 
     async def do(self, operation, by=None) -> None:
         commit(self.source, operation, by=by or Intent())
@@ -166,14 +167,14 @@ def test_photo_gets_most_of_the_line_and_no_chunk_is_sent_twice(route) -> None:
     run_complete_nodes(0, partial(Pair, route), whole)
 
 
-@pytest.mark.parametrize(
-    ("route", "seconds"),
-    # A version that lasts for less than a second leaves no record in the history.
-    [*((route, 5) for route in ALL_ROUTES), *((route, 0.5) for route in MEMBERS)],
-)
-def test_new_key_waits_if_it_could_read_a_replaced_file(route, seconds) -> None:
+@pytest.mark.parametrize("route", ALL_ROUTES)
+@pytest.mark.parametrize("has_history", [True, False])
+def test_new_key_waits_if_it_could_read_a_replaced_file(route, has_history, monkeypatch) -> None:
+    if not has_history:
+        monkeypatch.setattr(replaced_versions, "retain_version", lambda *_: None)
+
     async def story(pair: Pair) -> None:
-        await pair.send_video(seconds=seconds)  # the cycle will store it, though it is replaced
+        await pair.send_video()  # the cycle will store this version, though it is replaced
         await pair.put("/films/video.mp4", VIDEO[::-1])
         await pair.save_key(GUEST, KeyRule("/films/**", "-r--l---"))
         await pair.save_key(LAPTOP, KeyRule("/docs/**", "-r--l---"))

@@ -58,7 +58,7 @@ _OTHER_OPTIONS: Final = (
 def draw_features(source: random.Random, seed: int) -> frozenset[str]:
     if seed >= FIRST_HOUSEHOLD_SEED:
         return frozenset({HOUSEHOLD, "watching"} if seed % 3 == 0 else {HOUSEHOLD})
-    omitted = ("mount", "apps", *HOMES, "backup", "relays", "rotation")
+    omitted = ("mount", "apps", *HOMES, "backup", "relays", "overtaking", "rotation")
     omitted += LATER_FEATURES if seed < FIRST_FULL_SEED else ()
     omitted += SYSTEMS if seed < FIRST_SYSTEMS_SEED else ()
     omitted += DESKTOP_FEATURES if seed < FIRST_DESKTOP_SEED else ()
@@ -73,7 +73,7 @@ def draw_features(source: random.Random, seed: int) -> frozenset[str]:
         if seed % FIRST_DESKTOP_SEED >= ROTATION_SEED_OFFSET:
             chosen.add("rotation")
         elif seed % FIRST_DESKTOP_SEED >= RELAYS_SEED_OFFSET:
-            chosen |= {"peer", "relays"}
+            chosen |= {"peer", "relays", "overtaking"}
     return frozenset(chosen if "peer" in chosen else chosen - {"placement"})
 
 

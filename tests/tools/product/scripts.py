@@ -90,7 +90,10 @@ HOME_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 3 // 4
 BACKUP_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 9 // 10
 """In the last tenth of these ranges, nodes are also backed up."""
 RELAYS_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 19 // 20
-"""In the last twentieth, three nodes exchange files that are large enough to be relayed."""
+"""In the last twentieth, three nodes exchange files that are large enough to be relayed.
+
+Changes also overtake every cycle.
+"""
 ROTATION_SEED_OFFSET: Final = FIRST_DESKTOP_SEED * 39 // 40
 """In the last fortieth, the signing key is rotated instead."""
 FIRST_HOUSEHOLD_SEED: Final = 2 * 10**9
@@ -111,6 +114,7 @@ SETUP: Final = (
     *HOMES,
     "backup",
     "relays",
+    "overtaking",
     "rotation",
 )
 """Parts of a run that are costly, and are therefore switched on and off like features."""

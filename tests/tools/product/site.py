@@ -22,6 +22,7 @@ from tests.support.command_runner import CommandRunner
 from tests.support.commands.machines import accept
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess
+from tests.support.patches import patched
 from tests.tools.folders.trees import Seen, digest, look_at_server
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, parent_of
 
@@ -29,6 +30,20 @@ PASSPHRASE: Final = "correct horse battery staple"
 _COMMAND_TIMEOUT_S: Final = 120
 _LIMITS: Final = httpx.Limits(keepalive_expiry=1)
 """A connection is not reused at the moment when the node closes it as idle."""
+_ALWAYS_OVERTAKE: Final = """
+import asyncio
+from aeorsync.cluster.overtaking import pull, start
+from aeorsync.cluster.pull import cycle
+
+async def apply_late(context, entries):
+    await asyncio.sleep(0.1 if entries else 0)
+    return await pull.apply_entries(context, entries)
+
+cycle.apply_entries = apply_late
+start.CHECK_INTERVAL_S = 0.005
+start.Overtaking._is_slow = lambda *_: True
+"""
+"""Delays every cycle, so that each change that may overtake it does."""
 
 
 class Account:
@@ -104,7 +119,8 @@ class Deployment:
     ) -> None:
         self.base, self._stack, self._runner = base, stack, runner
         self._flags = ("--tls", "auto") if features & {"devices", "addresses"} else ()
-        first = stack.enter_context(NodeProcess(base / "node0", *self._flags))
+        self._environment = patched(_ALWAYS_OVERTAKE) if "overtaking" in features else {}
+        first = stack.enter_context(NodeProcess(base / "node0", *self._flags, **self._environment))
         self.nodes = [first]
         self.ca_file = base / "ca.pem" if self._flags else None
         if self.ca_file:
@@ -142,7 +158,9 @@ class Deployment:
     def _start_peer(self, name: str) -> NodeProcess:
         first = self.nodes[0]
         pin = ("--fingerprint", first.fingerprint) if self._flags else ()
-        return self.enter(first.start_peer(self.base / name, *self._flags, *pin))
+        return self.enter(
+            first.start_peer(self.base / name, *self._flags, *pin, **self._environment)
+        )
 
     def other_node(self, node: NodeProcess) -> NodeProcess:
         return next(one for one in self.nodes if one is not node)
