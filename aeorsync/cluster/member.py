@@ -164,6 +164,7 @@ class Member:
             self.downloads,
             on_key_mismatch=None if rotations is None else rotations.exchange_notices,
         )
+        self.upload_limit = self._context.upload_limit
 
         def connections() -> Mapping[int, PeerConnection]:
             return self.connections.all

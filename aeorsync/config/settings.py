@@ -153,6 +153,8 @@ class Settings(msgspec.Struct, frozen=True):
     compression: Encoding = Encoding.ZSTD
     # Default bandwidth limit for peer connections in kB/s. 0 means no limit.
     bandwidth_limit: int = 0
+    # Limit in kB/s for what this node sends to all peers together. 0 means no limit.
+    upload_limit: int = 0
     failure_detector: DetectorSettings = DetectorSettings()
     # Seconds after which other nodes take over the copies of an offline node.
     replace_after: int = 600
@@ -384,6 +386,7 @@ def _build_settings(given: Mapping[str, RawValue]) -> Settings:
         ack_timeout=values.parse_int(given["ack_timeout"], 1, MAX_ACK_TIMEOUT_S),
         compression=values.parse_compression(given["compression"]),
         bandwidth_limit=values.parse_int(given["bandwidth_limit"], 0, MAX_BANDWIDTH),
+        upload_limit=values.parse_int(given["upload_limit"], 0, MAX_BANDWIDTH),
         gc_interval=values.parse_int(given["gc_interval"], 0, 8760),
         grave_retention=values.parse_duration(given["grave_retention"], 1, MAX_RETENTION_S),
         keep_versions=values.parse_duration(given["keep_versions"], 0, MAX_KEEP_S),

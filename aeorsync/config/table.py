@@ -469,6 +469,15 @@ SETTINGS: Final = (
         kind=int,
     ),
     Setting(
+        name="upload_limit",
+        toml="cluster.upload_limit",
+        default="0",
+        help="Bandwidth (speed) limit for what this node sends to all peers together, in kB/s. "
+        "0 means no limit.",
+        metavar="KB/S",
+        kind=int,
+    ),
+    Setting(
         name="gc_interval",
         toml="storage.gc_interval_hours",
         default="24",

@@ -279,6 +279,7 @@ async def _start(
             settings.auto_sync,
             settings.failure_detector,
             settings.replace_after,
+            settings.upload_limit,
         ),
         role=RoleSettings(settings.replica_only, settings.reject_local_writes),
         terms=ConsistencySettings(settings.consistency, settings.ack_timeout),

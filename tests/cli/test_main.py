@@ -84,6 +84,7 @@ FLAGS = {
     "ack_timeout": ("7", 7),
     "compression": ("gzip", Encoding.GZIP),
     "bandwidth_limit": ("9", 9),
+    "upload_limit": ("8", 8),
     "gc_interval": ("3", 3),
     "grave_retention": ("3h", 10_800),
     "keep_versions": ("0", 0),

@@ -53,3 +53,9 @@ def test_mesh_writes_nothing_when_idle_and_transfers_a_large_file_about_once() -
     assert 1 <= costs.most_received_copies <= 1.25
     assert 1 <= costs.return_received_copies <= 1.25
     assert costs.return_sources >= 2
+
+
+def test_writer_with_an_upload_limit_obeys_it_and_sends_to_five_peers_about_once() -> None:
+    costs = measure_costs(Scenario(6, heartbeat_s=5, large_bytes=12_000_000, upload_limit=1000))
+    assert 1 <= costs.writer_sent_copies <= 1.5
+    assert 12 <= costs.spread_s <= 18

@@ -4,11 +4,18 @@ from typing import Final
 
 from aeorsync.api.cluster.members import scope_of_caller
 from aeorsync.api.request import permissions
-from aeorsync.api.request.credentials import caller_node_id
-from aeorsync.api.web.endpoint import Call, Json, Routes, integer_parameter, json_response
+from aeorsync.api.request.credentials import caller_node_id, parse_id
+from aeorsync.api.web.endpoint import (
+    Call,
+    Json,
+    Routes,
+    integer_parameter,
+    json_response,
+    text_header,
+)
 from aeorsync.cluster.pull.referrals import ASK_THIS_NODE
 from aeorsync.core.hashing import HASH_SIZE, parse_ids
-from aeorsync.wire.sync import SourcesReply
+from aeorsync.wire.sync import RELAYS_HEADER, SourcesReply
 
 _MAX_IDS: Final = 1_000
 
@@ -24,6 +31,7 @@ routes = Routes()
             "The response ends after this many chunks that this node sends itself.",
             minimum=1,
         ),
+        text_header(RELAYS_HEADER, "Comma-separated ids of the only nodes that may be named."),
     ),
     takes_bytes=True,
 )
@@ -39,5 +47,15 @@ async def find_sources(call: Call) -> Json[SourcesReply]:
     if peer_id is None or not scope_of_caller(call).is_everything:
         # A filtered node must not learn which chunks others receive, and cannot pass them on.
         return json_response(SourcesReply([ASK_THIS_NODE] * min(len(chunk_ids), max_sent_here)))
-    sources = call.node.member.referrals.refer(peer_id, chunk_ids, max_sent_here)
+    sources = call.node.member.referrals.refer(
+        peer_id, chunk_ids, max_sent_here, _usable_relays(call)
+    )
     return json_response(SourcesReply(sources))
+
+
+def _usable_relays(call: Call) -> set[int] | None:
+    """Return the nodes that the caller would use; None for all."""
+    header = call.request.headers.get(RELAYS_HEADER)
+    if header is None:
+        return None
+    return {parse_id(text.strip()) for text in header.split(",") if text}

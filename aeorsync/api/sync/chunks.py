@@ -8,7 +8,7 @@ JSON      uncompressed chunks, verified here, in request order; unknown or damag
 
 Where possible, frames are sent directly from the store's files without reading them
 (`StoredFrames`). Such a response declares its length, so that a thread can write it to the socket
-and the receiver need not scan for its end.
+and the receiver need not scan for its end. An upload limit rules this out.
 """
 
 import re
@@ -25,6 +25,7 @@ from aeorsync.api.bodies.frames import (
     ENCODING_PARAMETER,
     framed_response,
     requested_encoding,
+    upload_limit_for,
     wants_frames,
 )
 from aeorsync.api.bodies.streaming import BatchSink, FileResponse
@@ -163,7 +164,8 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
         if mode == _COMING_MODE and call.caller.is_peer:
             await call.node.member.downloads.wait_for_arrival(allowed, MAX_CHUNK_WAIT_S)
         read = _select_reader(call.request, mode, repository, bases)
-        if read is _read_stored_frames and len(allowed) == len(names):
+        limit = upload_limit_for(call)
+        if limit is None and read is _read_stored_frames and len(allowed) == len(names):
             stored = await blocking.run(stored_chunks_response, call.node, names)
             if stored is not None:
                 return stored
@@ -174,7 +176,7 @@ async def download_chunks(call: Call) -> Json[ChunksReply] | Response:
             read,
             is_held_only=mode in {_HELD_MODE, _OWN_MODE, _COMING_MODE},
         )
-        return await framed_response(call.request, frames)
+        return await framed_response(call.request, frames, limit)
     allowed_ids = set(allowed)
     pairs = [(text, name) for text, name in wanted.items() if name in allowed_ids]
     # A versionless peer requests all chunks at once, and would retry a rejection forever.

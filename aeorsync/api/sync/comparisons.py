@@ -16,10 +16,10 @@ own copies or to leave. Every file is read and verified first, so the response m
 
 import asyncio
 
-from starlette.responses import Response
+from starlette.responses import Response, StreamingResponse
 
 from aeorsync import __version__
-from aeorsync.api.bodies.frames import wants_frames
+from aeorsync.api.bodies.frames import upload_limit_for, wants_frames
 from aeorsync.api.cluster.members import register_calling_node, require_may_sync, scope_of_caller
 from aeorsync.api.state.node import Node
 from aeorsync.api.sync.diff import require_full_tree_access
@@ -100,6 +100,8 @@ async def download_tree_nodes(call: Call) -> Json[NodesReply] | Response:
         )
     if wants_frames(call.request):
         frames = await blocking.run(_encode_node_frames, call.node, head, found)
+        if (limit := upload_limit_for(call)) is not None:
+            return StreamingResponse(limit.pace(frames), media_type=FRAMES_TYPE)
         return Response(frames, media_type=FRAMES_TYPE)
     return json_response(
         NodesReply(

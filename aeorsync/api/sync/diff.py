@@ -29,6 +29,7 @@ from aeorsync.api.bodies.frames import (
     ENCODING_PARAMETER,
     framed_response,
     requested_encoding,
+    upload_limit_for,
     wants_frames,
 )
 from aeorsync.api.bodies.streaming import with_async_recovery, with_recovery
@@ -150,7 +151,7 @@ async def diff(call: Call) -> Json[DiffReply] | Response:
         await call.node.files.chunk_access.allow_temporarily(
             reader_filter.effective_access, chunk_ids
         )
-        return await framed_response(call.request, body)
+        return await framed_response(call.request, body, upload_limit_for(call))
     since = _validate_since_hash(request.since_root_hash)
     if call.caller.is_peer and request.current_root_hash is not None:
         # Only versionless peers send such a request. They must not receive this node's system

@@ -19,6 +19,7 @@ from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
+from aeorsync.runtime.concurrency.upload_limit import UploadLimit
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.peers import SyncAcknowledgement
@@ -61,6 +62,9 @@ class PeerConnectionContext:
     on_key_mismatch: Callable[[PeerConnectionRecord], Awaitable[None]] | None = None
     turns: FirstPullTurns = field(default_factory=FirstPullTurns)
     recent_trees: RecentTrees = field(init=False)
+    upload_limit: UploadLimit | None = field(init=False)  # None for no limit
 
     def __post_init__(self) -> None:
         self.recent_trees = RecentTrees(self.repository)
+        rate = self.defaults.upload_limit * 1000
+        self.upload_limit = UploadLimit(rate) if rate else None

@@ -448,6 +448,8 @@ class PeerConnectionDefaults:
     detector: DetectorSettings = field(default_factory=DetectorSettings)
     # Seconds after which other nodes take over the copies of an offline node.
     replace_after_s: float = 600.0
+    # Limit in kB/s for what this node sends to all peers together; 0 for no limit.
+    upload_limit: int = 0
 
 
 def parse_peer_settings(terms: PeerSettings, now_ms: int) -> dict[str, object]:

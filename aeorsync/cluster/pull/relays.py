@@ -14,7 +14,8 @@ replaces relays like any other slow source (`cluster.pull.sources`):
     fails, or loses a claim for being too slow      its chunks come from the peer for the rest of
                                                     the download
     was far slower than the peer a moment ago       its chunks come from the peer
-    has a backlog of more than `MAX_BACKLOG_S`      the peer sends batches of it too
+    has a backlog of more than `MAX_BACKLOG_S`,     the peer sends batches of it too
+    and is clearly slower than the peer
     lacks some chunks                               those come from the peer
 
 In the worst case the peer sends everything, as it would without relays.
@@ -50,7 +51,9 @@ CHUNKS_PER_QUERY: Final = 512
 MAX_RELAY_REQUESTS: Final = 32
 """Number of relays that one download uses at a time, each with one request."""
 MAX_BACKLOG_S: Final = 1.5
-"""If a relay needs longer than this for its backlog, the idle peer sends a part of it."""
+"""If a relay needs longer than this for its backlog, a faster peer sends a part of it."""
+_MIN_SPEED_ADVANTAGE: Final = 1.5
+"""The peer must be this many times as fast for that. On equal lines, it would gain no time."""
 SLOW_RELAY_MEMORY_S: Final = 15.0
 """Time for which later downloads avoid a slow relay. It is short at first, because a healthy node
 can hesitate, and doubles each time that the relay is slow again."""
@@ -70,6 +73,7 @@ class _Relay:
     source: ChunkSource
     backlog: deque[bytes] = field(default_factory=deque)
     is_dropped: bool = False
+    was_helped: bool = False  # whether the peer has sent a part of its backlog
 
 
 class RelayedTransfer(ChunkTransfer):
@@ -95,6 +99,9 @@ class RelayedTransfer(ChunkTransfer):
         download.queue = deque()  # from now on, only the chunks that are to come from the peer
         self._is_querying = False  # whether a query for sources is in flight
         self._was_referred = False  # whether any chunk was assigned to a relay
+        # The time in which the peer has been sending. Concurrent requests count once.
+        self._peer_busy_s = 0.0
+        self._peer_busy_counted_at = 0.0
 
     def choose_batch_sizes(self) -> ChunkSource:
         """See `ChunkTransfer.choose_batch_sizes`. The queries for sources limit later batches."""
@@ -112,6 +119,16 @@ class RelayedTransfer(ChunkTransfer):
 
     # The peer
 
+    async def request_claim(self, claim: Claim, remote: PeerClient) -> None:
+        """See `ChunkTransfer.request_claim`. Also measures how long the peer is sending."""
+        is_from_peer = claim.source is self.source
+        if is_from_peer and self.source.open_claims == 1:
+            self._peer_busy_counted_at = loop_time()
+        await super().request_claim(claim, remote)
+        if is_from_peer:
+            self._peer_busy_s += loop_time() - self._peer_busy_counted_at
+            self._peer_busy_counted_at = loop_time()
+
     async def find_more_work(self) -> Claim | None:
         """See `ChunkTransfer.find_more_work`."""
         if self._knows_all_sources:
@@ -126,14 +143,34 @@ class RelayedTransfer(ChunkTransfer):
         return None
 
     def _claim_from_longest_backlog(self) -> Claim | None:
-        """Let the idle peer help the relay that is furthest behind.
-
-        The peer's measured speed is ignored. It is too low, since other receivers shared its line.
-        """
-        relay = max(self._relays.values(), key=self._backlog_s)
-        if self.source.open_claims or self._backlog_s(relay) <= MAX_BACKLOG_S:
+        """Let the idle peer help the relay that is furthest behind, if the peer is faster."""
+        if self.source.open_claims:
             return None
-        return self.download.claim_from(relay.backlog, self.source)
+        slow_relays = filter(self._needs_help, self._relays.values())
+        relay = max(slow_relays, key=self._backlog_s, default=None)
+        if relay is None:
+            return None
+        claim = self.download.claim_from(relay.backlog, self.source)
+        if claim is not None and not relay.was_helped:
+            relay.was_helped = True
+            _log.info(
+                "the peer sends a part of a slow relay's chunks",
+                peer=self.remote.address,
+                relay=relay.remote.address,
+                backlog_s=round(self._backlog_s(relay), 1),
+            )
+        return claim
+
+    def _needs_help(self, relay: _Relay) -> bool:
+        """Return whether a relay's backlog is long, and the peer would send it far sooner.
+
+        The peer's speed was measured while other receivers shared its line. They will share it
+        again, because they wait for the same relays.
+        """
+        peer_s = 0.0  # a peer that has sent nothing gets one batch, which shows its speed
+        if self.source.is_measured:
+            peer_s = self._backlog_bytes(relay) * self._peer_busy_s / self.source.total_bytes
+        return self._backlog_s(relay) > max(MAX_BACKLOG_S, _MIN_SPEED_ADVANTAGE * peer_s)
 
     def _backlog_s(self, relay: _Relay) -> float:
         """Return how long a relay will need for its backlog; 0 until its speed is known."""
@@ -161,9 +198,10 @@ class RelayedTransfer(ChunkTransfer):
         if self.source.open_claims:
             part_chunks = ceil(part_chunks / MAX_BATCHES_IN_FLIGHT)
         max_own = min(self.download.batch_chunks(self.source), part_chunks)
+        usable = [relay.node_id for relay in self._relays.values() if self._is_usable(relay)]
         self._is_querying = True
         try:
-            node_ids = await self.remote.find_sources(names, max_own) if names else []
+            node_ids = await self.remote.find_sources(names, max_own, usable) if names else []
         except AeorError:
             # An older peer has no such route. Any other failure recurs in the next request.
             self.download.queue.extend([*names, *self._unassigned])
@@ -177,6 +215,9 @@ class RelayedTransfer(ChunkTransfer):
         finally:
             self._is_querying = False
             self.download.downloads.notify()
+
+    def _is_usable(self, relay: _Relay) -> bool:
+        return not (relay.is_dropped or self._was_recently_slow(relay))
 
     def _queue_for_source(self, name: bytes, node_id: int) -> None:
         relay = self._relays.get(node_id)

@@ -20,6 +20,18 @@ def test_later_peer_is_referred_to_an_earlier_one(call) -> None:
     assert sources(call, THIRD, 1) == [OTHER, OTHER, 0]
 
 
+@pytest.mark.parametrize(
+    ("relays", "expected"), [(f"7,{OTHER}", [OTHER, 0]), ("7", [0]), ("", [0])]
+)
+def test_peer_is_referred_only_to_the_relays_that_it_names(call, relays, expected) -> None:
+    assert sources(call, OTHER, 1) == [0]
+    post = PeerClient(call, THIRD).post_ids
+    headers = {**post.keywords["headers"], "X-AeorSync-Relays": relays}
+    assert (
+        post("/sync/sources?limit=1", content=IDS, headers=headers).json()["sources"] == expected
+    )
+
+
 def test_filtered_peer_learns_of_no_other_node_and_is_never_named(call) -> None:
     assert sources(call, OTHER, 2) == [0, 0]
     assert sources(call, EDGE, 4) == [0, 0, 0, 0]

@@ -29,3 +29,17 @@ def test_asker_that_asks_again_gets_the_chunk_from_this_node() -> None:
     referrals = Referrals()
     referrals.refer(11, NAMES[:1], 1)
     assert [referrals.refer(12, NAMES[:1], 1) for _ in range(2)] == [[11], [0]]
+
+
+def test_asker_is_referred_only_to_a_node_that_it_would_use() -> None:
+    referrals = Referrals()
+    referrals.refer(11, NAMES[:2], 2)
+    assert referrals.refer(12, NAMES, 1, usable={13, 14}) == [0]
+    assert referrals.refer(13, NAMES[:1], 1, usable={12, 14}) == [12]
+    assert referrals.refer(14, NAMES[:1], 1, usable={11, 12, 13}) == [11]
+
+
+def test_only_usable_node_is_not_named_more_than_four_times() -> None:
+    referrals = Referrals()
+    sources = [referrals.refer(asker, NAMES[:1], 1, usable={1})[0] for asker in range(1, 7)]
+    assert sources == [0, 1, 1, 1, 1, 0]

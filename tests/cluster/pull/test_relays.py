@@ -1,10 +1,12 @@
 """Tests that relays relieve the writer, and that a bad relay costs little time."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 from msgspec.structs import replace
 
+from aeorsync.cluster.pull import relays
 from aeorsync.cluster.pull.cycle import run_cycle
 from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.pull.referrals import Referrals
@@ -93,7 +95,25 @@ async def test_writer_whose_line_has_become_free_does_not_wait_for_slow_relays(r
         receiver.remotes[relay_id].throttle.set_rate(FAST // 10)
     own_part_s, relayed_part_s = 4 * ALONE_S / 3, 10 * ALONE_S / 3
     asyncio.get_running_loop().call_later(own_part_s, receiver.remotes[2].throttle.set_rate, FAST)
-    assert await receiver.pull() < 0.8 * relayed_part_s
+    with patch.object(relays, "_log") as log:
+        assert await receiver.pull() < 0.8 * relayed_part_s
+    helped = [call for call in log.info.call_args_list if "backlog_s" in call.kwargs]
+    assert len(helped) == 2  # once for each relay
+
+
+async def test_writer_is_not_asked_again_if_it_is_about_as_slow_as_the_relays(receiver) -> None:
+    receiver.remotes[2].throttle.set_rate(FAST // 16)
+    for relay_id in (3, 4):
+        receiver.remotes[relay_id].throttle.set_rate(FAST // 21)
+    await receiver.pull()
+    assert requested_share(receiver.writer) == pytest.approx(1 / 3, abs=0.03)
+
+
+async def test_writer_is_told_which_relays_this_node_would_use(receiver) -> None:
+    del receiver.remotes[3]
+    await receiver.pull()
+    queries = receiver.writer.requests_to("/sync/sources")
+    assert {query.headers["x-aeorsync-relays"] for query in queries} == {"4"}
 
 
 async def test_slow_relay_is_not_asked_in_the_next_download(receiver) -> None:

@@ -147,6 +147,7 @@ class StandaloneMember:
     connections = FakePeerConnections()
     rights = UNRESTRICTED_WRITE_RIGHTS
     downloads = Downloads()
+    upload_limit = None
     push_receiver = PushReceiver()
     overtaking_receiver = OvertakingReceiver(push_receiver)
     versionless: VersionlessPeers

@@ -2,7 +2,8 @@
 
 usage: simulate [--runs N] [--seed S] [--size SIZE] [--jobs J] [--minutes M] [--json]
        simulate --replay FILE
-       simulate --costs [--nodes N] [--topology mesh|explicit] [--heartbeat S] [--json]
+       simulate --costs [--nodes N] [--topology mesh|explicit] [--heartbeat S]
+                        [--upload-limit KB/S] [--json]
 
 Run i uses seed S + i. If a run fails, the script shrinks it, prints it as a schedule that can be
 saved and replayed, and exits with code 1. The same code and seed produce the same run on every
@@ -100,7 +101,13 @@ def explain(ended: Ended) -> Ended:
 def print_costs(arguments: argparse.Namespace) -> None:
     """Measure one cluster, and print its figures."""
     topology = Topology(arguments.topology)
-    scenario = Scenario(arguments.nodes, topology, arguments.heartbeat, seed=arguments.seed)
+    scenario = Scenario(
+        arguments.nodes,
+        topology,
+        arguments.heartbeat,
+        seed=arguments.seed,
+        upload_limit=arguments.upload_limit,
+    )
     due_at = 0.0
 
     def report(progress: str) -> None:
@@ -143,6 +150,9 @@ def main() -> int:
     )
     costs.add_argument(
         "--heartbeat", type=int, default=1, metavar="S", help="heartbeat interval (default: 1)"
+    )
+    costs.add_argument(
+        "--upload-limit", type=int, default=0, metavar="KB/S", help="the writer's upload limit"
     )
     arguments = parser.parse_args()
     if arguments.nodes < 3:

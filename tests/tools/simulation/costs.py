@@ -59,6 +59,8 @@ class Scenario:
     heartbeat_s: int = 1
     large_bytes: int = 24_000_000
     seed: int = 0
+    upload_limit: int = 0  # of the writer, in kB/s
+    line_bytes_per_s: int = LINE_BYTES_PER_S
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +165,11 @@ class _Measurement(Whole):
         self._begin_like(founding)
         # Those wakeups send nothing to peers, and their number is cubic when a mesh starts.
         self.settings = NodeSettings(
-            _RETENTION_S, scenario.heartbeat_s, scenario.topology, wakes_streams=False
+            _RETENTION_S,
+            scenario.heartbeat_s,
+            scenario.topology,
+            wakes_streams=False,
+            upload_limits={self.nodes[1].id: scenario.upload_limit},
         )
         self.network.weather = Weather(late_s=0.002)
         self._scenario = scenario
@@ -216,7 +222,7 @@ class _Measurement(Whole):
 
     async def _start_all(self) -> None:
         for node in self.nodes:
-            self.network.lines.limit(node.id, LINE_BYTES_PER_S)
+            self.network.lines.limit(node.id, self._scenario.line_bytes_per_s)
             self.restart(node)
         starting = asyncio.gather(*map(self.begin, self.nodes))
         await self._wait_until(starting.done, "the nodes do not start")

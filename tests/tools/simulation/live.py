@@ -1,9 +1,9 @@
 """One running instance of a simulated node: peer connections, event streams and the HTTP app."""
 
 import asyncio
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from blake3 import blake3
@@ -50,6 +50,7 @@ class NodeSettings:
     topology: Topology | None = None  # None for nodes that publish no metadata
     # Whether each event of the statistics wakes all event streams, as in a real node.
     wakes_streams: bool = True
+    upload_limits: Mapping[int, int] = field(default_factory=dict)  # in kB/s, by node id
 
 
 class Live:
@@ -104,7 +105,10 @@ class Live:
             dial=self._dial,
             jitter=randomness.fraction,
             stats=tally,
-            defaults=PeerConnectionDefaults(detector=DetectorSettings(self._settings.heartbeat_s)),
+            defaults=PeerConnectionDefaults(
+                detector=DetectorSettings(self._settings.heartbeat_s),
+                upload_limit=self._settings.upload_limits.get(node.id, 0),
+            ),
             rotations=self.rotations,
         )
         accounts = Accounts(node.repository)
