@@ -95,6 +95,18 @@ def terms(client: httpx.Client, peer: NodeProcess) -> dict[str, Any]:
     return next(item for item in items if item["node_id"] == peer.node_id)
 
 
+@pytest.mark.parametrize("state", ["active", "disconnected"])
+def test_a_peer_that_rejects_a_change_is_not_shown_as_in_sync(page: Page, state: str) -> None:
+    def reject(status: dict[str, Any]) -> None:
+        [peer] = status["peers"]
+        peer.update(state=state, presence="active", behind_since=None)
+        status["rejections"] = [{"node_id": peer["node_id"], "text": "It cannot store /film."}]
+
+    open_with_modified_status(page, reject)
+    expect(page.get_by_text("Changes rejected")).to_be_visible()
+    expect(page.get_by_text("In sync")).to_have_count(0)
+
+
 def test_peer_connection_is_paused_and_resumed(
     cluster: Page, second: NodeProcess, client: httpx.Client
 ) -> None:

@@ -24,6 +24,10 @@ def attention(node: NodeProcess) -> list[str]:
     return [one["text"] for one in node.get("/attention")["items"] if one["kind"] == "replication"]
 
 
+def rejections(node: NodeProcess) -> list[tuple[int, str]]:
+    return [(one["node_id"], one["cause"]) for one in node.get("/sync/status")["rejections"]]
+
+
 @pytest.mark.parametrize("way", ["pull", "push"])
 def test_both_nodes_list_a_rejected_file_until_it_arrives(tmp_path: Path, way: str) -> None:
     marker = tmp_path / "marker"
@@ -40,6 +44,8 @@ def test_both_nodes_list_a_rejected_file_until_it_arrives(tmp_path: Path, way: s
         [here], [there] = attention(a), attention(b)
         assert_mentions(here, "barn", "/image", "larger")
         assert_mentions(there, "attic", "/image", "larger")
+        assert rejections(a) == [(b.node_id, "rejected-here")]
+        assert rejections(b) == [(a.node_id, "rejected-by-peer")]
 
         b.restart()
         wait_until(lambda: attention(b) == [there])
@@ -49,3 +55,4 @@ def test_both_nodes_list_a_rejected_file_until_it_arrives(tmp_path: Path, way: s
         wait_until(lambda: a.read("/image") == LARGE)
         wait_until(lambda: a.peers()[0]["presence"] == b.peers()[0]["presence"] == "active")
         wait_until(lambda: attention(a) == attention(b) == [])
+        assert rejections(a) == rejections(b) == []

@@ -1,85 +1,13 @@
-"""The entries of the attention list about files that do not reach a node.
+"""The entries of the attention list about files that do not reach a node."""
 
-id                    listed while
-rejected-here:ID      this node rejects entries of the peer
-rejected-by-peer:ID   the peer rejects entries of this node
-omitted:ID            files are too large for the peer, which is an AeorDB node
-
-Each node of a pair learns of a rejection from their sync cycles. A peer that is paused or offline
-has no entries, because no cycle can show that the cause has ended.
-"""
-
-from collections.abc import Sequence
-from typing import Final
-
-from aeorsync.api.cluster.peers import describe_peers
+from aeorsync.api.cluster.rejections import list_rejections
 from aeorsync.api.state.node import Node
-from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.core.replication.failure_detector import Presence
-from aeorsync.runtime import blocking
-from aeorsync.wire import limits
 from aeorsync.wire.attention import AttentionItem
-from aeorsync.wire.file_limit import format_limit
-
-_MAX_NAMED_FILES: Final = 5
-_TOO_LARGE_REASON: Final = "the file is larger than"
-"""How every release begins its reason for rejecting a file because of its size."""
 
 
 async def list_replication_entries(node: Node) -> list[AttentionItem]:
-    """Return the entries in the table."""
-    entries = []
-    for connection in list(node.member.connections.all.values()):
-        if connection.record.enabled and connection.presence.state is not Presence.FAILED:
-            entries += await _entries_of_peer(node, connection)
-    return entries
-
-
-async def _entries_of_peer(node: Node, connection: PeerConnection) -> list[AttentionItem]:
-    record, rejections = connection.record, connection.rejections
-    here = rejections.here if record.pulls else None
-    there = rejections.by_peer if record.pushes else None
-    omitted: Sequence[str] = ()
-    if connection.versionless is not None:
-        omitted = await node.member.versionless.omitted_files(record.id)
-    if here is None and there is None and not omitted:
-        return []
-    [peer] = await describe_peers(node, [connection.peer_state()])
-    name = peer.display_name
-    texts = {}
-    if here is not None:
-        texts["rejected-here"] = (
-            f"This node cannot store some changes from the node {name} ({here}). They are kept "
-            "on that node, and will arrive once the cause is gone."
-        )
-    if there is not None:
-        metadata = (await blocking.run(node.member.roster.facts.all)).get(peer.node_id)
-        is_older = metadata is None or not metadata.max_file_size
-        texts["rejected-by-peer"] = _explain_peer_rejection(name, there, is_older=is_older)
-    if omitted:
-        texts["omitted"] = _explain_omission(name, omitted)
+    """Return an entry for each rejection. `api.cluster.rejections` lists the causes."""
     return [
-        AttentionItem(id=f"{cause}:{peer.node_id}", kind="replication", text=text)
-        for cause, text in texts.items()
+        AttentionItem(id=f"{one.cause}:{one.node_id}", kind="replication", text=one.text)
+        for one in await list_rejections(node)
     ]
-
-
-def _explain_peer_rejection(name: str, summary: str, *, is_older: bool) -> str:
-    text = f"The node {name} cannot store some changes from this node"
-    text += f" ({summary})." if summary else ". Run aeorsync status there to see which."
-    text += " They are kept here, and will arrive once the cause is gone."
-    if is_older and (not summary or _TOO_LARGE_REASON in summary):
-        limit = format_limit(limits.UNANNOUNCED_MAX_FILE)
-        text += f" To accept files of over {limit}, that node needs an upgrade."
-    return text
-
-
-def _explain_omission(name: str, paths: Sequence[str]) -> str:
-    names = ", ".join(paths[:_MAX_NAMED_FILES])
-    if len(paths) > _MAX_NAMED_FILES:
-        names += f" and {len(paths) - _MAX_NAMED_FILES} more"
-    return (
-        f"The AeorDB node {name} does not get files of over "
-        f"{format_limit(limits.UNANNOUNCED_MAX_FILE)}: {names}. It keeps any earlier version that "
-        "it has. If it needs such a file, split the file into smaller ones."
-    )

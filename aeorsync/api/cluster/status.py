@@ -4,6 +4,7 @@ import msgspec
 
 from aeorsync import __version__
 from aeorsync.api.cluster.peers import peer_states
+from aeorsync.api.cluster.rejections import PeerRejection, list_rejections
 from aeorsync.api.state.backups import BackupStatus
 from aeorsync.api.state.data_disk import describe_full_disk, disk_used_fraction
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
@@ -54,6 +55,7 @@ class StatusReply(msgspec.Struct, frozen=True):
         backup: The status of the backup. Null with a shared store.
         unconfirmed_nodes: The names of the nodes that have not confirmed the new signing key since
             it was replaced. The old key may still open them.
+        rejections: The changes that this node or a peer cannot store. Such a peer is not in sync.
     """
 
     node_id: int
@@ -78,6 +80,7 @@ class StatusReply(msgspec.Struct, frozen=True):
     untrusted_proxy: str | None
     backup: BackupStatus | None
     unconfirmed_nodes: list[str]
+    rejections: list[PeerRejection]
 
 
 @routes.add("GET", "/sync/status")
@@ -116,6 +119,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             untrusted_proxy=node.own_addresses.untrusted_proxy,
             backup=await node.backup_status(),
             unconfirmed_nodes=node.rotations.unconfirmed_names() if node.rotations else [],
+            rejections=await list_rejections(node),
             full_disk=full_disk,
             old_versions=await blocking.run(
                 eviction.describe_evictions, node.repository, node.wall.now_ms()

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from aeorsync.api.cluster.members import MembersReply, MemberState
     from aeorsync.api.cluster.placement import PlacementReply, WorkReply
     from aeorsync.api.cluster.policies import PoliciesReply, PolicyState
+    from aeorsync.api.cluster.rejections import PeerRejection
     from aeorsync.api.cluster.status import StatusReply
     from aeorsync.cluster.peers.records import PeerState
     from aeorsync.cluster.placement.departure import LeavingState
@@ -95,6 +96,7 @@ class Overview(TypedDict):
     old_versions: str | None
     held_back: str | None
     unconfirmed_nodes: list[str]
+    rejections: "list[JsonOf[PeerRejection]]"
     consistency: list[str]
     unwritten: list[UnwrittenFolder]
     conflict_count: int
@@ -138,6 +140,7 @@ def fetch_overview(node: TargetNode) -> Overview:
         "old_versions": status.get("old_versions"),
         "held_back": status.get("held_back"),
         "unconfirmed_nodes": status.get("unconfirmed_nodes") or [],
+        "rejections": status.get("rejections") or [],
         "consistency": _consistency_levels(status, policies),
         "unwritten": find_folders_without_writers(members, policies),
         "conflict_count": len(conflicts["items"]),
@@ -362,7 +365,9 @@ def _format_title(reply: Overview) -> str:
     is_in_sync &= not any(
         format_lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
     )
-    is_in_sync &= not (reply.get("unwritten") or reply.get("lost_packs"))
+    is_in_sync &= not (
+        reply.get("unwritten") or reply.get("lost_packs") or reply.get("rejections")
+    )
     state = ", all in sync" if is_in_sync and len(reply["nodes"]) > 1 else ""
     return f"{format_count(len(reply['nodes']), 'node')}{state}"
 
@@ -381,6 +386,8 @@ def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[s
         yield escape_unprintable(text)
     for text in filter(None, (reply.get("full_disk"), reply.get("old_versions"))):
         yield f"{display_name(reply['nodes'][0])}: {escape_unprintable(text)}"
+    for rejection in reply.get("rejections", ()):
+        yield escape_unprintable(rejection["text"])
     for folder in reply.get("unwritten", ()):
         names = join_printable(folder["writers"])
         command = _suggested_command(

@@ -51,6 +51,13 @@ def test_a_cluster_in_sync_is_a_short_list_of_names() -> None:
     assert "ROLE" not in text
 
 
+def test_a_cluster_with_a_rejected_change_is_not_in_sync() -> None:
+    rejection = {"node_id": 2, "cause": "rejected-by-peer", "text": "beta cannot store /film"}
+    text = render_overview_text([peer(2)], [member(1), member(2)], rejections=[rejection])
+    assert text.splitlines()[0] == "2 nodes"
+    assert "beta cannot store /film" in text
+
+
 @pytest.mark.parametrize(
     ("fields", "shown"),
     [
