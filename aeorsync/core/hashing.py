@@ -81,8 +81,13 @@ def parse_hash(text: str) -> Hash:
     return name
 
 
-def parse_ids(data: bytes) -> list[Hash]:
-    """Split concatenated raw hashes into a list."""
+def require_whole_ids(data: bytes) -> None:
+    """Raise `BadRequestError` unless the data has the length of concatenated raw hashes."""
     if len(data) % HASH_SIZE:
         raise BadRequestError(f"this is not a whole number of {HASH_SIZE}-byte ids")
+
+
+def parse_ids(data: bytes) -> list[Hash]:
+    """Split concatenated raw hashes into a list."""
+    require_whole_ids(data)
     return [data[at : at + HASH_SIZE] for at in range(0, len(data), HASH_SIZE)]

@@ -7,8 +7,9 @@ from typing import Any, Final, NamedTuple, TypeAlias
 from msgspec.structs import replace
 
 from aeorsync.client.private.piece_cache import KnownOffsets
-from aeorsync.client.private.vault import chunk_ids_of
+from aeorsync.client.private.vault import packed_ids
 from aeorsync.core import modes
+from aeorsync.core.hashing import HASH_SIZE
 from aeorsync.core.private import seals
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.seals import MarkedId, Seal
@@ -25,10 +26,10 @@ Ledgers store this text and the sync client compares it, so the wording must not
 
 
 class DecryptedVersion(NamedTuple):
-    """A version's header and piece IDs, or an empty file if authentication failed."""
+    """A version's header and packed piece IDs, or an empty file if authentication failed."""
 
     seal: Seal
-    pieces: list[bytes]
+    pieces: bytes
     flaw: str = ""
 
     def annotate(self, text: str | None) -> str:
@@ -53,19 +54,21 @@ class EntryDecryptor:
     known_offsets: KnownOffsets
 
     def _decrypt_version(self, path: str, version: FileAdded | Loser) -> DecryptedVersion:
-        ids, inner = chunk_ids_of(version), path[len(self.root) + 1 :]
+        inner = path[len(self.root) + 1 :]
+        ids = packed_ids(version.chunk_ids, version.chunk_hashes)
+        header_id, pieces = ids[:HASH_SIZE], ids[HASH_SIZE:]
         flaw = HEADER_UNAVAILABLE if ids else "it was written without the key"
-        if ids and ids[0] in self.headers:
+        if header_id in self.headers:
             try:
-                seal = seals.decrypt_seal(self.key, self.headers[ids[0]], inner, ids[1:])
+                seal = seals.decrypt_seal(self.key, self.headers[header_id], inner, [pieces])
             except ForgedError as error:
                 flaw = error.message
             else:
                 self.known_offsets.remember(seal.pieces, seal.offsets)
-                return DecryptedVersion(seal, ids[1:])
+                return DecryptedVersion(seal, pieces)
         return DecryptedVersion(
             Seal("file", inner, [], 0, EMPTY_CONTENT_HASH, b"", 0, modes.DEFAULT_MODE, ""),
-            [],
+            b"",
             flaw,
         )
 
@@ -95,7 +98,7 @@ class EntryDecryptor:
             content_type=None,
             content_hash=seal.content.hex(),
             chunk_hashes=[],
-            chunk_ids=b"".join(decrypted.pieces),
+            chunk_ids=decrypted.pieces,
             executable=bool(seal.mode & 0o100),
             mode=f"{seal.mode & 0o777:03o}",
             reopened=bool(seal.mode & modes.REOPENED),
@@ -124,7 +127,7 @@ class EntryDecryptor:
             size=seal.size,
             content_hash=seal.content.hex(),
             chunk_hashes=[],
-            chunk_ids=b"".join(decrypted.pieces),
+            chunk_ids=decrypted.pieces,
             target=seal.target,
             mtime_ns=seal.mtime_ns,
             executable=bool(seal.mode & 0o100),

@@ -15,8 +15,9 @@ from aeorsync.client.calls.downloads import DownloadCalls
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.calls.uploads import uncompressed_bytes
 from aeorsync.client.private.roots import store_path as store_path  # noqa: PLC0414
+from aeorsync.core.chunks.packed import join_ids
 from aeorsync.core.globs import MAX_GLOB
-from aeorsync.core.hashing import chunk_id, parse_hash, parse_ids
+from aeorsync.core.hashing import chunk_id, parse_hash, parse_ids, require_whole_ids
 from aeorsync.core.paths import path_to_literal_glob
 from aeorsync.core.private import layout
 from aeorsync.core.private.keys import FORMAT, KEY_SIZE, FolderKey
@@ -350,7 +351,13 @@ def link_as_empty_file(link: LinkAdded) -> FileAdded:
 
 def chunk_ids_of(version: FileAdded | Loser) -> list[bytes]:
     """Return the chunk IDs of a version, in file order."""
-    return parse_ids(version.chunk_ids) or list(map(parse_hash, version.chunk_hashes))
+    return parse_ids(packed_ids(version.chunk_ids, version.chunk_hashes))
+
+
+def packed_ids(packed: bytes, in_hex: Iterable[str]) -> bytes:
+    """Return the concatenated IDs of a file that lists its chunks either packed or in hex."""
+    require_whole_ids(packed)
+    return packed or join_ids(map(parse_hash, in_hex))
 
 
 def as_chunk(data: bytes) -> Chunk:

@@ -100,6 +100,9 @@ class PrivateWriteCalls(PrivateReadCalls):
             replies.append(await self._server.commit(request, chunks, consistency=consistency))
         return replies
 
+    async def _check_file_size(self, path: str, size: int) -> None:
+        await self._node._check_file_size(path, size)  # noqa: SLF001 - this client has no connection
+
     # The three upload methods of `put`
 
     async def _put_small(

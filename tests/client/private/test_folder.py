@@ -2,6 +2,7 @@
 
 import io
 import pickle
+import tracemalloc
 import zipfile
 from random import Random
 
@@ -22,11 +23,15 @@ from aeorsync import (
     PathTooLongError,
     PreconditionError,
     RestoreResult,
+    TooLargeError,
 )
+from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.client.private import reads, writes
+from aeorsync.wire import limits
 from tests.support.library.clients import client_of
 from tests.support.library.private_folders import chunks_of, contents, hidden, moment, plant
 from tests.support.loops import run
+from tests.support.messages import assert_mentions
 from tests.support.relay import Relay
 
 LONG = Random(1).randbytes(4_500_000)
@@ -385,3 +390,40 @@ def test_a_file_in_conflict_with_its_deletion_is_not_forged(client, diary, folde
 
 def test_private_folder_is_an_instance_of_async_client_as_in_earlier_releases(diary):
     assert isinstance(diary.inner, AsyncClient)
+
+
+def test_put_of_a_file_over_the_limit_names_the_limit(diary, folder, tmp_path):
+    with (tmp_path / "image").open("wb") as image:
+        image.truncate(101 << 30)
+    with pytest.raises(TooLargeError) as caught:
+        diary.put(f"{folder}/image", tmp_path / "image")
+    assert_mentions(caught.value.message, "100 GiB")
+
+
+def test_put_stores_a_file_that_only_older_nodes_would_refuse(diary, folder, monkeypatch):
+    monkeypatch.setattr(limits, "UNANNOUNCED_MAX_FILE", len(LONG) - 1)
+    diary.put(f"{folder}/long", io.BytesIO(LONG))
+    assert diary.read(f"{folder}/long") == LONG
+
+
+async def test_a_commit_keeps_the_ids_of_a_large_file_packed(node, diary, monkeypatch):
+    ids = Random(2).randbytes(32 * 100_000)
+    file = CommitFile(
+        path=f"{diary.root}/a", chunk_ids=ids, size=1, content_hash="00" * 32, base=""
+    )
+    peaks = []
+
+    async def measure(*_args, **_kwargs):
+        peaks.append(tracemalloc.get_traced_memory()[1])
+        raise ConflictError("not sent")
+
+    monkeypatch.setattr(SyncCalls, "_send_commit_request", measure)
+    async with client_of(node) as client:
+        server = (await client.private(diary.root, passphrase="sesame")).store.server
+        tracemalloc.start()
+        try:
+            with pytest.raises(ConflictError):
+                await server.commit(CommitRequest(files=[file]))
+        finally:
+            tracemalloc.stop()
+    assert peaks[0] < 6 * len(ids)  # lists of raw and hex ids alone take that much
