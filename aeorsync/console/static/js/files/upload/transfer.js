@@ -23,6 +23,8 @@ const TARGET_REQUEST_BYTES = 4 * 1024 * 1024;
 /** Bytes of a large file per request. The size grows to `MAX_SEGMENT_BYTES` while requests take under `FAST_REQUEST_MS` milliseconds. */
 const [INITIAL_SEGMENT_BYTES, MAX_SEGMENT_BYTES, FAST_REQUEST_MS] = [2 * TARGET_REQUEST_BYTES, 8 * TARGET_REQUEST_BYTES, 2000];
 const CHUNK_ID_BYTES = 32;
+/** Bytes of ids that are encoded at a time. It is a multiple of 3, so only the last piece of base64 has padding. */
+const ID_BYTES_PER_PIECE = 3 * 65536;
 const GIB = 1024 ** 3;
 /** Every cluster accepts files of this size, so its limit is requested only for larger ones. */
 const LOWEST_FILE_LIMIT = 10 * GIB;
@@ -43,7 +45,7 @@ export async function uploadFiles(files, folders, options) {
     inFlight = options.retry((signal) => uploadMissingChunks(chunks, options, signal));
     inFlight.catch(() => {});
   };
-  /** @type {Record<string, unknown>[]} */
+  /** @type {BlobPart[]} */
   const fileRecords = [];
   for (const { file, path, base } of files) {
     /** @type {BlobPart[]} */
@@ -67,19 +69,28 @@ export async function uploadFiles(files, folders, options) {
       }
       if (totalBytes(pendingChunks) >= TARGET_REQUEST_BYTES) await flush();
     }
-    fileRecords.push({
-      path,
-      chunk_ids: await blobToBase64(new Blob(ids)),
-      size: file.size,
-      mtime_ns: file.lastModified * 1e6,
-      base: base ?? "",
-    });
+    const fields = { path, size: file.size, mtime_ns: file.lastModified * 1e6, base: base ?? "" };
+    fileRecords.push(fileRecords.length ? "," : "", ...(await encodeFileRecord(fields, new Blob(ids))));
   }
   await flush();
   await inFlight;
   const key = crypto.getRandomValues(new BigUint64Array(2)).join("-");
-  const body = { files: fileRecords, folders: folders.map((path) => ({ path })) };
+  const folderRecords = JSON.stringify(folders.map((path) => ({ path })));
+  const body = new Blob(['{"files":[', ...fileRecords, `],"folders":${folderRecords}}`], { type: "application/json" });
   return options.retry((signal) => commitFiles(body, key, signal));
+}
+
+/**
+ * Returns the JSON of one file of a commit, in pieces. The ids of a file of 100 GiB take 21 MB, and a single string of
+ * them would be copied several times on its way into a request.
+ *
+ * @param {Record<string, unknown>} fields @param {Blob} ids
+ * @returns {Promise<BlobPart[]>}
+ */
+async function encodeFileRecord(fields, ids) {
+  const pieces = [];
+  for (let at = 0; at < ids.size; at += ID_BYTES_PER_PIECE) pieces.push(new Blob([await blobToBase64(ids.slice(at, at + ID_BYTES_PER_PIECE))]));
+  return ['{"chunk_ids":"', ...pieces, `",${JSON.stringify(fields).slice(1)}`];
 }
 
 /** Refuses files that exceed the cluster's limit before they are read. @param {PlannedFile[]} files @param {TransferOptions} options */
@@ -97,11 +108,11 @@ async function requireWithinLimit(files, options) {
 }
 
 /**
- * @param {unknown} body @param {string} key the idempotency key @param {AbortSignal} signal
+ * @param {Blob} body @param {string} key the idempotency key @param {AbortSignal} signal
  * @returns {Promise<{files: {path: string, version: string, conflict: boolean}[]}>}
  */
 const commitFiles = (body, key, signal) =>
-  requestJson("POST", "/blobs/commit", { json: body, signal, headers: { "Idempotency-Key": key } });
+  requestJson("POST", "/blobs/commit", { body, signal, headers: { "Idempotency-Key": key } });
 
 /**
  * Sends a segment for the node to chunk, unless the node already has its first chunk.
