@@ -60,8 +60,9 @@ from aeorsync.runtime import blocking
 from aeorsync.wire.dates import format_date, parse_date
 
 _MAKES_PARENTS: Final = (b"x-nc-webdav-auto-mkcol", b"x-nc-webdav-automkcol")
+TOTAL_LENGTH_HEADER: Final = text_header("OC-Total-Length", "The size of the whole file.")
 UPLOAD_HEADERS: Final = (
-    text_header("OC-Total-Length", "The size of the whole file."),
+    TOTAL_LENGTH_HEADER,
     text_header(
         "OC-Chunked", "Marks ownCloud's first form of uploads in parts, which is refused."
     ),

@@ -20,6 +20,7 @@ from aeorsync.core.hashing import hasher
 from aeorsync.core.versions import Content
 from aeorsync.errors import DiskFullError, NotFoundError
 from aeorsync.storage.store.local_records import LocalRecordMap, msgpack_encoding
+from aeorsync.wire.file_limit import may_exceed_limit
 from aeorsync.wire.limits import MAX_FILE
 
 LIFETIME_MS: Final = 23 * 3_600_000
@@ -98,13 +99,16 @@ class PartedUpload:
             self._require_space(total or 0)
             self._record.write(self._store, _Upload(self._account, self._now_ms, total))
 
-    def reserve_part(self, size: int) -> None:
-        """Count a part before it arrives."""
+    def reserve_part(self, name: str, size: int, total: int | None) -> None:
+        """Count a part before it arrives. ``total`` is the file size that the part announces."""
         with self._lock:
             upload = self._require_upload()
             if upload.sent_parts >= MAX_PARTS:
                 raise DiskFullError(f"an upload may have at most {MAX_PARTS} parts")
-            self._require_space(size)
+            if total is not None and may_exceed_limit(total):
+                self._file_limit().check(None, total)
+            self._check_running_total(upload, name, size)
+            self._require_space(size, upload.sent_bytes)
             sent = replace(
                 upload, sent_bytes=upload.sent_bytes + size, sent_parts=upload.sent_parts + 1
             )
@@ -166,9 +170,27 @@ class PartedUpload:
             raise NotFoundError("this upload has expired or was not begun; send the file again")
         return upload
 
-    def _require_space(self, size: int) -> None:
-        held = sum(upload.sent_bytes for upload in self._own_uploads()) + size
-        if held > min(MAX_BYTES, self._store.store.disk_space.available_bytes() - size):
+    def _check_running_total(self, upload: _Upload, name: str, size: int) -> None:
+        """Raise `TooLargeError` if a part would take the file over the limit."""
+        at_most = upload.sent_bytes + size  # counts a part each time that it was sent
+        if not may_exceed_limit(at_most):
+            return
+        limit = self._file_limit()
+        if at_most > limit.max_bytes:
+            parts = self._parts.all(self._store)
+            limit.check(None, size + sum(parts[other].size for other in parts if other != name))
+
+    def _require_space(self, size: int, sent_bytes: int = 0) -> None:
+        """Raise `DiskFullError` unless an upload that has ``sent_bytes`` may grow by ``size``."""
+        held = sum(upload.sent_bytes for upload in self._own_uploads())
+        free_after = self._store.store.disk_space.available_bytes() - size
+        held_by_others = held - sent_bytes
+        if sent_bytes + size > free_after + held_by_others:  # even after the others have expired
+            raise DiskFullError(
+                "an upload in parts needs twice its size in free space, and the server has less; "
+                "nothing was stored"
+            )
+        if held + size > min(MAX_BYTES, free_after):
             raise DiskFullError(
                 "the server has no room for more unfinished uploads of this app; nothing was "
                 "stored. They expire within a day"

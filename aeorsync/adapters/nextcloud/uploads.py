@@ -116,7 +116,7 @@ async def begin_upload(request: Call) -> Response:
     _ROUTE,
     **ROUTE_OPTIONS,
     status=201,
-    parameters=(_DESTINATION, USER_AGENT_HEADER),
+    parameters=(_DESTINATION, USER_AGENT_HEADER, files.TOTAL_LENGTH_HEADER),
     takes_bytes=True,
 )
 @record_contacts
@@ -127,7 +127,8 @@ async def add_part(request: Call) -> Response:
     if size is None or not _PART_NAME.fullmatch(name):
         raise BadRequestError("a part needs a number as its name, and a Content-Length")
     body = _PartBody(call, upload.checksum())
-    await blocking.run(upload.reserve_part, size)
+    total = _read_length(call.headers(), b"oc-total-length")
+    await blocking.run(upload.reserve_part, name, size, total)
     _, get_content = await receive_file(call, body)
     await blocking.run(lambda: upload.add_part(name, get_content(), body.checksum))
     return Response(status_code=201)

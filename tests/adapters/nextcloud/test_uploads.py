@@ -11,6 +11,7 @@ from aeorsync.adapters.nextcloud import upload_records
 from aeorsync.storage.content.files import FileReader
 from aeorsync.wire import limits
 from tests.support.api.apps import DESKTOP, FILES, UPLOADS, App
+from tests.support.messages import assert_mentions
 
 DAY_MS = 86_400_000
 
@@ -185,6 +186,30 @@ def test_a_missing_last_byte_is_noticed_under_another_name(app, name, missing, s
 
 def test_an_upload_that_announces_too_much_is_refused_at_once(app):
     assert app("MKCOL", f"{UPLOADS}/up", oc_total_length=str(101 << 30)).status_code == 413
+
+
+def test_a_part_that_announces_too_much_is_refused(app):
+    app.send_parts("up", {})
+    assert app("PUT", f"{UPLOADS}/up/1", b"a", oc_total_length=str(101 << 30)).status_code == 413
+    assert app("PUT", f"{UPLOADS}/up/1", b"a", oc_total_length=str(100 << 30)).status_code == 201
+
+
+def test_the_part_that_passes_the_limit_is_refused_but_a_resent_part_counts_once(app, monkeypatch):
+    monkeypatch.setattr(limits, "UNANNOUNCED_MAX_FILE", 5000)
+    monkeypatch.setattr(limits, "MAX_FILE", 5000)
+    app.send_parts("up", {"1": bytes(3000)})
+    assert app("PUT", f"{UPLOADS}/up/1", bytes(3000)).status_code == 201
+    assert app("PUT", f"{UPLOADS}/up/2", bytes(2001)).status_code == 413
+    assert app("PUT", f"{UPLOADS}/up/2", bytes(2000)).status_code == 201
+
+
+def test_waiting_is_advised_only_if_other_uploads_take_the_space(call, app, monkeypatch):
+    app.send_parts("other", {"1": bytes(100)})
+    monkeypatch.setattr(call.repository.store.disk_space, "available_bytes", lambda: 1000)
+    assert_mentions(app("MKCOL", f"{UPLOADS}/up", oc_total_length="500").text, "expire")
+    too_large = app("MKCOL", f"{UPLOADS}/up", oc_total_length="600").text
+    assert_mentions(too_large, "twice", "free space")
+    assert "expire" not in too_large
 
 
 @pytest.mark.parametrize("method", ["PUT", "MOVE", "COPY"])
