@@ -76,7 +76,8 @@ def format_limit(size: int) -> str:
 
 
 def _refusal(path: str | None, text: str) -> TooLargeError:
-    error = TooLargeError(f"{text}; nothing was changed")
-    if path is not None:
-        error.details["path"] = path
+    if path is None:
+        return TooLargeError(f"{text}; nothing was changed")
+    error = TooLargeError(f"{path}: {text}; nothing was changed")
+    error.path = path
     return error

@@ -133,6 +133,16 @@ def test_an_upload_link_refuses_a_file_without_naming_nodes_or_paths(call: NodeC
     assert (whole.status_code, part.status_code) == (413, 413)
     assert "attic" not in whole.text + part.text
     assert "inbox" not in whole.text + part.text
+    assert "upgrade" not in whole.text + part.text
+
+
+@pytest.mark.usefixtures("small_limits")
+def test_a_refused_restore_names_the_file_that_is_over_the_limit(call: NodeClient) -> None:
+    call.json("PUT", "/files/a/large", content=LARGE)
+    call.json("POST", "/versions/snapshots", json={"name": "before"})
+    call.json("PUT", "/files/a/large", content=b"small")
+    add_member(call)
+    assert_refused(call("POST", "/versions/restore", json={"name": "before"}), "/a/large", "attic")
 
 
 @pytest.mark.usefixtures("small_limits")

@@ -14,6 +14,7 @@ from tests.support.browser import (
     PageErrors,
     audit_accessibility,
     check_dialog,
+    check_layout,
     containing,
     navigate,
 )
@@ -179,6 +180,7 @@ def test_rejected_file_is_reported_as_not_uploaded(
     file = {"name": "a.jpg", "mimeType": "image/jpeg", "buffer": bytes(100)}
     signed_out.get_by_label(containing("Drop files or folders here")).set_input_files(file)  # type: ignore[arg-type]
     expect(signed_out.locator("#said")).to_have_text("Not uploaded: 1 file.")
+    check_layout(signed_out, "public-link-refused")
 
 
 def test_right_to_left_override_in_a_file_name_is_masked(

@@ -217,8 +217,8 @@ async def _commit_upload(
 
 
 def _check_file_size(call: Call, size: int) -> None:
-    """Refuse a file over the limit without showing the visitor a path or a node. Blocking."""
-    FileLimit(call.node.member.roster.facts.file_limit().size).check(None, size)
+    """Refuse a file over the limit without a path, a node or advice for its owner. Blocking."""
+    FileLimit(call.node.member.roster.facts.file_limit().max_bytes).check(None, size)
 
 
 class _MeteredBody(UploadBody):

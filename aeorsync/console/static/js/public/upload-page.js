@@ -1,5 +1,5 @@
 /** The page of an upload link. Each file is retried until the node has it, and is never stored twice. */
-import { encodePath } from "../parts/api.js";
+import { asSentence, encodePath } from "../parts/api.js";
 import { clippedName, h, lineList, listItem, softParagraph, strongText } from "../parts/dom.js";
 import { readDroppedItems } from "../parts/dropped-files.js";
 import { formatCount, formatSize } from "../parts/formatting.js";
@@ -68,7 +68,7 @@ export function uploadLinkPage(listing) {
     { class: "drop", ondragover: over, ondragleave: over, ondrop: (/** @type {DragEvent} */ event) => drop(event).catch(showError) },
     icon("upload"),
     strongText(t`Drop files or folders here`),
-    listing.space && h("span", { class: "soft" }, t`up to ${formatSize(listing.space)}`),
+    listing.space && h("span", { class: "soft" }, t`up to ${formatSize(listing.space)} in total`),
     h("span", { class: "button" }, t`Select files`),
     input,
   );
@@ -156,7 +156,7 @@ function sendPart(url, { file, id, part, offset }, signal, onProgress) {
     if (offset + part.size === file.size) request.setRequestHeader("Idempotency-Key", id);
     request.setRequestHeader("X-AeorSync-Mtime", String(file.lastModified));
     request.upload.onprogress = (event) => onProgress(offset + event.loaded);
-    request.onloadend = () => resolve({ status: request.status, error: request.response?.error ?? "" });
+    request.onloadend = () => resolve({ status: request.status, error: request.response?.error ? asSentence(request.response.error) : "" });
     signal.addEventListener("abort", () => request.abort());
     request.send(part);
   });
