@@ -22,6 +22,7 @@ from tests.benchmarks.client_time import CLIENT_WORKS
 from tests.benchmarks.cluster import CLUSTER_WORKS
 from tests.benchmarks.cluster_costs import CLUSTER_COST_WORKS
 from tests.benchmarks.cluster_lines import LINE_CASES
+from tests.benchmarks.cluster_overtaking import ROUTES
 from tests.benchmarks.comparison import CONTEST_WORKS
 from tests.benchmarks.deltas import DELTA_WORKS
 from tests.benchmarks.first_sync import FIRST_SYNC_WORKS
@@ -151,8 +152,8 @@ def parse() -> argparse.Namespace:
         "(big,big-tls,photos,big-chain,small-chain) or `slow-line` "
         "(saved,large,edited,photos,small,random); for `photos`, lines in Mbit/s (300,1000); "
         "for `upkeep`, its rows (start,collection,purge,verify); "
-        "for `cluster`, numbers of nodes (3,6,12,25) "
-        f"and lines ({','.join(LINE_CASES)}); default: all",
+        "for `cluster`, numbers of nodes (3,6,12,25), "
+        f"lines ({','.join(LINE_CASES)}) and routes ({','.join(ROUTES)}); default: all",
     )
     parser.add_argument(
         "--tools",

@@ -23,6 +23,7 @@ class _Direction:
         self._delay, self._rate = delay, rate
         self._lock = threading.Lock()
         self._free_at = 0.0
+        self.carried_bytes = 0
 
     def forward(self, source: socket.socket, sink: socket.socket) -> None:
         """Forward data until the source closes its side."""
@@ -34,6 +35,7 @@ class _Direction:
                 with self._lock:
                     sent_at = max(time.monotonic(), self._free_at) + len(data) / self._rate
                     self._free_at = sent_at
+                    self.carried_bytes += len(data)
                 in_transit.put((sent_at + self._delay, data))
                 _sleep_until(sent_at - _BUFFER_S)
         in_transit.put((time.monotonic() + self._delay, b""))
@@ -54,6 +56,11 @@ class SlowRelay:
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.port: int = self._listener.getsockname()[1]
         self._thread = threading.Thread(target=self._accept, daemon=True)
+
+    @property
+    def carried_bytes(self) -> int:
+        """The bytes that have entered the line, in both directions."""
+        return self._up.carried_bytes + self._down.carried_bytes
 
     def __enter__(self) -> Self:
         self._thread.start()
