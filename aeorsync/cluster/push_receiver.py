@@ -46,6 +46,7 @@ from aeorsync.errors import (
     TooLargeError,
 )
 from aeorsync.runtime import blocking
+from aeorsync.storage.maintenance.unfinished_downloads import UnfinishedDownload
 from aeorsync.storage.repository import Repository
 from aeorsync.wire import limits
 from aeorsync.wire.framing import (
@@ -92,6 +93,7 @@ class PushReceiver:
         self._claims = PushClaims(self._downloads)
         self._expected: dict[tuple[int, bool], frozenset[bytes]] = {}  # by `_stream_of`
         self._lookups: dict[int, ChunkLookup] = {}  # by sender, until its offer is applied
+        self._unfinished: dict[int, UnfinishedDownload] = {}  # likewise
 
     async def receive_offer(
         self, repository: Repository, offer: Offer, policy: PushPolicy
@@ -113,6 +115,9 @@ class PushReceiver:
         applied = await blocking.await_result(repository.merge_peer_entries(items, sender))
         self.expect_chunks(offer.header, ())
         self._lookups.pop(sender, None)
+        unfinished = self._unfinished.pop(sender, None)
+        if unfinished is not None and unfinished.is_large:
+            await blocking.run(unfinished.finish)
         knowledge = offer.header.knowledge
         takes_everything = not (policy.sync_paths or policy.excludes or complete.problems)
         if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
@@ -144,8 +149,9 @@ class PushReceiver:
                 if buffer is None:
                     stream = _stream_of(parse_header([frame]))
                     expected = self._expected.get(stream, frozenset())
-                    buffer = _ChunkBuffer(repository, self._downloads, expected)
                     sender = stream[0]
+                    unfinished = self._unfinished.get(sender)
+                    buffer = _ChunkBuffer(repository, self._downloads, expected, unfinished)
                 elif frame.kind is Kind.CHUNK:
                     buffer.add(parse_chunk(frame.payload))
                     self._claims.record_received(sender, len(frame.payload))
@@ -166,6 +172,7 @@ class PushReceiver:
         source = self._claims.end(sender)
         lookup = self._lookups.setdefault(sender, ChunkLookup())
         evict_oldest(self._lookups, limits.MAX_PUSHING_PEERS)
+        unfinished = self._track_files(repository, sender, plan.needed_contents.keys())
         while True:
             with self._downloads.begin() as download:
                 complete, wanted = await self.split_plan(repository, plan, offer.missing, lookup)
@@ -173,10 +180,22 @@ class PushReceiver:
                 # a claim for it would only delay the pull.
                 if not wanted or policy.pulls_from_peer:
                     return complete, list(islice(wanted, limits.MAX_MISSING_CHUNKS))
+                if unfinished.is_large:
+                    await blocking.run(unfinished.begin, sum(wanted.values()))
                 download.expect(wanted)
                 offer_bytes = sum(map(len, offer.parts))
                 if claimed := await self._claims.claim(sender, download, source, offer_bytes):
                     return complete, claimed
+
+    def _track_files(
+        self, repository: Repository, sender: int, contents: Collection[Content]
+    ) -> UnfinishedDownload:
+        """Return the download of an offer's files, which lasts while the offer is repeated."""
+        unfinished = self._unfinished.get(sender)
+        if unfinished is None or unfinished.contents != contents:
+            unfinished = self._unfinished[sender] = UnfinishedDownload(repository, contents)
+            evict_oldest(self._unfinished, limits.MAX_PUSHING_PEERS)
+        return unfinished
 
     async def split_plan(
         self,
@@ -283,6 +302,7 @@ class _ChunkBuffer:
     repository: Repository
     downloads: Downloads
     expected: frozenset[bytes]
+    unfinished: UnfinishedDownload | None
     size: int = 0  # bytes that wait to be stored
     stored: int = 0
     refused: list[bytes] = field(default_factory=list)  # ids of chunks whose bytes were wrong
@@ -315,3 +335,5 @@ class _ChunkBuffer:
         self.refused += received.bad
         self.stored += len(ready) - len(received.bad)
         self.downloads.record_stored([chunk.id for chunk in ready if chunk.id not in received.bad])
+        if self.unfinished is not None and self.unfinished.is_recorded:
+            await blocking.run(self.unfinished.renew)

@@ -49,6 +49,7 @@ from aeorsync.errors import CorruptError, DiskFullError
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.storage.content.files import matches_content
+from aeorsync.storage.maintenance.unfinished_downloads import UnfinishedDownload
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.deltas import apply_deltas
 from aeorsync.wire.compression import Encoding
@@ -100,16 +101,28 @@ async def fetch_contents(  # noqa: PLR0913  # the files to fetch, and hints abou
     chunks = size = 0
     failed: FailedFiles = {}
     space, progress = SpaceCheck(repository, ours), progress or CycleProgressTracker()
+    unfinished = UnfinishedDownload(repository, contents)
     after = sum(content.size for content in contents)
     for group in group_by_size(contents):
         after -= sum(content.size for content in group)
         verified = {content for content in group if content in held}
         download = _GroupDownload(
-            repository, remote, downloads, group, space, verified, pasts, progress, after
+            repository,
+            remote,
+            downloads,
+            group,
+            space,
+            verified,
+            pasts,
+            progress,
+            after,
+            unfinished,
         )
         failed.update(await download.run(is_own=is_own))
         chunks += download.chunks
         size += download.size
+    if unfinished.is_large:
+        await blocking.run(unfinished.finish)
     return FetchResult(chunks, size, failed, space.smallest_space_needed)
 
 
@@ -141,6 +154,7 @@ class _GroupDownload:
     pasts: Mapping[Content, Content]
     progress: CycleProgressTracker
     after: int = 0  # bytes of the files that come after these
+    unfinished: UnfinishedDownload | None = None  # None if only manifests are fetched
     lost: dict[bytes, str] = field(default_factory=dict)  # unavailable chunks, with reasons
     chunks: int = 0
     size: int = 0  # size as transferred
@@ -205,6 +219,8 @@ class _GroupDownload:
         found = self._lookup.find(self.repository, self.contents, self.lost, self.space)
         if not (found.wanted and (needs_data or found.are_pieces)):
             return replace(found, wanted={}), {}, None
+        if self.unfinished is not None:
+            self.unfinished.begin(found.total_bytes)
         return found, self._find_delta_bases(found), self._prepare_hashes(found)
 
     def _prepare_hashes(self, found: MissingChunks) -> FileHashes | None:
@@ -289,6 +305,8 @@ class _GroupDownload:
             self.size += sent
             self.progress.record_transfer(0, sent)
             self.downloads.record_stored(names)
+            if self.unfinished is not None and self.unfinished.is_recorded:
+                await blocking.run(self.unfinished.renew)
 
         async def request(sender: PeerClient, claim: Claim) -> None:
             async def receive(chunks: list[Chunk | Delta]) -> None:

@@ -6,6 +6,8 @@ The following data is in use:
   and the files that can be undeleted;
 - everything in the trees of snapshots and the base trees of forks;
 - everything that an open view can read;
+- the received chunks of unfinished downloads from peers
+  (`storage.maintenance.unfinished_downloads`);
 - chunks that were touched less than `GRACE_MS` ago. On a full disk the grace period is
   `FULL_DISK_GRACE_MS`, the time that a client may need to commit an upload.
 
@@ -41,11 +43,13 @@ from functools import partial
 from aeorsync.core import stored_responses
 from aeorsync.core.batches import batched
 from aeorsync.core.times import DAY_MS
+from aeorsync.core.versions import Content
 from aeorsync.errors import BusyError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.storage.commit.tree_retention import COMPLETE_TREES
+from aeorsync.storage.maintenance import unfinished_downloads
 from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.maintenance.eviction import (
     NO_EVICTION,
@@ -187,7 +191,12 @@ class GarbageCollector:
             plan = NO_EVICTION
             if since != NEVER_MS:
                 plan = plan_eviction(self._repository, now_ms, check, garbage)
-            criteria = _GarbageCriteria(before, garbage, since, plan, droppable, backup_days)
+            unfinished = self._list_unfinished_files(
+                needs_space=deleted or disk_space.is_low, erase_all=erase_all, dry_run=dry_run
+            )
+            criteria = _GarbageCriteria(
+                before, garbage, since, plan, droppable, backup_days, unfinished
+            )
             run = _CollectionRun(
                 self._repository,
                 criteria,
@@ -215,6 +224,19 @@ class GarbageCollector:
             return found
         finally:
             self._run_lock.release()
+
+    def _list_unfinished_files(
+        self, *, needs_space: bool, erase_all: bool, dry_run: bool
+    ) -> list[Content]:
+        """Return the files whose download may continue, and remove the records of the others."""
+        retention_ms = unfinished_downloads.RETENTION_MS
+        if erase_all:
+            retention_ms = 0  # they may include a purged file
+        elif needs_space:
+            retention_ms = FULL_DISK_GRACE_MS
+        if not dry_run:
+            unfinished_downloads.remove_download_records(self._repository, retention_ms)
+        return unfinished_downloads.list_unfinished_files(self._repository, retention_ms)
 
     def _expire_rows(self) -> None:
         """In the writer thread: remove old stored responses, and old or surplus feed rows.
@@ -245,6 +267,7 @@ class _GarbageCriteria:
     eviction: EvictionPlan  # the replaced versions whose chunks are garbage, too
     droppable: DroppableFiles
     backup_days: int  # see `Store.compact`
+    unfinished: list[Content]  # files that are being downloaded; their chunks stay
 
 
 @dataclass(slots=True)
@@ -364,6 +387,8 @@ class _CollectionRun:
     def _mark(self) -> None:
         self.progress("marking", 0, 0)
         self._store.flush()
+        for content in self.criteria.unfinished:
+            self._marking.add_unfinished_file(content)
         self._mark_current_trees()
         self._began = self._marked.seq if self._marked is not None else 0
         self._mark_current_trees()

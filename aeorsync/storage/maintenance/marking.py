@@ -11,7 +11,8 @@ placed on other nodes. Those chunks are marked unless this node may drop the fil
 """
 
 import struct
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection, Container
+from contextlib import suppress
 from typing import Final
 
 from blake3 import blake3
@@ -22,6 +23,7 @@ from aeorsync.core.tree.nodes import EMPTY_ROOT, Node, child_id, decode_node
 from aeorsync.core.versions import Content, decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
+from aeorsync.storage.content.missing_chunks import find_missing_chunks
 from aeorsync.storage.content.remote_chunks import ContentPlacement, FullPlacement
 from aeorsync.storage.maintenance.droppable_files import NO_DROPPABLE_FILES, DroppableFiles
 from aeorsync.storage.store.base import LOST_CHUNKS, Store
@@ -93,6 +95,19 @@ class GarbageMarker:
             return False
         self._add_tree(root, name)
         return True
+
+    def add_unfinished_file(self, content: Content) -> None:
+        """Mark the chunks that have arrived of a file that is being downloaded."""
+
+        def mark_stored(names: Collection[bytes]) -> set[bytes]:
+            self._check()
+            missing = self._store.missing(names)
+            for name in set(names) - missing:
+                self.chunks.add(name)
+            return missing
+
+        with suppress(CorruptError):  # such a download fails, and needs no chunks
+            find_missing_chunks(mark_stored, self._reader, [content])
 
     def record_missing_root(self, name: str) -> None:
         """Record as damage that a previously complete tree has lost its root."""
