@@ -91,7 +91,7 @@ from aeorsync.api.forwarding import forward_for_repair, forward_if_needed
 from aeorsync.api.operations import gc_endpoint, health, metrics, stats, tasks
 from aeorsync.api.public_links import link_pages, link_uploads
 from aeorsync.api.queries import queries
-from aeorsync.api.request import consistency, credentials, parameters, revision
+from aeorsync.api.request import access_changes, consistency, credentials, parameters, revision
 from aeorsync.api.request.authenticator import Authenticator, query_token
 from aeorsync.api.request.credentials import (
     DAV_PREFIX,
@@ -349,12 +349,24 @@ def _dispatch(call: Call, endpoint: Endpoint, scope: Scope) -> Awaitable[Respons
         return _dispatch_write(call, endpoint, scope)
     if consistency.is_level_requested(call):
         return _dispatch_read(call, endpoint)
+    if endpoint.limits_access and access_changes.is_report_requested(call, endpoint):
+        return _dispatch_reported_write(call, endpoint)
     return _run_handler(call, endpoint)
 
 
 async def _dispatch_read(call: Call, endpoint: Endpoint) -> Response:
     async with consistency.read_consistency(call):
         return await _run_handler(call, endpoint)
+
+
+async def _dispatch_reported_write(call: Call, endpoint: Endpoint) -> Response:
+    """Execute a change of access that takes no idempotency key, and wait for other nodes."""
+    acknowledgment = consistency.begin_reported_write(call)
+    try:
+        write = replace(call, intent=Intent(observer=acknowledgment.writer))
+        return await acknowledgment.wait_for_acks(await _run_handler(write, endpoint))
+    finally:
+        acknowledgment.end()
 
 
 async def _dispatch_write(call: Call, endpoint: Endpoint, scope: Scope) -> Response:

@@ -29,6 +29,7 @@ from aeorsync.api.web.raw_headers import header_values
 from aeorsync.api.web.sse import EVENT_STREAM_TYPE, KEEPALIVE_COMMENT
 from aeorsync.errors import UnavailableError
 from aeorsync.wire.headers import (
+    ACK_REPORT,
     CONSISTENCY_HEADER,
     FROM_HEADER,
     READ_CONSISTENCY_HEADER,
@@ -55,7 +56,13 @@ _ANY_PROCESS_ENDPOINTS: Final = {
 """Endpoints that need only the store, so that any process can handle them."""
 _LEADER_ONLY_HEADERS: Final = {
     name.lower().encode()
-    for name in (FROM_HEADER, CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER, RETRY_HEADER)
+    for name in (
+        FROM_HEADER,
+        CONSISTENCY_HEADER,
+        READ_CONSISTENCY_HEADER,
+        RETRY_HEADER,
+        ACK_REPORT,
+    )
 }
 """Headers that require peer connections: those from nodes, and consistency headers."""
 _FORWARDED_HEADER: Final = b"x-aeorsync-forwarded"

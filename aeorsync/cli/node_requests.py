@@ -134,8 +134,12 @@ def send_request(
     body: object = None,
     *,
     deadline_s: float = REQUEST_TIMEOUT_S,
+    limits_access: bool = False,
 ) -> Reply:  # type: ignore[type-var]  # the caller declares it
     """Send one request to a node.
+
+    ``limits_access`` marks a request that may take access away; see
+    `cli.admin.unconfirmed_nodes`.
 
     Raises:
         CommandError: The node is unreachable, or it rejects the key or the request.
@@ -156,6 +160,7 @@ def send_request(
         ca_file=node.cluster_ca,
         deadline_s=deadline_s,
         roaming=roaming_for(node, "one" if _is_cluster_wide(method, path) else "named"),
+        limits_access=limits_access,
     )
     try:
         return cast("Reply", asyncio.run(call))

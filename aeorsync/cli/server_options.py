@@ -59,6 +59,10 @@ class RequestOptions(ServerOptions):
         """Send one request to the server."""
         return send_request(self.node, method, path, body, deadline_s=deadline_s)
 
+    def limit_access(self, method: str, path: str, body: object = None) -> Reply:  # type: ignore[type-var]  # the caller declares it
+        """Send a request that may take access away; see `cli.admin.unconfirmed_nodes`."""
+        return send_request(self.node, method, path, body, limits_access=True)
+
     def show(self, response: Shown, render: "Callable[[Shown], Iterable[RenderableType]]") -> None:
         """Print a response as text or as JSON."""
         print_response(response, render, as_json=self.as_json)

@@ -1,5 +1,7 @@
 """Sends single requests of command-line tools to a running node."""
 
+from collections.abc import Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Generic, TypeVar
 
@@ -10,6 +12,8 @@ from aeorsync.remote.address_cache import Roaming
 from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import CALL_TIMEOUT_S, request_id_header
+from aeorsync.wire.headers import ACK_REPORT, UNCONFIRMED
+from aeorsync.wire.unconfirmed import Unconfirmed
 
 _Struct = TypeVar("_Struct")
 
@@ -23,7 +27,7 @@ class JsonOf(dict[str, Any], Generic[_Struct]):
     """
 
 
-async def request_json(  # the parts of a request
+async def request_json(  # noqa: PLR0913  # the parts of a request
     url: str,
     bearer: str | None,
     method: str,
@@ -33,20 +37,30 @@ async def request_json(  # the parts of a request
     ca_file: Path | None = None,
     deadline_s: float = CALL_TIMEOUT_S,
     roaming: Roaming | None = None,
+    limits_access: bool = False,
 ) -> dict[str, Any]:
     """Send one request and return its JSON response. A list is returned under ``items``.
 
     ``path`` is percent-encoded, and ``body`` is sent as JSON. ``ca_file`` is a PEM file of CAs to
     trust instead of the system's. For errors, see `remote.connection`.
+
+    With ``limits_access``, the result gains the field of `read_unconfirmed`.
     """
     trust = None if ca_file is None else load_client_trust(ca_file)
     connection = Connection(
         url, None if bearer is None else lambda: bearer, trust=trust, roaming=roaming
     )
     payload = b"" if body is None else msgspec.json.encode(body)
+    fields = {**request_id_header(), **({ACK_REPORT: "1"} if limits_access else {})}
+    report: dict[str, Any] = {}
     try:
         response = await connection.call(
-            method, path, payload, deadline_s=deadline_s, fields=request_id_header()
+            method,
+            path,
+            payload,
+            deadline_s=deadline_s,
+            fields=fields,
+            on_headers=lambda headers: report.update(read_unconfirmed(headers)),
         )
     finally:
         await connection.close()
@@ -54,4 +68,12 @@ async def request_json(  # the parts of a request
         decoded = msgspec.json.decode(response, type=dict[str, Any] | list[Any])
     except DECODE_ERRORS as error:
         raise BadRequestError(f"the response from {url} did not come from a node") from error
-    return {"items": decoded} if isinstance(decoded, list) else decoded
+    return {"items": decoded} if isinstance(decoded, list) else decoded | report
+
+
+def read_unconfirmed(headers: Mapping[str, str]) -> dict[str, Any]:
+    """Return a response's `Unconfirmed` as the field ``unconfirmed``. Older nodes send none."""
+    with suppress(*DECODE_ERRORS):
+        report = msgspec.json.decode(headers.get(UNCONFIRMED, ""), type=Unconfirmed)
+        return {"unconfirmed": msgspec.to_builtins(report)}
+    return {}

@@ -69,6 +69,7 @@ class _Request:
     access=Audience.USER,
     errors=(NotFoundError,),
     parameters=_PARAMETERS,
+    limits_access=True,
 )
 async def revoke_device(call: Call) -> Json[DeviceRevoked]:
     """Revoke a device or one of its folders on all nodes, with everything made with it."""

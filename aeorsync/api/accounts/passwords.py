@@ -120,6 +120,7 @@ async def create_login(call: Call) -> Json[LoginMade]:
     "/auth/password",
     access=Audience.USER,
     request=PasswordRequest,
+    limits_access=True,
 )
 async def set_password(call: Call) -> Json[PasswordSet]:
     """Set the password of the person who is signed in."""
@@ -143,7 +144,7 @@ async def set_password(call: Call) -> Json[PasswordSet]:
             "it, ask an administrator for a new code"
         )
     record = PasswordRecord(await node.limits.hasher.hash(password))
-    by = Intent(author=caller.author_mark)
+    by = Intent(author=caller.author_mark, observer=call.intent.observer)
     setting = node.people.set_password(login, record, by, signs_out_others=request.sign_out_others)
     plan = await blocking.await_result(setting)
     made = [key for key in plan.ended if not key.login]

@@ -101,6 +101,7 @@ async def show_user(call: Call) -> Json[UserReply]:
     request=UserPatch,
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),
+    limits_access=True,
 )
 async def update_user(call: Call) -> Json[UserReply]:
     """Update a user's name, email address, tags, rules or active state."""
@@ -137,7 +138,11 @@ async def update_user(call: Call) -> Json[UserReply]:
 
 
 @routes.add(
-    "DELETE", "/system/users/{user_id}", errors=(NotFoundError,), parameters=(IDEMPOTENCY_KEY,)
+    "DELETE",
+    "/system/users/{user_id}",
+    errors=(NotFoundError,),
+    parameters=(IDEMPOTENCY_KEY,),
+    limits_access=True,
 )
 async def delete_user(call: Call) -> Json[UserDeleted]:
     """Delete a user, and revoke all their keys."""

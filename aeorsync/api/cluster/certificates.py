@@ -82,6 +82,7 @@ async def list_certificates(call: Call) -> Json[CertificatesReply]:
     "/sync/certificates/{node_id}",
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),
+    limits_access=True,
 )
 async def revoke_certificate(call: Call) -> Json[CertificateState]:
     """Revoke a member's certificate, which excludes the member until it has a new key."""

@@ -111,6 +111,7 @@ async def list_members(call: Call) -> Json[MembersReply]:
     "/sync/members/{node_id}",
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),
+    limits_access=True,
 )
 async def remove_member(call: Call) -> Json[MemberState]:
     """Remove a node from the cluster permanently.

@@ -140,6 +140,7 @@ async def list_policies(call: Call) -> Json[PoliciesReply]:
     request=PolicyRequest,
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),
+    limits_access=True,
 )
 async def change_policy(call: Call) -> Json[PolicyState]:
     """Set a folder's policy on all nodes."""
@@ -177,6 +178,7 @@ async def change_policy(call: Call) -> Json[PolicyState]:
     "/sync/policies",
     errors=(NotFoundError,),
     parameters=(IDEMPOTENCY_KEY, text_parameter("path", "The folder.")),
+    limits_access=True,
 )
 async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     """Remove a folder's policy, so that the policies of its parents apply."""

@@ -48,6 +48,7 @@ class RoleState(msgspec.Struct, frozen=True):
     request=RoleRequest,
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),
+    limits_access=True,
 )
 async def change_role(call: Call) -> Json[RoleState]:
     """Set the role of a node."""

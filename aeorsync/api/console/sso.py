@@ -214,6 +214,7 @@ async def finish_sso(call: Call) -> Json[Session]:
     request=SsoLink,
     errors=(ConflictError, NotFoundError),
     parameters=(IDEMPOTENCY_KEY,),
+    limits_access=True,
 )
 async def set_sso_link(call: Call) -> Json[SsoLink]:
     """Link a provider's account to a user, or unlink it. A person may only unlink their own."""

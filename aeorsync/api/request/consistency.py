@@ -3,6 +3,7 @@
     X-Consistency    how many nodes must store a change before the response is sent. The query
                      parameter `consistency` is equivalent. The default is the node's setting.
     X-Ack-Timeout    maximum wait in seconds
+    X-Ack-Report     name the nodes that lack a change of access (`api.request.access_changes`)
     X-Read           `quorum`: catch up with a majority of the nodes before reading. For the other
                      values, see `api.files.read_preference`.
 
@@ -16,6 +17,7 @@ from typing import Final
 
 from starlette.responses import Response
 
+from aeorsync.api.request import access_changes
 from aeorsync.api.web.endpoint import Call, Endpoint, Revisions
 from aeorsync.api.web.idempotency import WAIT_HEADERS, AlreadyExecutedError, IdempotentRequest
 from aeorsync.cluster.acknowledgements.guarantees import ConsistencyGuarantees
@@ -38,11 +40,17 @@ class WriteAcknowledgment:
     """Waits for other nodes to acknowledge a write. Does not wait at level `eventual`."""
 
     def __init__(
-        self, call: Call, writer: WaitingWriter | None = None, timeout_s: float = 0
+        self,
+        call: Call,
+        writer: WaitingWriter | None = None,
+        timeout_s: float = 0,
+        *,
+        is_reported: bool = False,
     ) -> None:
         self._call = call
         self.writer = writer  # tracks the request's commits; None if no wait is needed
         self._timeout_s = timeout_s
+        self._is_reported = is_reported  # whether the response names the nodes that lack it
 
     def end(self) -> None:
         """Stop tracking the write."""
@@ -71,6 +79,8 @@ class WriteAcknowledgment:
             writers = self._call.node.member.guarantees.writers
             holders = await writers.wait(self.writer, self._timeout_s)
             response.headers[ACKNOWLEDGED_BY] = ", ".join(map(str, sorted(holders)))
+        if self.writer is not None and self._is_reported:
+            await access_changes.add_report(self._call, self.writer, response)
         return response
 
 
@@ -94,7 +104,16 @@ async def begin_write(
     writer = await guarantees.begin_write(
         level, path, idempotency.may_have_run, is_about_files=is_about_files
     )
-    return WriteAcknowledgment(call, writer, timeout_s)
+    is_reported = access_changes.is_report_requested(call, endpoint)
+    if writer is None and is_reported:
+        writer = guarantees.writers.observe()
+    return WriteAcknowledgment(call, writer, timeout_s, is_reported=is_reported)
+
+
+def begin_reported_write(call: Call) -> WriteAcknowledgment:
+    """Like `begin_write`, for a change of access at an endpoint without consistency levels."""
+    writer = call.node.member.guarantees.writers.observe()
+    return WriteAcknowledgment(call, writer, is_reported=True)
 
 
 def is_level_requested(call: Call) -> bool:

@@ -25,6 +25,7 @@ from aeorsync.api.web.raw_headers import header_values
 from aeorsync.api.web.replies import Problem
 from aeorsync.errors import DeniedError
 from aeorsync.wire.headers import (
+    ACK_REPORT,
     ACK_TIMEOUT,
     ACKNOWLEDGED_BY,
     CONFIRMED,
@@ -37,6 +38,7 @@ from aeorsync.wire.headers import (
     REMAINING_BYTES_HEADER,
     REQUEST_ID_HEADER,
     RETRY_HEADER,
+    UNCONFIRMED,
     RawHeaders,
 )
 
@@ -61,6 +63,7 @@ _ALLOWED_HEADERS: Final = (
     "X-Request-Id",
     CONSISTENCY_HEADER,
     ACK_TIMEOUT,
+    ACK_REPORT,
     READ_CONSISTENCY_HEADER,
     "Content-Digest",
     "Content-MD5",
@@ -88,6 +91,7 @@ _EXPOSED_HEADERS: Final = (
     "Lock-Token",
     "Retry-After",
     ACKNOWLEDGED_BY,
+    UNCONFIRMED,
     READ_FROM,
     "X-AeorDB-Created",
     "X-AeorDB-Created-At",

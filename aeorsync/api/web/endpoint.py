@@ -42,6 +42,7 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.wire import limits
 from aeorsync.wire.headers import (
+    ACK_REPORT,
     ACK_TIMEOUT,
     ACKNOWLEDGED_BY,
     CALLER_URL_HEADER,
@@ -53,6 +54,7 @@ from aeorsync.wire.headers import (
     READ_LEVELS,
     REQUEST_ID_HEADER,
     RUN_HEADER,
+    UNCONFIRMED,
 )
 
 T = TypeVar("T")
@@ -338,6 +340,8 @@ class Endpoint:
     # A query parameter that must be present for the route to match. Empty if there is none.
     required_parameter: str = ""
     is_local: bool = False  # whether its changes stay on this node and are not replicated
+    # Whether it can revoke or narrow access; see `api.request.access_changes`.
+    limits_access: bool = False
     # Whether the OpenAPI document includes it. OpenAPI does not support WebDAV methods.
     is_in_openapi: bool = True
     # Builds the responses to errors, for clients that do not read those of this API. All
@@ -365,6 +369,11 @@ class Endpoint:
             object.__setattr__(
                 self, "parameters", (*self.parameters, *READ_CONSISTENCY_PARAMETERS)
             )
+        if self.limits_access:
+            object.__setattr__(self, "parameters", (*self.parameters, _ACK_REPORT_HEADER))
+            object.__setattr__(
+                self, "response_headers", (*self.response_headers, _UNCONFIRMED_HEADER)
+            )
         named = {one.name.lower().encode() for one in self.parameters if one.location == "header"}
         object.__setattr__(self, "declared_headers", frozenset(named))
         object.__setattr__(self, "header_names", _COMMON_HEADERS | named)
@@ -390,6 +399,7 @@ class EndpointOptions(TypedDict, total=False):
     response_headers: tuple[Parameter, ...]
     required_parameter: str
     is_local: bool
+    limits_access: bool
     is_in_openapi: bool
     error_response: ErrorFormat
 
@@ -468,6 +478,12 @@ READ_CONSISTENCY_PARAMETERS: Final = (
 ACKNOWLEDGED_BY_HEADER: Final = text_header(
     ACKNOWLEDGED_BY,
     "Ids of the nodes that have stored the change, if acknowledgment was requested.",
+)
+_ACK_REPORT_HEADER: Final = text_header(
+    ACK_REPORT, f"Any value, to wait briefly for the connected nodes and receive `{UNCONFIRMED}`."
+)
+_UNCONFIRMED_HEADER: Final = text_header(
+    UNCONFIRMED, f"The nodes that have not confirmed the change, as JSON, after `{ACK_REPORT}`."
 )
 ATTACHMENT = text_header("Content-Disposition", "The suggested file name for the download.")
 ETAG = text_header("ETag", "Identifies the versions that the caller has seen with this response.")

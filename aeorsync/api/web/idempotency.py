@@ -30,13 +30,21 @@ from aeorsync.core.stored_responses import NONCE_SIZE, RecordedResponse, Respons
 from aeorsync.errors import AeorError, BadRequestError, ReusedIdError
 from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.commit.intent import Intent, StoredResponse
-from aeorsync.wire.headers import ACK_TIMEOUT, CONSISTENCY_HEADER, REQUEST_ID_HEADER, RETRY_HEADER
+from aeorsync.wire.headers import (
+    ACK_REPORT,
+    ACK_TIMEOUT,
+    CONSISTENCY_HEADER,
+    REQUEST_ID_HEADER,
+    RETRY_HEADER,
+)
 
 T = TypeVar("T")
 MAX_KEY_LEN: Final = 255  # characters
 _KEY_HEADER: Final = REQUEST_ID_HEADER.lower().encode()
 _RETRY_HEADER: Final = RETRY_HEADER.lower().encode()
-WAIT_HEADERS: Final = {name.lower().encode() for name in (CONSISTENCY_HEADER, ACK_TIMEOUT)}
+WAIT_HEADERS: Final = {
+    name.lower().encode() for name in (CONSISTENCY_HEADER, ACK_TIMEOUT, ACK_REPORT)
+}
 """Headers that only control waiting. A retry may change them, for example to wait less."""
 _NO_KEY: Final = ResponseKey(b"", b"")
 _IGNORED_PARAMETERS: Final = (b"token=", b"consistency=")

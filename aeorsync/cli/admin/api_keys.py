@@ -14,7 +14,6 @@ from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.key_names import (
     find_key,
     key_state,
@@ -24,6 +23,7 @@ from aeorsync.cli.admin.key_names import (
 )
 from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
 from aeorsync.cli.admin.suspensions import find_suspension, list_suspensions, render_suspensions
+from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.devices.revocation import revoke_device
@@ -180,8 +180,9 @@ def revoke(
 ) -> None:
     """Revoke a key permanently.
 
-    This node rejects the key immediately, and other nodes do so after they sync. Asks for
-    confirmation in a terminal, and always if you revoke the key you are using.
+    This node rejects the key immediately, and the command names any node that has not confirmed
+    the change. Asks for confirmation in a terminal, and always if you revoke the key you are
+    using.
 
     A device's key is revoked with everything that the device made, as by aeorsync devices revoke.
     """
@@ -199,11 +200,13 @@ def revoke(
         return
     ask(f"Revoke the key {escape_unprintable(name)} permanently?")
     query = urlencode({"with_made": str(with_descendants).lower()})
-    reply: JsonOf[KeyRevoked] = caller.request("DELETE", f"/auth/keys/{found['key_id']}?{query}")
+    reply: JsonOf[KeyRevoked] = caller.limit_access(
+        "DELETE", f"/auth/keys/{found['key_id']}?{query}"
+    )
     caller.show(reply, _render_revoked_key)
     if "public_link" not in found:
         warn_of_numbered_keys(caller.node, found["key_id"], found["label"])
-    warn_of_disconnected_peers(caller.node)
+    warn_of_unconfirmed_nodes(caller.node, reply)
 
 
 @keys.command("rename", epilog=EPILOG)

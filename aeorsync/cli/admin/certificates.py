@@ -7,8 +7,8 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
+from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.node_requests import JsonOption, JsonResponse, UrlOption, to_command_error
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
@@ -75,9 +75,9 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     """
     node_id = find_node(caller.node, node, MEMBERS_ROUTE)["node_id"]
     confirm_at_terminal(f"Exclude node {node_id} from the cluster?", assume_yes=yes)
-    reply: JsonResponse = caller.request("DELETE", f"/sync/certificates/{node_id}")
+    reply: JsonResponse = caller.limit_access("DELETE", f"/sync/certificates/{node_id}")
     caller.report(reply, f"{node} is excluded from the cluster")
-    warn_of_disconnected_peers(caller.node, besides=node_id)
+    warn_of_unconfirmed_nodes(caller.node, reply, besides=node_id)
 
 
 def _render_certificates(reply: "JsonOf[CertificatesReply]") -> list[RenderableType]:

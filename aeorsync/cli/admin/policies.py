@@ -8,10 +8,11 @@ from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
 
+from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, UsageError, argument, option
 from aeorsync.cli.file_client import validate_path_argument
-from aeorsync.cli.node_requests import escape_json
+from aeorsync.cli.node_requests import escape_json, send_request
 from aeorsync.cli.output.text import format_time, make_table
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
@@ -132,9 +133,13 @@ def change(
         )
         raise UsageError(text)
     body = {"path": validate_path_argument(folder), **body}
-    policy: JsonOf[PolicyState] = caller.request("PUT", _POLICIES_ROUTE, body)
+    policy: JsonOf[PolicyState] = send_request(
+        caller.node, "PUT", _POLICIES_ROUTE, body, limits_access=writers is not None
+    )
     caller.show(policy, _render_updated_policy)
     warn_of_unmatched_globs(caller.node, "the policy", [policy["path"]])
+    if writers is not None:
+        warn_of_unconfirmed_nodes(caller.node, policy)
 
 
 @policies.command("diverged")
@@ -155,8 +160,9 @@ def diverged(*, caller: RequestOptions) -> None:
 def remove(folder: FolderArgument, *, caller: RequestOptions) -> None:
     """Remove a folder's policy. Its files are kept, and parent policies apply."""
     url_path = f"{_POLICIES_ROUTE}?path={quote(validate_path_argument(folder))}"
-    reply: JsonOf[PolicyRemoved] = caller.request("DELETE", url_path)
+    reply: JsonOf[PolicyRemoved] = caller.limit_access("DELETE", url_path)
     caller.show(reply, lambda it: [Text(f"{it['path']} no longer has a policy")])
+    warn_of_unconfirmed_nodes(caller.node, reply)
 
 
 def _split_name_list(text: str, advice: str) -> list[str] | None:

@@ -100,10 +100,14 @@ def follows_items(node: TargetNode) -> bool:
     return bool(config.get("items"))
 
 
-def patch_user(node: TargetNode, url_path: str, body: dict[str, object]) -> "JsonOf[UserReply]":
+def patch_user(
+    node: TargetNode, url_path: str, body: dict[str, object], *, limits_access: bool
+) -> "JsonOf[UserReply]":
     """Change a user, and warn of the folders that the change takes away."""
     try:
-        reply: JsonOf[UserReply] = send_request(node, "PATCH", url_path, body)
+        reply: JsonOf[UserReply] = send_request(
+            node, "PATCH", url_path, body, limits_access=limits_access
+        )
     except CommandError as error:
         if "no field 'hide'" not in error.message:
             raise

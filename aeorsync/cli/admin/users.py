@@ -11,7 +11,6 @@ from rich.console import RenderableType
 from rich.table import Table
 from rich.text import Text
 
-from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.rules import (
     AccessOptions,
     format_rules,
@@ -19,6 +18,7 @@ from aeorsync.cli.admin.rules import (
     warn_of_unmatched_denials,
 )
 from aeorsync.cli.admin.sso import warn_of_lost_sso
+from aeorsync.cli.admin.unconfirmed_nodes import merge_reports, warn_of_unconfirmed_nodes
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.devices.revocation import describe_ending
 from aeorsync.cli.node_requests import JsonResponse, escape_json, send_request
@@ -170,23 +170,34 @@ def change(  # noqa: PLR0913  # its options
 
     url_path = f"/system/users/{find_user_id(node, user)}"
     reply: JsonOf[UserReply]
-    if body:  # noqa: SIM108  # only one branch changes the user
-        reply = patch_user(node, url_path, body)
+    limiting: list[JsonResponse] = []  # the replies to the requests that may take access away
+    if body:
+        limits_access = enable is False or bool(api_rules)
+        reply = patch_user(node, url_path, body, limits_access=limits_access)
+        if limits_access:
+            limiting.append(reply)
     else:
         reply = caller.request("GET", url_path)
     lines = []
-    if admin is not None:
-        lines.append(_set_administrator(node, reply["username"], is_admin=admin))
+    if admin:
+        lines.append(_make_administrator(node, reply["username"]))
+    elif admin is False:
+        ended = _end_administrator_role(node, reply["username"])
+        limiting.append(ended)
+        lines.append(_describe_ended_role(reply["username"], ended))
     if folder:
         lines.append(_give_folder(node, reply["username"], path))
     if sso_subject is not None:
-        lines.append(_link_sso_account(node, reply["user_id"], sso_subject))
+        limiting.append(_link_sso_account(node, reply["user_id"], sso_subject))
+        lines.append(Text(f"The account was {'linked' if sso_subject else 'unlinked'}."))
 
-    caller.show(reply, lambda response: [_users_table([response]), *lines] if body else lines)
+    report = merge_reports(*limiting)
+    caller.show(
+        {**reply, "unconfirmed": report} if report else reply,
+        lambda _: [_users_table([escape_json(reply)]), *lines] if body else lines,
+    )
     warn_of_unmatched_denials(node, api_rules)
-    may_have_lost_access = enable is False or admin is False or bool(api_rules)
-    if may_have_lost_access:
-        warn_of_disconnected_peers(node)
+    warn_of_unconfirmed_nodes(node, *limiting)
 
 
 def _check_folder_path(path: str, *, has_folder_flag: bool) -> None:
@@ -195,11 +206,10 @@ def _check_folder_path(path: str, *, has_folder_flag: bool) -> None:
         raise UsageError("PATH needs --folder, and cannot be /")
 
 
-def _link_sso_account(node: TargetNode, user_id: str, subject: str) -> Text:
+def _link_sso_account(node: TargetNode, user_id: str, subject: str) -> JsonResponse:
     """Link a single sign-on account to a user, or unlink it if ``subject`` is empty."""
     link = {"user_id": user_id, "subject": subject or None}
-    send_person_request(node, "PUT", "/auth/sso-link", link)
-    return Text(f"The account was {'linked' if subject else 'unlinked'}.")
+    return send_person_request(node, "PUT", "/auth/sso-link", link, limits_access=True)
 
 
 def _give_folder(node: TargetNode, name: str, path: str | None) -> Text:
@@ -213,15 +223,18 @@ def _give_folder(node: TargetNode, name: str, path: str | None) -> Text:
     return printable_text(f"{name} now owns {share['path']}.")
 
 
-def _set_administrator(node: TargetNode, name: str, *, is_admin: bool) -> Text:
-    share = {"path": "/", "person": name}
-    if is_admin:
-        send_person_request(node, "POST", "/auth/shares", {**share, "role": "own"})
-        warn_of_lost_sso(node, name)
-        return printable_text(f"{name} is now an administrator.")
-    reply: JsonOf[ShareEnded] = send_person_request(
-        node, "DELETE", f"/auth/shares?{urlencode(share)}"
-    )
+def _make_administrator(node: TargetNode, name: str) -> Text:
+    send_person_request(node, "POST", "/auth/shares", {"path": "/", "person": name, "role": "own"})
+    warn_of_lost_sso(node, name)
+    return printable_text(f"{name} is now an administrator.")
+
+
+def _end_administrator_role(node: TargetNode, name: str) -> "JsonOf[ShareEnded]":
+    query = urlencode({"path": "/", "person": name})
+    return send_person_request(node, "DELETE", f"/auth/shares?{query}", limits_access=True)
+
+
+def _describe_ended_role(name: str, reply: "JsonOf[ShareEnded]") -> Text:
     text = f"{name} is no longer an administrator."
     if count := reply["others"]:
         text += f" Links, keys and guests that ended with that role: {count}."
@@ -245,9 +258,9 @@ def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions
         lines = ["The node cannot list what ends. Keys that this user made for others end too."]
     print_lines(*map(Text, lines), err=caller.as_json)
     confirm(f"Delete the user {user} and permanently revoke all their keys?", assume_yes=yes)
-    reply: JsonResponse = caller.request("DELETE", url_path)
+    reply: JsonResponse = caller.limit_access("DELETE", url_path)
     caller.report(reply, f"deleted user {user} and revoked all their keys")
-    warn_of_disconnected_peers(caller.node)
+    warn_of_unconfirmed_nodes(caller.node, reply)
 
 
 def find_user_id(node: TargetNode, name: str) -> str:

@@ -13,8 +13,8 @@ from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin import peers
-from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
+from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
@@ -174,9 +174,9 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
         "aeorsync cluster leave --url ITS_URL. It can only rejoin as a new node."
     )
     _confirm_orphaned_data(orphans, text, is_agreed=yes)
-    reply: JsonResponse = caller.request("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
+    reply: JsonResponse = caller.limit_access("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
     caller.report(reply, f"{display_name} is removed from the cluster")
-    warn_of_disconnected_peers(node, besides=member["node_id"])
+    warn_of_unconfirmed_nodes(node, reply, besides=member["node_id"])
     _advise_rotation(display_name, may_ask=not yes and sys.stdin.isatty())
 
 
@@ -261,7 +261,9 @@ def set_role(
         raise UsageError("specify full or readonly; nothing was changed")
     member = find_node(caller.node, name, MEMBERS_ROUTE)
     body = {"replica_only": _REPLICA_ONLY_BY_ROLE[role]}
-    reply: JsonResponse = caller.request("PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body)
+    reply: JsonResponse = caller.limit_access(
+        "PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body
+    )
     effect = (
         "only receives changes" if _REPLICA_ONLY_BY_ROLE[role] else "sends and receives changes"
     )
@@ -270,6 +272,7 @@ def set_role(
         text = "Client writes to that node are not replicated. To reject them, start it with"
         lines.append(Text(f"{text} --reject-local-writes on", "dim"))
     caller.show(reply, lambda _: lines)
+    warn_of_unconfirmed_nodes(caller.node, reply)
 
 
 @push.command("config")

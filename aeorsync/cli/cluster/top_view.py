@@ -7,6 +7,7 @@ transfers.
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
+from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Final, cast
 
 import typer
@@ -19,6 +20,7 @@ from textual.screen import ModalScreen, Screen
 from textual.widgets import DataTable, Footer, RichLog, Static
 
 from aeorsync.cli.admin.console import console_link_at
+from aeorsync.cli.admin.unconfirmed_nodes import describe_unconfirmed, merge_reports
 from aeorsync.cli.cluster.overview import (
     PRESENCE_COLORS,
     THIS_NODE,
@@ -31,7 +33,7 @@ from aeorsync.cli.cluster.overview import (
 )
 from aeorsync.cli.conflicts.operations import describe_conflict, format_version_line
 from aeorsync.cli.files.events import event_lines
-from aeorsync.cli.node_requests import error_text
+from aeorsync.cli.node_requests import JsonResponse, error_text, send_request
 from aeorsync.cli.output.tables import describe_peer_settings
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
@@ -41,6 +43,7 @@ from aeorsync.config.roaming import roaming_for
 from aeorsync.config.settings import TargetNode, has_display
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, NotFoundError
+from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import wait_for_event
 from aeorsync.runtime.redact import escape_unprintable
@@ -57,6 +60,7 @@ if TYPE_CHECKING:
 
 _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "TRANSFER", "SYNCS")
 _DIRECTION_LABELS: Final = {"pull": "download", "push": "upload"}
+_WARNING_TIME_S: Final = 30
 _MIN_SPEED_SAMPLE_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
@@ -427,7 +431,12 @@ class ClusterView(App[None]):
         member = f"/sync/members/{row.node_id}"
 
         async def remove() -> str:
-            await self._client.call("DELETE", member)
+            send = partial(send_request, self._node.at_named_node(), limits_access=True)
+            reply: JsonResponse = await blocking.run(send, "DELETE", member)
+            report = merge_reports(reply)
+            if report is not None and report["count"]:
+                text = "\n".join(describe_unconfirmed(report))
+                self.notify(text, severity="warning", markup=False, timeout=_WARNING_TIME_S)
             return f"{row.name} is removed"
 
         def remove_if_confirmed(is_confirmed: bool | None) -> None:  # noqa: FBT001  # textual calls it so

@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 from urllib.parse import urlencode
 
-from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
 from aeorsync.cli.admin.key_names import warn_of_numbered_keys
+from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.text import join_printable, print_json, print_lines, printable_text
 from aeorsync.cli.printing import print_warning
@@ -39,7 +39,7 @@ def revoke_device(
         query = {"keep_made": str(keep_made).lower(), "dry_run": str(dry_run).lower()}
         query |= {} if folder is None else {"folder": folder}
         url_path = f"/devices/{device_id}?{urlencode(query)}"
-        return send_request(node, "DELETE", url_path)
+        return send_request(node, "DELETE", url_path, limits_access=not dry_run)
 
     plan = send(dry_run=True)
     print_lines(*map(printable_text, _describe_plan(plan, has_ended=has_ended)), err=as_json)
@@ -53,7 +53,7 @@ def revoke_device(
     if result["ends_key"]:
         warn_of_numbered_keys(node, result["id"], result["name"])
     _warn_of_covering_folders(result)
-    warn_of_disconnected_peers(node)
+    warn_of_unconfirmed_nodes(node, result)
 
 
 def has_left_access(node: TargetNode, device_id: str) -> bool:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final, cast
 import typer
 from rich.text import Text
 
+from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.commands import Commands, UsageError, flag
 from aeorsync.cli.devices.revocation import describe_ending
 from aeorsync.cli.node_requests import error_text
@@ -77,12 +78,15 @@ def password(
     current = read_secret_line("Current password") if person["needs_current_password"] else None
     new = (_ask_new_password if sys.stdin.isatty() else read_secret_line)(_NEW_PASSWORD_PROMPT)
     body = {"password": new, "current": current, "sign_out_others": sign_out_others}
-    reply: JsonOf[PasswordSet] = send_person_request(node, "PUT", "/auth/password", body)
+    reply: JsonOf[PasswordSet] = send_person_request(
+        node, "PUT", "/auth/password", body, limits_access=True
+    )
     text = escape_unprintable(f"The password of {person['name']} is set.")
     if sign_out_others:
         text += f" {format_count(reply['signed_out'], 'other device')} signed out."
     lines = describe_ending(cast("JsonOf[Ending]", reply), "Revoked too:")
     caller.show(reply, lambda _: map(Text, [text, *lines]))
+    warn_of_unconfirmed_nodes(node, reply)
 
 
 def offer_password(node: TargetNode) -> None:
@@ -95,8 +99,13 @@ def offer_password(node: TargetNode) -> None:
             return
         action = "Replace your" if person["has_password"] else "Choose a"
         if new := _ask_new_password(f"{action} password (12 characters or more; Enter skips)", ""):
-            send_person_request(node, "PUT", "/auth/password", {"password": new})
+            replaces = person["has_password"]
+            reply: JsonOf[PasswordSet] = send_person_request(
+                node, "PUT", "/auth/password", {"password": new}, limits_access=replaces
+            )
             print_text("Your password is set.", err=True)
+            if replaces:
+                warn_of_unconfirmed_nodes(node, reply)
         elif not person["has_password"]:
             print_notice(_NO_PASSWORD_ADVICE)
     except typer.Abort:  # the code is used up, so the caller must still store its login

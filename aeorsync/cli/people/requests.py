@@ -16,12 +16,14 @@ class OlderNodeError(CommandError):
     """The node does not know people."""
 
 
-def send_person_request(node: TargetNode, method: str, path: str, body: object = None) -> Reply:  # type: ignore[type-var]  # the caller declares it
+def send_person_request(
+    node: TargetNode, method: str, path: str, body: object = None, *, limits_access: bool = False
+) -> Reply:  # type: ignore[type-var]  # the caller declares it
     """Send a request as `send_request` does. A refusal here concerns the person, not the key."""
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
 
     try:
-        return send_request(node, method, path, body)
+        return send_request(node, method, path, body, limits_access=limits_access)
     except CommandError as error:
         cause = error.__cause__
         if isinstance(cause, AeorError) and is_unsupported_by_node(cause):

@@ -10,7 +10,7 @@ from urllib.parse import quote, urlencode
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.admin.disconnected_peers import warn_of_disconnected_peers
+from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.commands import UsageError, flag, option
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
 from aeorsync.cli.node_requests import JsonResponse
@@ -73,11 +73,13 @@ def share_with_people(
         terms["expires_in_days"] = days
 
     def share(name: str) -> JsonResponse:
-        return send_person_request(target.node, "POST", "/auth/shares", {**terms, "person": name})
+        # It may replace a share that allowed more.
+        body = {**terms, "person": name}
+        return send_person_request(target.node, "POST", "/auth/shares", body, limits_access=True)
 
     render = partial(_render_share, target.node, is_private=private_root is not None)
     with hint_if_not_synced_yet(target):
-        _send_for_each(names, share, render, caller)
+        _send_for_each(target.node, names, share, render, caller)
     if private_root:
         print_warning("The folder is private, so they also need its passphrase.")
         url = target.node.url + quote(private_root)
@@ -90,13 +92,13 @@ def end_shares(node: TargetNode, path: str, names: list[str], caller: RequestOpt
 
     def end(name: str) -> JsonResponse:
         query = urlencode({"path": path, "person": name}, errors="replace")
-        return send_person_request(node, "DELETE", f"/auth/shares?{query}")
+        return send_person_request(node, "DELETE", f"/auth/shares?{query}", limits_access=True)
 
-    _send_for_each(names, end, partial(_render_ended, node), caller)
-    warn_of_disconnected_peers(node)
+    _send_for_each(node, names, end, partial(_render_ended, node), caller)
 
 
 def _send_for_each(
+    node: TargetNode,
     names: list[str],
     send: Callable[[str], JsonResponse],
     render: Callable[[Any], list[RenderableType]],
@@ -104,7 +106,9 @@ def _send_for_each(
 ) -> None:
     """Send one request for each person. A refusal for one of them does not stop the others."""
     if len(names) == 1:
-        caller.show(send(names[0]), render)
+        reply = send(names[0])
+        caller.show(reply, render)
+        warn_of_unconfirmed_nodes(node, reply)
         return
     replies = []
     errors = {}
@@ -114,6 +118,7 @@ def _send_for_each(
         except CommandError as error:
             errors[name] = error
     caller.show({"items": replies}, lambda shown: chain.from_iterable(map(render, shown["items"])))
+    warn_of_unconfirmed_nodes(node, *replies)
     if errors:
         text = ". ".join(f"For {name}: {error.message}" for name, error in errors.items())
         raise CommandError(text, max(error.exit_code for error in errors.values()))

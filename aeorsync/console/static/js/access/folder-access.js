@@ -2,7 +2,8 @@
 import { openRevokeDeviceDialog } from "../devices/revoke-dialog.js";
 import { displayName } from "../files/names.js";
 import { folderTitle } from "../files/places.js";
-import { getJson, requestJson } from "../parts/api.js";
+import { limitAccess } from "../parts/access-changes.js";
+import { getJson } from "../parts/api.js";
 import { confirmDanger } from "../parts/dialogs.js";
 import { clippedTitle, h, isolatedText, lineList, listItem, replaceContent, rowBody, smallText, statusTag, subheading } from "../parts/dom.js";
 import { isWithin } from "../parts/formatting.js";
@@ -10,7 +11,7 @@ import { icon } from "../parts/icons.js";
 import { busyButton, showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession, isAdministrator, userLabel } from "../session.js";
-import { EVERYONE, ROLE_LABELS, describeExpiry, endShare, otherNodesNote, roleChanger } from "../sharing/shares.js";
+import { EVERYONE, ROLE_LABELS, describeExpiry, endShare, roleChanger } from "../sharing/shares.js";
 
 /**
  * @typedef {object} FolderAccess
@@ -115,8 +116,8 @@ function accessRow(routes, path, refresh) {
     if (item.is_device) return openRevokeDeviceDialog(id, refresh, folder ?? path);
     const text = isLink ? t`The link will stop working. This cannot be undone.` : t`The links and guests that they have added also end. Files that they have downloaded stay with them.`;
     if (!(await confirmDanger(t`Remove the access of ${name}?`, text, t`Remove access`))) return;
-    await requestJson("DELETE", `/auth/keys/${id}?with_made=true`);
-    showNotice(t`Removed the access of ${name}.` + otherNodesNote());
+    await limitAccess("DELETE", `/auth/keys/${id}?with_made=true`);
+    showNotice(t`Removed the access of ${name}.`);
     await refresh();
   };
   return listItem(

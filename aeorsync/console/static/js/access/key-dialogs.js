@@ -1,4 +1,5 @@
 /** Dialogs for creating and editing API keys. */
+import { limitAccess } from "../parts/access-changes.js";
 import { getJson, patchJson, postJson } from "../parts/api.js";
 import { formField, openFormDialog, trimmedField } from "../parts/dialogs.js";
 import { checkboxField, checkboxInput, h, selectOption, selectOptions, twoColumns } from "../parts/dom.js";
@@ -134,8 +135,10 @@ export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, ru
         ...(lifetime.value && { expires_in_days: Number(lifetime.value) }),
         ...editor?.change(),
       };
-      await patchJson(`/auth/keys/${isRoot ? "admin/" : ""}${id}`, json);
-      showNotice(t`Saved. It applies here immediately, and on other nodes once they have synced.`);
+      const url = `/auth/keys/${isRoot ? "admin/" : ""}${id}`;
+      const isOnlyRenamed = Object.keys(json).length === 1;
+      await (isOnlyRenamed ? patchJson(url, json) : limitAccess("PATCH", url, json));
+      showNotice(t`Saved.`);
       await onChanged();
     },
     { wide: canEditAccess },

@@ -1,4 +1,5 @@
 /** Actions on a peer: sync, compare, stop, disconnect and remove. */
+import { limitAccess } from "../parts/access-changes.js";
 import { requestJson } from "../parts/api.js";
 import { confirmDanger } from "../parts/dialogs.js";
 import { formatCount } from "../parts/formatting.js";
@@ -66,7 +67,7 @@ export async function removeMember(node) {
     t`Remove permanently`,
   );
   if (!isConfirmed) return;
-  await requestJson("DELETE", `/sync/members/${node.node_id}`);
-  showNotice(t`Removed ${name}. Other nodes will reject it once they have synced.`);
+  await limitAccess("DELETE", `/sync/members/${node.node_id}`);
+  showNotice(t`Removed ${name}.`);
   notifyPeersChanged();
 }

@@ -1,5 +1,6 @@
 /** Cluster-wide folder policies and node roles. */
-import { getJson, patchJson, putJson, requestJson } from "../parts/api.js";
+import { limitAccess } from "../parts/access-changes.js";
+import { getJson, putJson } from "../parts/api.js";
 import { cardSection, dataTable } from "../parts/components.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { checkboxField, checkboxInput, flexRow, h, paragraph, quietButton, replaceContent, selectOptions, softParagraph, strongText } from "../parts/dom.js";
@@ -70,7 +71,7 @@ export function policiesSection(signal) {
     const remove = async () => {
       const text = t`The folder will inherit its parent's policy. Files are not changed.`;
       if (!(await confirmDialog({ title: t`Remove the policy for ${folder}?`, text, confirmLabel: t`Remove` }))) return;
-      await requestJson("DELETE", `/sync/policies?path=${encodeURIComponent(policy.path)}`);
+      await limitAccess("DELETE", `/sync/policies?path=${encodeURIComponent(policy.path)}`);
       await refresh();
     };
     /** @type {() => import("../parts/menus.js").MenuItem[]} */
@@ -108,7 +109,7 @@ export function policiesSection(signal) {
       async (formData) => {
         const valueOf = (/** @type {string} */ name) => formData.get(name) || null;
         const json = { path: formData.get("path"), writers: writers.selectedValues(formData), conflicts: valueOf("conflicts"), consistency: valueOf("consistency"), copies: valueOf("copies"), zones: zones.selectedValues(formData) };
-        await putJson("/sync/policies", json);
+        await (json.writers?.length ? limitAccess("PUT", "/sync/policies", json) : putJson("/sync/policies", json));
         await refresh();
       },
     );
@@ -130,7 +131,7 @@ export function policiesSection(signal) {
         for (const node of nodes) {
           const json = { replica_only: formData.has(`replica ${node.node_id}`), reject_local_writes: formData.has(`reject ${node.node_id}`) };
           const changed = Object.entries(json).filter(([name, value]) => node[/** @type {"replica_only"} */ (name)] !== value);
-          if (changed.length) await patchJson(`/sync/members/${node.node_id}`, Object.fromEntries(changed));
+          if (changed.length) await limitAccess("PATCH", `/sync/members/${node.node_id}`, Object.fromEntries(changed));
         }
         notifyPeersChanged();
       },

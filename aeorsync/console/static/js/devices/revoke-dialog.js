@@ -1,5 +1,6 @@
 /** Revokes a device or one of its folders, or removes a user, after listing everything that ends. */
 import { displayName } from "../files/names.js";
+import { limitAccess } from "../parts/access-changes.js";
 import { getJson, requestJson } from "../parts/api.js";
 import { openFormDialog } from "../parts/dialogs.js";
 import { checkboxField, checkboxInput, h, listItem, paragraph, softParagraph, subheading } from "../parts/dom.js";
@@ -7,16 +8,16 @@ import { formatCount, formatList } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { currentSession } from "../session.js";
-import { otherNodesNote } from "../sharing/shares.js";
 
 /** @typedef {import("../api-types.js").DeviceRevoked & {ends_password: boolean, has_password: boolean}} DeviceRevoked */
 
 /** @param {string} id @param {() => unknown} onRevoked @param {string} [path] the only folder to revoke */
 export async function openRevokeDeviceDialog(id, onRevoked, path) {
-  /** @param {Record<string, string>} options @returns {Promise<DeviceRevoked>} */
-  const revoke = (options) => requestJson("DELETE", `/devices/${id}?${new URLSearchParams({ ...options, ...(path && { folder: path }) })}`);
+  /** @param {Record<string, string>} options */
+  const url = (options) => `/devices/${id}?${new URLSearchParams({ ...options, ...(path && { folder: path }) })}`;
   const page = location.hash;
-  const preview = await revoke({ dry_run: "true" });
+  /** @type {DeviceRevoked} */
+  const preview = await requestJson("DELETE", url({ dry_run: "true" }));
   if (location.hash !== page) return;
   const name = displayName(preview.name);
   const madeHeading = h("h3", { "aria-live": "polite" });
@@ -47,7 +48,7 @@ export async function openRevokeDeviceDialog(id, onRevoked, path) {
     ],
     t`Revoke`,
     async () => {
-      showNotice(describeResult(await revoke({ keep_made: String(keepMade.checked) })));
+      showNotice(describeResult(await limitAccess("DELETE", url({ keep_made: String(keepMade.checked) }))));
       await onRevoked();
     },
     { danger: true },
@@ -61,7 +62,7 @@ export async function openRemoveUserDialog(id, name, onRemoved) {
   if (location.hash !== page) return;
   const parts = [...endingLists(preview, t`This ends`), softParagraph(t`Their files are kept. This cannot be undone.`)];
   const remove = async () => {
-    await requestJson("DELETE", `/system/users/${id}`);
+    await limitAccess("DELETE", `/system/users/${id}`);
     await onRemoved();
   };
   openFormDialog(t`Remove ${name}?`, parts, t`Remove`, remove, { danger: true });
@@ -103,6 +104,5 @@ function describeResult({ name, ends_key: endsKey, folders, made, hidden, keeps_
     made.length + hidden > 0 && (keepsMade ? t`Kept ${count} that it created.` : t`Also revoked ${count} that it created.`),
   ]
     .filter(Boolean)
-    .join(" ")
-    .concat(otherNodesNote());
+    .join(" ");
 }

@@ -1,5 +1,6 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who do not sign in. */
-import { getJson, postJson, requestJson } from "../parts/api.js";
+import { limitAccess } from "../parts/access-changes.js";
+import { getJson, postJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
 import { confirmDanger, copyableText, dialogForm, doneFooter, formField, openDialog } from "../parts/dialogs.js";
 import { h, hiddenLegend, isolatedText, lineList, listItem, paragraph, radioField, replaceContent, selectOption, smallText, strongText, subheading, twoColumns } from "../parts/dom.js";
@@ -173,7 +174,7 @@ export function describeLinkUsage(key, link) {
 async function revokeLink({ key_id: id, public_link: link }) {
   const text = t`The link will stop working. This cannot be undone.`;
   if (!(await confirmDanger(t`Revoke “${link?.title}”?`, text, t`Revoke`))) return false;
-  await requestJson("DELETE", `/auth/keys/${isAdministrator() ? "admin/" : ""}${id}`);
+  await limitAccess("DELETE", `/auth/keys/${isAdministrator() ? "admin/" : ""}${id}`);
   dispatchEvent(new Event(SHARING_CHANGED_EVENT));
   return true;
 }

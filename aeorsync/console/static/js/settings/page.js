@@ -1,7 +1,8 @@
 /** The Settings page: the password, single sign-on, app passwords and the appearance. */
 import { openRevokeDeviceDialog } from "../devices/revoke-dialog.js";
 import { displayName } from "../files/names.js";
-import { getJson, postJson, putJson } from "../parts/api.js";
+import { limitAccess } from "../parts/access-changes.js";
+import { getJson, postJson } from "../parts/api.js";
 import { setTheme } from "../parts/appearance.js";
 import { cardSection, pageHeading, relativeTime } from "../parts/components.js";
 import { copyableText, formField, openDialog, openFormDialog } from "../parts/dialogs.js";
@@ -47,7 +48,7 @@ function ssoSection({ provider, url, account, is_linked: isLinked }, onUnlinked)
   const card = (/** @type {string} */ text, /** @type {HTMLElement[]} */ ...action) => cardSection(t`Single sign-on`, [], h("div", { class: "stack settings" }, paragraph(text), action));
   if (currentSession().person?.is_sso) return card(t`You signed in through ${provider}. This browser stays signed in for a day.`);
   if (isLinked) {
-    const unlink = () => putJson("/auth/sso-link", { subject: null }).then(onUnlinked);
+    const unlink = () => limitAccess("PUT", "/auth/sso-link", { subject: null }).then(onUnlinked);
     const text = account
       ? t`The account “${displayName(account)}” at ${provider} signs in as you. If it is not yours, unlink it.`
       : t`An account at ${provider} signs in as you. To be sure that it is yours, unlink it and link it again.`;

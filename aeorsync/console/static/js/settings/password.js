@@ -1,5 +1,6 @@
 /** Sets the password of a person, and creates the first account. */
 import { USERNAME_HINT, typedName, usernameInput } from "../access/key-dialogs.js";
+import { limitAccess } from "../parts/access-changes.js";
 import { putJson } from "../parts/api.js";
 import { formField, openDialog, openFormDialog } from "../parts/dialogs.js";
 import { checkboxField, checkboxInput, footerRow, h, paragraph, plainButton } from "../parts/dom.js";
@@ -30,7 +31,7 @@ export async function openPasswordDialog({ isOffer, onSet }) {
   ];
   const save = async () => {
     const json = { password: password.value, current: current?.value, sign_out_others: signsOutOthers.checked };
-    const { signed_out: count, made, kept } = await putJson("/auth/password", json);
+    const { signed_out: count, made, kept } = await (person?.has_password ? limitAccess("PUT", "/auth/password", json) : putJson("/auth/password", json));
     showNotice(count ? t`Your password is set. ${formatCount(count, "other device")} signed out.` : t`Your password is set.`);
     await resumeSession();
     onSet?.();

@@ -2,7 +2,8 @@
 import { USERNAME_HINT, typedName, usernameInput } from "../access/key-dialogs.js";
 import { openRemoveUserDialog } from "../devices/revoke-dialog.js";
 import { displayName } from "../files/names.js";
-import { getJson, patchJson, postJson, requestJson } from "../parts/api.js";
+import { limitAccess } from "../parts/access-changes.js";
+import { getJson, patchJson, postJson } from "../parts/api.js";
 import { cardSection } from "../parts/components.js";
 import { confirmDialog, formField, openFormDialog } from "../parts/dialogs.js";
 import { checkboxField, checkboxInput, h, isolatedText, lineList, listItem, softParagraph, statusTag, titleAndDetail } from "../parts/dom.js";
@@ -58,11 +59,11 @@ function personRow({ user_id: id, name, is_admin: isAdmin, is_active: isActive, 
       : { title: t`Make ${name} an administrator?`, text: t`An administrator can read and change everyone's files, except for private folders.` };
     if (!isAdmin && (await getSsoOffer())) question.text += ` ${t`Administrators cannot use single sign-on. They need a password or a code.`}`;
     if (!(await confirmDialog({ ...question, confirmLabel: t`Confirm` }))) return;
-    if (isAdmin) await requestJson("DELETE", `/auth/shares?${new URLSearchParams({ path: "/", person: name })}`);
+    if (isAdmin) await limitAccess("DELETE", `/auth/shares?${new URLSearchParams({ path: "/", person: name })}`);
     else await postJson("/auth/shares", { path: "/", person: name, role: "own" });
     await onChanged();
   };
-  const switchActive = () => patchJson(`/system/users/${id}`, { is_active: !isActive }).then(onChanged);
+  const switchActive = () => (isActive ? limitAccess("PATCH", `/system/users/${id}`, { is_active: false }) : patchJson(`/system/users/${id}`, { is_active: true })).then(onChanged);
   const createFolder = () => postJson("/auth/shares", { person: name, role: "own" }).then(() => (isSelf ? location.reload() : onChanged()));
   const remove = () => openRemoveUserDialog(id, name, onChanged);
   /** @type {import("../parts/menus.js").MenuItem[]} */

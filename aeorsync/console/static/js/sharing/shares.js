@@ -1,13 +1,13 @@
 /** Describes and ends the shares of people. */
 import { displayName } from "../files/names.js";
 import { SHARING_CHANGED_EVENT } from "../files/public-links.js";
-import { postJson, requestJson } from "../parts/api.js";
+import { limitAccess } from "../parts/access-changes.js";
 import { confirmDialog } from "../parts/dialogs.js";
 import { h, selectOption } from "../parts/dom.js";
 import { formatDay, formatList } from "../parts/formatting.js";
 import { showError, showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { currentSession, isMember } from "../session.js";
+import { currentSession } from "../session.js";
 
 /** Older nodes report ten years for access without an expiry, which is not worth showing. */
 const DISTANT_EXPIRY_MS = 5 * 365 * 86_400_000;
@@ -20,9 +20,6 @@ export const ROLE_LABELS = { view: t`Can view`, edit: t`Can edit`, own: t`Owner`
 /** @param {number} expiresAt */
 export const describeExpiry = (expiresAt) => expiresAt - Date.now() < DISTANT_EXPIRY_MS && t`until ${formatDay(expiresAt)}`;
 
-/** Returns a sentence to append to the report of a revocation, for those who know of nodes. */
-export const otherNodesNote = () => (isMember() ? "" : ` ${t`Other nodes apply this once they have synced.`}`);
-
 /** @param {string} path @param {string} person @returns {Promise<boolean>} whether the user confirmed */
 export async function endShare(path, person) {
   const shown = displayName(path);
@@ -32,10 +29,10 @@ export async function endShare(path, person) {
       : { title: t`Stop sharing ${shown} with ${person}?`, text: t`Their links and guests there also end. Files that they have downloaded stay with them.`, confirmLabel: t`Stop sharing` };
   if (!(await confirmDialog({ ...question, danger: true }))) return false;
   /** @type {{remaining: string[], is_from_group?: boolean}} */
-  const { remaining, is_from_group: isFromGroup } = await requestJson("DELETE", `/auth/shares?${new URLSearchParams({ path, person })}`);
+  const { remaining, is_from_group: isFromGroup } = await limitAccess("DELETE", `/auth/shares?${new URLSearchParams({ path, person })}`);
   const result = remaining.length ? t`The share has ended, but ${person} still has ${formatList(remaining.map(displayName))}.` : t`${shown} is no longer shared with ${person}.`;
   const group = isFromGroup ? ` ${t`${person} gets it back at the next sign-in, unless removed from the provider's group.`}` : "";
-  showNotice(result + group + otherNodesNote());
+  showNotice(result + group);
   announceChange();
   return true;
 }
@@ -45,7 +42,7 @@ export const roleSelect = (role, attributes) => h("select", attributes, selectOp
 
 /** Creates or changes a share, and reports the result. @param {{path: string, person: string, role: string, expires_in_days?: number | null}} json @param {string} summary @param {string} [note] */
 export async function saveShare(json, summary, note) {
-  const shared = await postJson("/auth/shares", json);
+  const shared = await limitAccess("POST", "/auth/shares", json);
   const canStillEdit = json.role === "view" && shared.other_access.some((/** @type {{may_write: boolean}} */ item) => item.may_write);
   const sentences = [summary, canStillEdit && t`They can also edit there, through the other access in the list.`, shared.others && t`Their links and guests that could change files have ended.`, note];
   showNotice(sentences.filter(Boolean).join(" "));
