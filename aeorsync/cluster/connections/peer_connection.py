@@ -30,7 +30,14 @@ from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.peer_state import ConnectionEvent, ConnectionState
 from aeorsync.core.write_permissions import Filters
-from aeorsync.errors import AeorError, ConflictError, CorruptError, HttpsExpectedError
+from aeorsync.errors import (
+    AeorError,
+    ConflictError,
+    CorruptError,
+    HttpsExpectedError,
+    UnavailableError,
+    UntrustedError,
+)
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time, wait_for_event
@@ -88,6 +95,8 @@ class PeerConnection:
         self.versionless: object | None = None
         self.remote: PeerClient | None = None  # None while there is no connection
         self.failures = 0  # connections lost in a row since the last successful cycle
+        self.unanswered_attempts = 0  # those of the failures with no sign of the peer
+        self.is_unreachable = False  # whether the last failure was such an attempt
         self.is_forced = False
         self.may_be_https = False  # whether the peer seems to speak HTTPS at its ``http`` address
         self.changes_reported = asyncio.Event()
@@ -105,6 +114,7 @@ class PeerConnection:
         self._partial_cursor: str | None = None
         self._is_stopped = False
         self._retry_requested = asyncio.Event()
+        self._has_sent_request = False  # whether the peer has, since the last failure
         self._early_retry_at = 0.0  # loop time from which a request of the peer ends the backoff
         self._early_retry_s = EARLY_RETRY_S
         self._waiters = ReportWaiters[CycleReport]("cycle")
@@ -163,6 +173,7 @@ class PeerConnection:
         an unreachable peer after each push, and two failing nodes would keep each other dialing.
         """
         self.presence.record_incoming_request()
+        self._has_sent_request = True
         if self.status.state is not ConnectionState.DISCONNECTED:
             return
         now = loop_time()
@@ -272,6 +283,13 @@ class PeerConnection:
         If this node closed the connection (``is_ours``), the status shows no failure.
         """
         self.failures += 1
+        has_connected = self.status.state is not ConnectionState.DISCONNECTED
+        is_refusal = isinstance(error, UntrustedError) or not isinstance(error, UnavailableError)
+        # A peer behind NAT can never be dialed, but syncs over its own connection.
+        self.is_unreachable = not (has_connected or is_refusal or self._has_sent_request)
+        self._has_sent_request = False
+        if self.is_unreachable:
+            self.unanswered_attempts += 1
         self.may_be_https = isinstance(error, HttpsExpectedError)
         self.is_working.clear()
         self.may_skip_turn.clear()
@@ -384,7 +402,7 @@ class PeerConnection:
         return report
 
     def _reset_backoff(self) -> None:
-        self.failures = 0
+        self.failures = self.unanswered_attempts = 0
         self._early_retry_at = 0.0
         self._early_retry_s = EARLY_RETRY_S
         self.is_working.set()

@@ -69,6 +69,7 @@ address and its own node has not been found."""
 
 _MAX_REMEMBERED_ADDRESSES: Final = 1000
 _MAX_PEERS_TO_QUERY: Final = 3
+_ATTEMPTS_PER_PEER_QUERY: Final = 12
 _MAX_VACATED_ADDRESSES: Final = 16
 _LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "::1")
 
@@ -284,7 +285,8 @@ class PeerConnectionRegistry:
         vacant += [connection.record.address for connection in others if not connection.is_active]
         if self.all[record.id].may_be_https:
             vacant.insert(0, with_https(record.address))
-        return await self.discovery.find_new_address(record, vacant)
+        asks_peers = _may_ask_peers(self.all[record.id])
+        return await self.discovery.find_new_address(record, vacant, asks_peers=asks_peers)
 
     def _describe_responder(self, node_id: int, address: object) -> str:
         """Return a message that names the node that responds at an address."""
@@ -481,7 +483,7 @@ class PeerDiscovery:
         evict_oldest(self._observed_addresses, _MAX_REMEMBERED_ADDRESSES)
 
     async def find_new_address(
-        self, connection: PeerConnectionRecord, vacant: list[str]
+        self, connection: PeerConnectionRecord, vacant: list[str], *, asks_peers: bool
     ) -> str | None:
         """Return an address at which the node of a connection responds; None if none is found.
 
@@ -500,26 +502,26 @@ class PeerDiscovery:
         lost -= {connection.address, self._observed_addresses.get(connection.node_id)}
         known = [address for address in known if address not in lost]
         vacant = [address for address in vacant if address not in lost]
-        return await self._search_for_address(connection.node_id, known, vacant)
+        return await self._search_for_address(
+            connection.node_id, known, vacant, asks_peers=asks_peers
+        )
 
     async def find_member_address(self, node_id: int) -> str | None:
         """Return an address at which an unconnected member responds; None if none is found."""
         return await self._search_for_address(
-            node_id, await self._advertised_addresses(node_id), []
+            node_id, await self._advertised_addresses(node_id), [], asks_peers=True
         )
 
     async def _search_for_address(
-        self, node_id: int, known: list[str], vacant: list[str]
+        self, node_id: int, known: list[str], vacant: list[str], *, asks_peers: bool
     ) -> str | None:
         """Try the addresses that are known here, then those that peers know; see `find`."""
         best = next((one for one in known if one.startswith("https:")), "")
         known = _without_downgrades(best, known)
         found = await self._probe_addresses(node_id, known)
         if found is None:
-            more = _without_downgrades(
-                best,
-                [*await self._query_peers_for_address(node_id), *vacant[:_MAX_VACATED_ADDRESSES]],
-            )
+            reported = await self._query_peers_for_address(node_id) if asks_peers else []
+            more = _without_downgrades(best, [*reported, *vacant[:_MAX_VACATED_ADDRESSES]])
             found = await self._probe_addresses(node_id, [one for one in more if one not in known])
         return found
 
@@ -551,6 +553,17 @@ class PeerDiscovery:
             for helper in helpers:
                 await helper.close()
         return [address for address in found if address is not None]
+
+
+def _may_ask_peers(connection: PeerConnection) -> bool:
+    """Whether this attempt to connect may also ask other peers for the node's address.
+
+    A node that is switched off is dialed often, and that must not keep the other nodes busy.
+    """
+    attempts = connection.unanswered_attempts
+    if not connection.is_unreachable or attempts < _ATTEMPTS_PER_PEER_QUERY:
+        return True
+    return attempts % _ATTEMPTS_PER_PEER_QUERY == 0
 
 
 async def _query_peer_for_address(helper: PeerClient, node_id: int) -> str | None:
