@@ -403,7 +403,9 @@ def test_remove_names_unsent_ignored_and_refused_files(
 def test_remove_names_a_trash_directory_that_has_files(laptop: Machine) -> None:
     for name in (".stfolder", ".stversions"):
         (laptop.home / "Work" / name).mkdir(parents=True)
-    (laptop.home / "Work/.stversions/thesis.txt").write_text("the only copy")
+    (laptop.home / "Work/.Trash-1000/files").mkdir(parents=True)
+    (laptop.home / "Work/.stversions/2026").mkdir()
+    (laptop.home / "Work/.stversions/2026/thesis.txt").write_text("the only copy")
     add(laptop, "~/Work", "--yes")
     assert_mentions(remove(laptop, "~/Work"), "Do not delete", "1 path", ".stversions")
 

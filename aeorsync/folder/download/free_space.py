@@ -181,7 +181,7 @@ class SpaceFreer:
                 return None
             if not selection.may_sync_inside(path) or root.is_on_other_device(path):
                 is_system = self._is_system_file(path, True)  # noqa: FBT003
-                if not is_system or any(files.list_entries(folder.handle)):
+                if not is_system or self._may_have_files(path):
                     self._keep(path, "it is not synced", is_folder=True)
                 return None
             found = listing.read(folder.handle)
@@ -192,6 +192,21 @@ class SpaceFreer:
                     clean_temp_files(root, self._ledger, temps, SystemClock())
                     return listing.read(folder.handle)
             return found
+
+    def _may_have_files(self, top: str) -> bool:
+        """Whether a directory has anything but empty directories in it, or cannot be read."""
+        stack = [top]
+        while stack:
+            path = stack.pop()
+            try:
+                with self._root.open_directory(path) as folder, translate_disk_errors(path):
+                    for entry in files.list_entries(folder.handle):
+                        if not entry.is_dir(follow_symlinks=False):
+                            return True
+                        stack.append(local.join(path, entry.name))
+            except AeorError:
+                return True
+        return False
 
     def _keep(self, path: str, why: str, *, is_folder: bool = False) -> None:
         """Report an excluded path that stays, unless it is a system file such as ``.DS_Store``.
