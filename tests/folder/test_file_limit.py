@@ -11,7 +11,7 @@ from aeorsync.folder.model.events import ProblemReason
 from aeorsync.folder.upload import push
 from aeorsync.wire import limits
 from aeorsync.wire.blobs import ConfigReply
-from tests.folder.scenarios import Person, paths_and_reasons
+from tests.folder.scenarios import Person, create_and_sync, paths_and_reasons
 from tests.support.messages import assert_mentions
 
 GIB = 1 << 30
@@ -78,3 +78,21 @@ def test_files_with_many_chunks_do_not_share_a_commit(
     with patch.object(push, "build_request", wraps=push.build_request) as built:
         a.sync()
     assert [len(call.args[0].uploads) for call in built.call_args_list] == [1, 1]
+
+
+@pytest.mark.parametrize("was_synced", ["no", "yes"])
+def test_a_file_over_the_limit_is_not_read_to_compare_it_with_a_smaller_one_on_the_server(
+    a: Person, b: Person, was_synced: str
+) -> None:
+    if was_synced == "yes":
+        create_and_sync(a, b, "image")
+    a.write("image", "the server's")
+    a.create_files("small")
+    a.sync()
+    grow(b, "image", 101 * GIB)
+    with patch.object(FileChunker, "chunks", side_effect=AssertionError):
+        outcome = b.sync()
+    assert paths_and_reasons(outcome.problems) == [("image", REFUSED)]
+    assert ((b.path / "image").stat().st_size, b.read("small")) == (101 * GIB, "small")
+    a.sync()
+    assert a.read("image") == "the server's"

@@ -52,6 +52,7 @@ from aeorsync.folder.model.local import Content, LocalChange, LocalChanges, Sync
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.model.remote import RemoteScope, RemoteState, RemoteStates, is_file
 from aeorsync.runtime import blocking, randomness
+from aeorsync.wire import limits
 
 _GENERATION_ATTRIBUTE_PREFIX: Final = "user.aeorsync.generation."
 _GENERATION_FILE_PREFIX: Final = f"{temp_names.PREFIX}generation-"
@@ -309,12 +310,16 @@ def _may_be_outdated(
 
 
 def read_contents(context: PassContext, files: LocalChanges) -> dict[str, Content]:
-    """Return the contents of those files that are still as the scan found them. Blocking."""
+    """Return the contents of those files that are still as the scan found them. Blocking.
+
+    A file that is too large for any server is left out, because reading it could take hours.
+    """
     contents = {path: found.content for path, found in files.items() if found.content is not None}
     unread = {
         path: found.fingerprint
         for path, found in files.items()
         if found.content is None and found.fingerprint is not None
+        if found.fingerprint.size <= limits.MAX_FILE
     }
     return contents | read_files(context.root, unread, keep_data=False).contents
 
