@@ -18,6 +18,7 @@ from aeorsync.api.web.replies import ListReply
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.peers.records import PeerState
 from aeorsync.cluster.peers.scope import ALL_PATHS, PeerScope
+from aeorsync.core.paths import from_key, is_system
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.core.replication.knowledge import Ack
 from aeorsync.core.replication.topology import Topology
@@ -63,6 +64,8 @@ class MemberState(msgspec.Struct, frozen=True, kw_only=True):
         queue_size: Number of the responding node's changes that it has not acknowledged, up to
             10,000. Null if it has not reported its progress.
         lag_ms: Age of the oldest unacknowledged change in milliseconds. Null like ``queue_size``.
+        waiting_paths: The files and folders with changes that it has not received yet, including
+            those in transit. It reports them only during a slow transfer from the responding node.
     """
 
     node_id: int
@@ -85,6 +88,7 @@ class MemberState(msgspec.Struct, frozen=True, kw_only=True):
     leaving: bool
     queue_size: int | None
     lag_ms: int | None
+    waiting_paths: tuple[str, ...] = ()
 
 
 class MembersReply(ListReply, frozen=True):
@@ -229,7 +233,13 @@ def _member_state(
         leaving=role.leaving,
         queue_size=None if progress is None else progress.queue_size,
         lag_ms=None if progress is None else progress.lag_ms,
+        waiting_paths=_waiting_paths(node, member.node_id),
     )
+
+
+def _waiting_paths(node: Node, node_id: int) -> tuple[str, ...]:
+    paths = map(from_key, node.member.guarantees.positions.waiting_keys(node_id))
+    return tuple(sorted(path for path in paths if not is_system(path)))
 
 
 def _presence(node: Node, member: Membership, peer: PeerState | None) -> Presence | None:

@@ -46,9 +46,10 @@ async def select_node(call: Call, preference: str, path: TreePath | None) -> int
         )
     node_id = await _pull_from_nearest(member, candidates, path, timeout_s)
     if node_id is None:
+        transfers = await member.guarantees.describe_transfers(candidates)
         raise UnavailableError(
             f"X-Read: {preference} needs node {' or '.join(map(str, candidates))} for {path}, but "
-            "this node cannot pull from it; try again later, or read with X-Read: any"
+            f"this node cannot pull from it{transfers}; try again later, or read with X-Read: any"
         )
     return node_id
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from aeorsync.api.cluster.policies import PoliciesReply, PolicyState
     from aeorsync.api.cluster.rejections import PeerRejection
     from aeorsync.api.cluster.status import StatusReply
-    from aeorsync.cluster.peers.records import PeerState
+    from aeorsync.cluster.peers.records import CycleProgress, PeerState
     from aeorsync.cluster.placement.departure import LeavingState
     from aeorsync.cluster.placement.rebalancer import Moves
     from aeorsync.remote.admin import JsonOf
@@ -42,6 +42,9 @@ PRESENCE_COLORS: Final = {
 _PRESENCE_BY_STATE: Final = {"honeymoon": "connecting", "disconnected": "away"}
 _REACHABLE_STATES: Final = {THIS_NODE, "active", "connecting"}
 _MAX_SHARES_SHOWN: Final = 3
+_MAX_PATHS_SHOWN: Final = 3
+_MIN_SPEED_SAMPLE_MS: Final = 1_000
+"""The minimum duration of a transfer before its speed is estimated."""
 _MIN_QUORUM_CLUSTER_SIZE: Final = 3
 """The cluster size from which users expect a quorum to be available."""
 _MAX_NAME_WIDTH: Final = 32
@@ -72,6 +75,8 @@ class NodeSummary(NodePlacement):
     since: int | None
     reason: str | None
     is_member: bool
+    transfer: "JsonOf[CycleProgress] | None"  # of a cycle that the queried node runs
+    waiting_paths: list[str]
 
 
 class UnwrittenFolder(TypedDict):
@@ -237,6 +242,8 @@ def _summarize_node(
         "since": since,
         "reason": reason,
         "is_member": True,
+        "transfer": None if connection is None else connection.get("progress"),
+        "waiting_paths": list(member.get("waiting_paths") or ()),
     }
 
 
@@ -314,7 +321,20 @@ def format_role(node: NodeSummary) -> str:
 
 
 def _describe_pending_work(node: NodeSummary) -> Iterator[str]:
-    """Describe a node's pending transfers for partially replicated folders."""
+    """Describe a node's running transfer, and its work for partially replicated folders."""
+    if transfer := node["transfer"]:
+        yield _describe_transfer(transfer)
+    is_sending = transfer is not None and transfer["direction"] == "push"
+    waiting = node["waiting_paths"]
+    if transfer is not None and is_sending:
+        waiting = [path for path in waiting if path != transfer["path"]]
+    if waiting:
+        paths = escape_unprintable(join_first(waiting, _MAX_PATHS_SHOWN))
+        yield (
+            f"changes of {paths} wait behind that transfer"
+            if is_sending
+            else f"is in a long transfer from this node, and still lacks {paths}"
+        )
     moves, leaving = node["moves"], node["leaving"]
     if leaving and leaving["leaving"]:
         yield describe_leaving(leaving)
@@ -327,6 +347,29 @@ def _describe_pending_work(node: NodeSummary) -> Iterator[str]:
         )
     if moves and moves["problem"]:
         yield moves["problem"]
+
+
+def _describe_transfer(transfer: "JsonOf[CycleProgress]") -> str:
+    """Describe the file, the amount and the speed of a transfer."""
+    path = escape_unprintable(transfer["path"] or "cluster records")
+    action = (
+        f"sending it {path}" if transfer["direction"] == "push" else f"receiving {path} from it"
+    )
+    done, total = format_size(transfer["bytes_done"]), format_size(transfer["bytes_total"])
+    parts = [f"this node is {action}", f"{done} of {total}", format_speed(transfer)]
+    if (more := transfer["files_total"] - transfer["files_done"] - 1) > 0:
+        parts.append(f"{format_count(more, 'more file')} to go")
+    return ", ".join(filter(None, parts))
+
+
+def format_speed(transfer: "JsonOf[CycleProgress]") -> str:
+    """Format the average speed of a transfer. Empty if it has only just begun."""
+    took_ms = SystemClock().now_ms() - transfer["started_at"]
+    if took_ms < _MIN_SPEED_SAMPLE_MS:
+        return ""
+    # Older nodes report only `bytes_done`, which includes the chunks that were not sent.
+    sent = transfer.get("bytes_sent", transfer["bytes_done"])
+    return f"{format_size(sent * 1000 // took_ms)}/s"
 
 
 def describe_leaving(state: "JsonOf[LeavingState]") -> str:

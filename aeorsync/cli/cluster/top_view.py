@@ -28,6 +28,7 @@ from aeorsync.cli.cluster.overview import (
     display_name,
     format_lag,
     format_role,
+    format_speed,
     name_cell,
     summarize_nodes,
 )
@@ -44,7 +45,6 @@ from aeorsync.config.settings import TargetNode, has_display
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, NotFoundError
 from aeorsync.runtime import blocking
-from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import wait_for_event
 from aeorsync.runtime.redact import escape_unprintable
 
@@ -61,8 +61,6 @@ if TYPE_CHECKING:
 _COLUMNS: Final = ("NODE", "PRESENCE", "LAG", "TRANSFER", "SYNCS")
 _DIRECTION_LABELS: Final = {"pull": "download", "push": "upload"}
 _WARNING_TIME_S: Final = 30
-_MIN_SPEED_SAMPLE_MS: Final = 1_000
-"""The minimum duration of a transfer before its speed is estimated."""
 _LOGGED_EVENTS: Final = ("entries_created", "entries_deleted", "conflicts_created", "syncs_failed")
 _REFRESH_EVENTS: Final = (
     "syncs_completed",
@@ -130,11 +128,8 @@ def _format_transfer_speed(connection: "JsonOf[PeerState] | None") -> str:
     running = connection.get("progress") if connection else None
     if not running:
         return ""
-    took = SystemClock().now_ms() - running["started_at"]
     where = _DIRECTION_LABELS.get(running["direction"], "")
-    if took < _MIN_SPEED_SAMPLE_MS:
-        return where
-    return f"{decimal(running['bytes_done'] * 1000 // took)}/s {where}"
+    return f"{format_speed(running)} {where}".lstrip()
 
 
 def _format_transfer_progress(connection: "JsonOf[PeerState] | None") -> str:

@@ -7,7 +7,7 @@ endpoints read their figures from here. `Member` creates one `ConsistencyGuarant
 import asyncio
 from bisect import bisect_left
 from collections import deque
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from functools import reduce
 from typing import Final
@@ -34,6 +34,7 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.roles import Roles
+from aeorsync.storage.store.disk_space import format_size
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.peers import SyncAcknowledgement
 
@@ -83,11 +84,15 @@ class ConsistencyGuarantees:
             self._wake_peer_connections,
         )
         self.writers = WaitingWriters(
-            self.positions, Voters(own, frozenset(), {}), self.voters, self._wake_event_streams
+            self.positions,
+            Voters(own, frozenset(), {}),
+            self.voters,
+            self._wake_event_streams,
+            self.describe_transfers,
         )
         self._repository = context.repository
         self._commits, self._rights = context.commits, context.rights
-        self._roster = roster
+        self._roster, self._stats = roster, context.stats
         self._connections = connections
         self._policies, self._roles = context.repository.policies, roles
         context.acknowledge, context.record_acknowledgement = (
@@ -246,10 +251,12 @@ class ConsistencyGuarantees:
             for task in pulls:
                 task.cancel()
         if not await self._is_majority(done, path):
-            count = len((await self.voters()).members)
+            members = (await self.voters()).members
+            count, transfers = len(members), await self.describe_transfers(members - done)
+            when = "later" if transfers else "when more nodes are online"
             raise QuorumError(
                 f"{count // 2 + 1} of {count} nodes must respond for this read, but only "
-                f"{len(done) + 1} did; try again when more nodes are online, or read the "
+                f"{len(done) + 1} did{transfers}; try again {when}, or read the "
                 "local copy without X-Read"
             )
 
@@ -269,6 +276,23 @@ class ConsistencyGuarantees:
             raise UnavailableError(
                 f"the change was made at {address}, but has not reached this node yet"
             )
+
+    async def describe_transfers(self, node_ids: Collection[int]) -> str:
+        """Return a clause about the running transfers with some nodes, to append to an error.
+
+        It is empty if none is known. It names no paths, because the caller may not read them.
+        """
+        names = await blocking.run(self._roster.facts.names)
+        clauses = []
+        for node_id in sorted(node_ids):
+            name = names.get(node_id) or f"node {node_id}"
+            if progress := self._stats.progress(node_id):
+                left = format_size(progress.bytes_total - progress.bytes_done)
+                clauses.append(f"a transfer with {name} is under way ({left} left)")
+            elif self.positions.waiting_keys(node_id):
+                # The peer pulls, so only the peer knows how much is left.
+                clauses.append(f"a transfer to {name} is under way")
+        return "".join(f"; {clause}" for clause in clauses)
 
     async def _is_majority(self, done: set[int], path: TreePath | None) -> bool:
         # Recount each time, because a peer may have reported members that this node did not know.

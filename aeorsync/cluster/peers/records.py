@@ -299,6 +299,7 @@ class CycleProgress(msgspec.Struct, frozen=True):
         bytes_total: The total size of those files.
         path: The file that is being transferred; None for a cluster record.
         started_at: When the cycle began, in milliseconds since the Unix epoch.
+        bytes_sent: The bytes of chunks that this cycle has transferred, as they were sent.
     """
 
     direction: str
@@ -308,6 +309,7 @@ class CycleProgress(msgspec.Struct, frozen=True):
     bytes_total: int
     path: str | None
     started_at: int
+    bytes_sent: int = 0
 
 
 class SyncStatus(msgspec.Struct, frozen=True, kw_only=True):

@@ -219,6 +219,7 @@ class CycleProgressTracker:
             bytes_total=self.total_bytes,
             path=None if is_system(path) else path,
             started_at=started_at,
+            bytes_sent=self.sent,
         )
 
     async def run(self, cycle: Callable[[], Awaitable[T]]) -> T:

@@ -76,6 +76,28 @@ def test_unusual_states_are_shown_for_each_node(fields: dict[str, Any], shown: s
     assert fields.get("reason") is None or "beta: it is silent" in text
 
 
+def transfer(direction: str) -> dict[str, Any]:
+    """Return a resumed transfer, which has sent 2 GB in 1,000 seconds."""
+    files = {"files_done": 0, "files_total": 3, "path": "/video.mp4"}
+    sizes = {"bytes_done": 7 * 10**9, "bytes_total": 9 * 10**9, "bytes_sent": 2 * 10**9}
+    started_at = SystemClock().now_ms() - 1_000_000
+    return {"direction": direction, "started_at": started_at, **files, **sizes}
+
+
+def test_a_transfer_is_shown_with_its_file_and_the_speed_of_what_was_sent() -> None:
+    text = render_overview_text([peer(2, progress=transfer("pull"))], [member(1), member(2)])
+    words = " ".join(text.split())
+    assert_mentions(words, "/video.mp4", "7.0 GB of 9.0 GB", "2.0 MB/s", "2 more files")
+    assert "all in sync" not in text
+
+
+def test_changes_that_wait_behind_a_push_are_named_without_the_file_in_transit() -> None:
+    members = [member(1), member(2, waiting_paths=["/old\x1b", "/video.mp4"])]
+    text = render_overview_text([peer(2, progress=transfer("push"))], members)
+    assert "/old\\x1b wait behind" in text
+    assert text.count("/video.mp4") == 1
+
+
 def test_partial_replication_shows_the_share_of_each_node() -> None:
     status = {"node_id": 1, "name": "alpha", "address": None, "peers": [peer(2, name="beta")]}
     folders = {f"/{name}/**": 50 for name in "abcde"}
