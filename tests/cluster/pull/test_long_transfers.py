@@ -1,13 +1,16 @@
 """Pulls and pushes that take days, while the receiver collects garbage."""
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+import asyncio
+from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+from contextlib import closing, suppress
 from random import Random
 
+import httpx
 import pytest
 
 from aeorsync.cluster import push, push_receiver
 from aeorsync.cluster.pull import fetch, transfer
+from aeorsync.cluster.pull.cycle import run_cycle
 from aeorsync.cluster.push import run_push
 from aeorsync.cluster.push_receiver import PushPolicy
 from aeorsync.core.times import DAY_MS, HOUR_MS
@@ -20,7 +23,7 @@ from tests.support.chunk_windows import PART_SIZE, put_parts, set_window
 from tests.support.clock import FakeClock
 from tests.support.cycles import context, cycle
 from tests.support.loops import run
-from tests.support.peer import FakePeer
+from tests.support.peer import Body, FakePeer, Frames
 from tests.support.repositories import get, memory_repository
 
 PARTS = [Random(number).randbytes(PART_SIZE) for number in range(200)]
@@ -157,3 +160,27 @@ def test_finished_transfer_leaves_no_record(slow: LongTransfer) -> None:
     assert slow.receiver.list_records("unfinished downloads")
     slow.run()
     assert not slow.receiver.list_records("unfinished downloads")
+
+
+class UnsteadyPeer(FakePeer):
+    """Sends a frame a second, on a line that breaks after ten seconds."""
+
+    def _frames_response(self, name: str, frames: Frames) -> httpx.Response:
+        async def send_slowly() -> AsyncIterator[bytes]:
+            for frame in self.frames(name, frames)[:10]:
+                await asyncio.sleep(1)
+                yield frame
+            if frames[10:]:
+                raise httpx.ReadError("connection reset")
+
+        return httpx.Response(200, stream=Body(send_slowly()))
+
+
+def test_pull_finishes_on_a_line_that_breaks_before_any_batch_is_complete(
+    ours: Repository, theirs: Repository
+) -> None:
+    put_parts(theirs, "/big", PARTS[:50])
+    for _ in range(10):
+        with suppress(UnavailableError):
+            run(run_cycle(context(ours, UnsteadyPeer(theirs))), 100)
+    assert get(ours, "/big") == DATA[: 50 * PART_SIZE]
