@@ -1,13 +1,14 @@
 """Simulate entire clusters in one thread, each from a seed, and check their invariants.
 
 usage: simulate [--runs N] [--seed S] [--size SIZE] [--jobs J] [--minutes M] [--json]
+                [--keep-going]
        simulate --replay FILE
        simulate --costs [--nodes N] [--topology mesh|explicit] [--heartbeat S]
                         [--upload-limit KB/S] [--json]
 
 Run i uses seed S + i. If a run fails, the script shrinks it, prints it as a schedule that can be
 saved and replayed, and exits with code 1. The same code and seed produce the same run on every
-machine.
+machine. With --keep-going, the script plays all seeds instead, and lists those that fail.
 
 With --costs, the script measures the traffic and the disk writes of one healthy cluster instead.
 """
@@ -28,64 +29,80 @@ from pathlib import Path
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import log
 from tests.tools.simulation.costs import Scenario, describe, measure_costs
-from tests.tools.simulation.mechanisms import MECHANISMS
+from tests.tools.simulation.mechanisms import MECHANISMS, OVERTAKING
 from tests.tools.simulation.running import Ended, decode, encode, make, play
 from tests.tools.simulation.shrinking import shrink
 
-BATCH = {"small": 250, "whole": 10, "quorum": 10, "mesh": 10, "rotation": 10, "placed": 50}
+BATCH = {
+    "small": 250,
+    "whole": 10,
+    "quorum": 10,
+    "mesh": 10,
+    "rotation": 10,
+    "overtaking": 10,
+    "placed": 50,
+}
 REPORT_S = 10.0
 
-Batch = tuple[str, int, int]
+Batch = tuple[str, int, int, bool]
+"""The size, the first seed, the number of seeds, and whether to continue after a failure."""
+Failures = dict[int, str]
+"""The kind of failure, by seed."""
 
 
 def say(line: str) -> None:
     print(line, file=sys.stderr, flush=True)
 
 
-def run_batch(batch: Batch) -> tuple[int, int | None, Counter[str]]:
-    """Play some seeds; return their number, a seed that failed, and the runs by mechanism."""
-    size, first, count = batch
+def run_batch(batch: Batch) -> tuple[int, Failures, Counter[str]]:
+    """Play some seeds; return their number, the failures, and the mechanisms' counts."""
+    size, first, count, keeps_going = batch
     gc.disable()
+    failures: Failures = {}
     mechanisms: Counter[str] = Counter()
     for seed in range(first, first + count):
         ended = play(make(size, seed))
         mechanisms.update(ended.mechanisms)
+        mechanisms.update(ended.overtook)
         if ended.failure is not None:
-            return seed - first + 1, seed, mechanisms
+            failures[seed] = ended.kind
+            if not keeps_going:
+                return seed - first + 1, failures, mechanisms
     gc.collect()
-    return count, None, mechanisms
+    return count, failures, mechanisms
 
 
 def batches(arguments: argparse.Namespace) -> Iterator[Batch]:
     last = arguments.seed + arguments.runs
     step = BATCH[arguments.size]
     for first in range(arguments.seed, last, step):
-        yield arguments.size, first, min(step, last - first)
+        yield arguments.size, first, min(step, last - first), arguments.keep_going
 
 
-def search(arguments: argparse.Namespace) -> tuple[int, float, int | None, Counter[str]]:
+def search(arguments: argparse.Namespace) -> tuple[int, float, Failures, Counter[str]]:
     """Play until all seeds are played, the time is over, or one fails.
 
     Returns:
-        The number of runs, the seconds, the seed that failed, and the runs by mechanism.
+        The number of runs, the seconds, the failures, and the mechanisms' counts.
     """
     began = told = time.monotonic()
     deadline = began + arguments.minutes * 60 if arguments.minutes else float("inf")
-    done, failed = 0, None
+    done = 0
+    failures: Failures = {}
     mechanisms: Counter[str] = Counter()
     with multiprocessing.get_context("fork").Pool(arguments.jobs) as pool:
-        for count, seed, occurred in pool.imap_unordered(run_batch, batches(arguments)):
+        for count, failed, occurred in pool.imap_unordered(run_batch, batches(arguments)):
             done += count
+            failures |= failed
             mechanisms += occurred
             now = time.monotonic()
             if now - told >= REPORT_S:
                 told = now
                 say(f"{done} of {arguments.runs} runs, {done / (now - began):.0f} a second")
-            if seed is not None or now > deadline:
-                failed = seed
+            if (failed and not arguments.keep_going) or now > deadline:
                 break
         pool.terminate()
-    return done, time.monotonic() - began, failed, mechanisms
+    return done, time.monotonic() - began, failures, mechanisms
 
 
 def explain(ended: Ended) -> Ended:
@@ -139,6 +156,9 @@ def main() -> int:
     parser.add_argument(
         "--keep", type=Path, metavar="FILE", help="write the shrunk schedule to this file"
     )
+    parser.add_argument(
+        "--keep-going", action="store_true", help="list all seeds that fail, and shrink none"
+    )
     costs = parser.add_argument_group("measuring costs")
     costs.add_argument("--costs", action="store_true", help="measure one healthy cluster")
     costs.add_argument("--nodes", type=int, default=6, help="at least 3 (default: 6)")
@@ -165,7 +185,8 @@ def main() -> int:
         ended = play(decode(arguments.replay.read_bytes()))
         print(ended.where or f"holds; trace {ended.trace}")
         return int(ended.failure is not None)
-    done, seconds, failed, mechanisms = search(arguments)
+    done, seconds, failures, mechanisms = search(arguments)
+    failed = min(failures, default=None)
     summary = {
         "size": arguments.size,
         "first_seed": arguments.seed,
@@ -176,7 +197,13 @@ def main() -> int:
     }
     if mechanisms:
         summary["runs_with"] = {name: mechanisms[name] for name in MECHANISMS}
-    if failed is not None:
+        summary["overtook"] = {name: mechanisms[name] for name in OVERTAKING}
+    if arguments.keep_going:
+        summary["failed_seeds"] = {
+            kind: sorted(seed for seed in failures if failures[seed] == kind)
+            for kind in sorted(set(failures.values()))
+        }
+    elif failed is not None:
         least = explain(play(make(arguments.size, failed)))
         summary["failure"] = least.failure
         if arguments.keep is not None:

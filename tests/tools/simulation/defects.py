@@ -8,12 +8,15 @@ A defect is active inside its `with` block:
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import replace
 from typing import Any
 from unittest.mock import patch
 
 from aeorsync.cluster.acknowledgements.voters import PeerPosition
 from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.members import tombstones
+from aeorsync.cluster.overtaking import grants
+from aeorsync.cluster.overtaking.waiting import WaitingChanges
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import FileHandover
 from aeorsync.cluster.pull import cycle as cycles
@@ -66,6 +69,8 @@ async def _record_first(
 
 _run_cycle = cycles.run_cycle
 _write = Draft.write
+_read_change = grants.read_change
+_waiting_paths = WaitingChanges.waiting_paths
 
 
 def _write_as_if_all_was_seen(
@@ -98,6 +103,14 @@ def _end_own_release(self: StorageConfirmations, files: Sequence[tuple[bytes, by
 
 async def _complete_at_once(*_: object) -> bool:
     return True
+
+
+def _read_change_without_denial(*arguments: Any) -> grants.RecordChange:
+    return replace(_read_change(*arguments), may_deny=False)
+
+
+def _no_waiting_paths(self: WaitingChanges) -> list[str] | None:
+    return None if _waiting_paths(self) is None else []
 
 
 def _patched(target: object, name: str, value: object) -> Defect:
@@ -164,6 +177,15 @@ DEFECTS: dict[str, Defect] = {
         FileHandover, "wait_until_confirmed", _complete_at_once
     ),
     "still calls a lost node": _patched(cleanup, "_cut_off_nodes", lambda *_: None),
+    "lets a grant precede its files": _patched(
+        grants.RecordChange, "reveals", lambda self, _: self.is_unreadable
+    ),
+    "lets files precede a waiting denial": _patched(
+        grants, "read_change", _read_change_without_denial
+    ),
+    "acknowledges without the waiting paths": _patched(
+        WaitingChanges, "waiting_paths", _no_waiting_paths
+    ),
     "shows only the winner": lambda: patch(
         "tests.tools.simulation.history.visible_versions",
         lambda entry: merge.VisibleVersions(merge.visible_versions(entry).winner),

@@ -61,6 +61,8 @@ class Live:
         member: The cluster membership with its peer connections. None until the node has started.
         app: The application that handles requests. None while the node is not serving.
         key: The signing key.
+        accounts: The keys and users, once the node has started.
+        files: The services of the API, once the node has started.
         rotations: Follows new signing keys. None in runs without rotations.
     """
 
@@ -111,8 +113,8 @@ class Live:
             ),
             rotations=self.rotations,
         )
-        accounts = Accounts(node.repository)
-        files = FileServices(node.repository, accounts, self.key, wall)
+        accounts = self.accounts = Accounts(node.repository)
+        files = self.files = FileServices(node.repository, accounts, self.key, wall)
         files.paging_views = PinnedViews(wall.monotonic)
         answering = Answering(
             repository=node.repository,

@@ -8,6 +8,7 @@ These faults can affect a request, either at random or on demand:
     twice       the request is executed again later, and the second response is discarded
     torn        the response is truncated
     cut         no data passes from one node to another, in one direction
+    NAT         a node accepts no connections
     slow        a node's line has a limited speed (`lines`)
 
 A node's connections end when it crashes. The other side is either notified or is left with a
@@ -81,6 +82,7 @@ class Network:
     Attributes:
         weather: The fault rates.
         cuts: The (from, to) pairs between which no data passes.
+        behind_nat: The nodes that can call others, but accept no connections.
         lines: The speed of each node's line, and the bytes that were sent.
         requests: The number of executed requests.
     """
@@ -88,6 +90,7 @@ class Network:
     def __init__(self, loop: asyncio.AbstractEventLoop, chance: Random) -> None:
         self.weather = Weather()
         self.cuts: set[tuple[int, int]] = set()
+        self.behind_nat: set[int] = set()
         self.lines = Lines(loop)
         self.requests = 0
         self.watch: Callable[[int, int, dict[str, Any]], None] = lambda *_: None
@@ -160,7 +163,8 @@ class Network:
 
     def _serve(self, exchange: Exchange, scope: dict[str, Any], body: bytes) -> None:
         found = self._servers_by_node[exchange.server[0]]
-        if found.place != exchange.server or found.app is None:
+        is_reachable = found.place == exchange.server and found.place[0] not in self.behind_nat
+        if not is_reachable or found.app is None:
             self._deliver(exchange, httpx.ConnectError("connection refused"))
             return
         self.requests += 1

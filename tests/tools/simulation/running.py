@@ -7,9 +7,10 @@ the same *trace*, which is a hash of all commits of all nodes in order.
 import gc
 import sys
 import traceback
+from collections import Counter
 from collections.abc import Callable, Coroutine
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from random import Random
 from typing import Any, Final, TypeVar
@@ -25,9 +26,11 @@ from tests.support.virtual_loop import Loop
 from tests.tools.crashes.stories import scratch
 from tests.tools.simulation.confirming import make_confirming
 from tests.tools.simulation.making import make_small
+from tests.tools.simulation.making_overtaking import make_overtaking
 from tests.tools.simulation.making_placed import make_placed
 from tests.tools.simulation.making_whole import make_meshed, make_whole
-from tests.tools.simulation.mechanisms import record_mechanisms
+from tests.tools.simulation.mechanisms import count_overtaking, record_mechanisms
+from tests.tools.simulation.overtaking import Overtaken
 from tests.tools.simulation.placed import Placed
 from tests.tools.simulation.rewrites import claim_rewrites
 from tests.tools.simulation.rotating import Rotating, make_rotating
@@ -52,6 +55,7 @@ class Ended:
         failure: A one-line description of the failure, or None.
         where: The stack trace of the failure.
         mechanisms: The `MECHANISMS` that occurred in a run that passed.
+        overtook: How often changes overtook others in a run that passed, by route.
     """
 
     schedule: Schedule
@@ -59,6 +63,7 @@ class Ended:
     failure: str | None = None
     where: str = ""
     mechanisms: frozenset[str] = frozenset()
+    overtook: Counter[str] = field(default_factory=Counter)
 
     @property
     def kind(self) -> str:
@@ -74,6 +79,7 @@ _MAKERS: Final = {
     "mesh": make_meshed,
     "rotation": make_rotating,
     "placed": make_placed,
+    "overtaking": make_overtaking,
 }
 
 _DRIVEN: Final[dict[str, type[Small]]] = {"small": Small, "placed": Placed}
@@ -83,7 +89,7 @@ _DRIVEN: Final[dict[str, type[Small]]] = {"small": Small, "placed": Placed}
 def make(size: str, seed: int) -> Schedule:
     """The schedule of a seed."""
     schedule = _MAKERS[size](seed)
-    return schedule if size in {*_DRIVEN, "rotation"} else vary(schedule)
+    return schedule if size in {*_DRIVEN, "rotation", "overtaking"} else vary(schedule)
 
 
 def play(schedule: Schedule) -> Ended:
@@ -91,9 +97,9 @@ def play(schedule: Schedule) -> Ended:
     try:
         if schedule.size in _DRIVEN:
             return Ended(schedule, run_small(schedule).trace())
-        with record_mechanisms() as occurred:
+        with record_mechanisms() as occurred, count_overtaking() as overtook:
             trace = run_whole(schedule).trace()
-        return Ended(schedule, trace, mechanisms=frozenset(occurred))
+        return Ended(schedule, trace, mechanisms=frozenset(occurred), overtook=overtook)
     except (Exception, SystemExit) as error:  # noqa: BLE001  # that is what is looked for
         text = f"{type(error).__name__}: {error}"
         return Ended(schedule, "", text, traceback.format_exc())
@@ -138,7 +144,8 @@ def run_whole(schedule: Schedule) -> Whole:
         if schedule.size == "rotation":
             with scratch() as base:
                 return run_complete_nodes(schedule.seed, partial(Rotating, base, schedule), story)
-        return run_complete_nodes(schedule.seed, partial(Whole, schedule), story)
+        kind = Overtaken if schedule.size == "overtaking" else Whole
+        return run_complete_nodes(schedule.seed, partial(kind, schedule), story)
 
 
 def run_complete_nodes(

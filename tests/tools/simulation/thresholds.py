@@ -11,8 +11,9 @@ from unittest.mock import patch
 
 from aeorsync.api.cluster import peer_events
 from aeorsync.api.sync import chunks
-from aeorsync.cluster import push_claims
+from aeorsync.cluster import feed, push_claims
 from aeorsync.cluster.connections import peer_trees, recent_trees, turns
+from aeorsync.cluster.overtaking import start, waiting
 from aeorsync.cluster.pull import downloads, referrals, relays, sources, transfer
 from aeorsync.remote import peer
 from aeorsync.wire.limits import KIB, MIB
@@ -22,6 +23,7 @@ Thresholds = Mapping[str, int | float]
 _MODULES: Final = (
     chunks,
     downloads,
+    feed,
     peer,
     peer_events,
     peer_trees,
@@ -30,8 +32,10 @@ _MODULES: Final = (
     referrals,
     relays,
     sources,
+    start,
     transfer,
     turns,
+    waiting,
 )
 """The modules that define or import the constants."""
 _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
@@ -59,6 +63,15 @@ _CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
     "MAX_TURN_WAIT_S": (0.1, 20.0),
     "MAX_BACKLOG_S": (0.0, 30.0),
 }
+_OVERTAKING_CHOICES: Final[dict[str, tuple[int | float, ...]]] = {
+    "SMALL_BYTES": (8 * KIB, 8 * KIB, 40 * KIB),
+    "LARGE_BATCH_BYTES": (32 * KIB, 128 * KIB),
+    "MAX_REMOVED_BYTES": (4 * KIB, 64 * KIB, MIB),
+    "MAX_WAITING_ENTRIES": (6, 20, 20_000, 20_000, 20_000),
+    "MIN_SLOW_BYTES": (8 * KIB, 64 * KIB),
+    "PAGE_ITEMS": (3, 20, feed.PAGE_ITEMS, feed.PAGE_ITEMS),
+}
+"""These scale overtaking down to files of some hundred kB."""
 _REPLACED_SHARE: Final = 0.6
 _ALWAYS_REPLACED: Final = "MIN_SHARED_BYTES"
 """Its default would keep the small files of a run away from most mechanisms."""
@@ -70,6 +83,12 @@ def draw_thresholds(chance: Random) -> dict[str, int | float]:
         name for name in _CHOICES if name == _ALWAYS_REPLACED or chance.random() < _REPLACED_SHARE
     ]
     return {name: chance.choice(_CHOICES[name]) for name in replaced}
+
+
+def draw_overtaking_thresholds(chance: Random) -> dict[str, int | float]:
+    """Return low thresholds for overtaking, and in some runs other values for the rest too."""
+    others = draw_thresholds(chance) if chance.random() < 0.3 else {}
+    return others | {name: chance.choice(values) for name, values in _OVERTAKING_CHOICES.items()}
 
 
 @contextmanager
