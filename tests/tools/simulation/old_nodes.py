@@ -15,7 +15,7 @@ from aeorsync.api.cluster import cycles
 from aeorsync.cluster.acknowledgements.voters import PeerPositions
 from aeorsync.cluster.overtaking.offers import OvertakingReceiver
 from aeorsync.cluster.overtaking.start import Overtaking
-from aeorsync.cluster.push import Offer
+from aeorsync.cluster.push_receiver import Offer
 from aeorsync.wire.peers import CycleReportsReply, SyncAcknowledgement
 from aeorsync.wire.push import OfferReply
 from tests.tools.simulation.history import BrokenError
