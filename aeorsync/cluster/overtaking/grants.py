@@ -2,27 +2,34 @@
 
 If someone edits a video and then shares it, an early grant would serve the old version. A path is
 *outdated* if a change of it waits, and this node has an earlier version or may still receive one.
+
+Only a record's own rules are considered. The rules of other records can only restrict them.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from typing import Final
 
-from aeorsync.core.auth.api_keys import KeyRecord, access_within
+from aeorsync.cluster.overtaking.groups import Change
+from aeorsync.core.auth.access import Access, Op
+from aeorsync.core.auth.api_keys import BoundItem, KeyRecord, access_within
 from aeorsync.core.auth.narrowing import (
     AccessRecord,
     has_ended,
     is_unlimited_root,
     reveals_nothing_new,
+    reveals_only_by_globs,
+    rule_lists,
 )
 from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import SYSTEM, TreePath, join, to_key
-from aeorsync.core.versions import Content
+from aeorsync.core.versions import Version, contents_of
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.repository import Repository
 
 _KEYS: Final = to_key(join(SYSTEM, "api-keys")) + b"\0"
 _USERS: Final = to_key(join(SYSTEM, "users")) + b"\0"
+PathTest = Callable[[TreePath], bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,61 +38,94 @@ class Outdated:
 
     paths: Collection[TreePath]
     is_incomplete: bool  # whether any other path may be outdated too
-    has_erased_history: bool  # whether old versions or a snapshot are still to be removed
+    erased: Collection[TreePath]  # at and below these, old versions are still to be removed
 
 
 @dataclass(frozen=True, slots=True)
 class RecordChange:
-    """What a peer's change of a record means for access. The default concerns no file."""
+    """What a peer's change of a record means for reading. The default means nothing."""
 
-    granting: tuple[AccessRecord, ...] = ()  # its new versions that may reveal more than before
-    may_deny: bool = False  # whether it may hide something that this node's version shows
-    is_unreadable: bool = False
+    before: tuple[AccessRecord, ...] = ()  # this node's versions
+    after: tuple[AccessRecord, ...] = ()  # the new versions
+    may_grant: bool = False
+    may_deny: bool = False
+    # Whether the cycle may still bring a version that allows more than both.
+    has_unknown_past: bool = False
 
-    @property
-    def may_grant(self) -> bool:
-        """Whether anybody may gain access."""
-        return self.is_unreadable or bool(self.granting)
+    def is_early(self, outdated: Outdated) -> bool:
+        """Whether the change must wait for a file."""
+        if not self.may_grant:
+            return not self.may_deny and self._binds_denial_to(outdated.paths)
+        return not self.after or any(self._reveals(new, outdated) for new in self.after)
 
-    def reveals(self, outdated: Outdated) -> bool:
-        """Whether the change may give an outdated file to someone who cannot read it now."""
-        return self.is_unreadable or any(_may_read(record, outdated) for record in self.granting)
+    def _reveals(self, new: AccessRecord, outdated: Outdated) -> bool:
+        """Whether a version may give an outdated file to someone who cannot read it now."""
+        access = access_within(rule_lists(new))
+        for path in outdated.erased:
+            if _may_read(access)(path) or access.may_inside(path, Op.READ):
+                return True
+        if is_unlimited_root(new):
+            return False  # it may read the old versions anyway
+        return outdated.is_incomplete or any(map(_gained_paths(self.before, new), outdated.paths))
+
+    def _binds_denial_to(self, paths: Collection[TreePath]) -> bool:
+        """Whether a denial now names an item that has not arrived, which would lock users out."""
+        added = _denied_items(self.after) - _denied_items(self.before)
+        return any(item.path in paths for item in added)
+
+    def make_denial_test(self) -> PathTest:
+        """Return a test for the paths that the change may hide, and that must not precede it."""
+        if self.has_unknown_past:
+            return lambda _: True
+        tests = [_gained_paths(self.after, old) for old in self.before]
+        return lambda path: any(test(path) for test in tests)
 
 
-UNREADABLE: Final = RecordChange(may_deny=True, is_unreadable=True)
+UNREADABLE: Final = RecordChange(may_grant=True, may_deny=True, has_unknown_past=True)
 
 
-def read_change(
-    repository: Repository, key: bytes, ours: Iterable[Content], theirs: Iterable[Content]
-) -> RecordChange:
-    """Compare the stored contents of this node's versions of a record with new ones. Blocking."""
-    if not key.startswith((_KEYS, _USERS)):
+def read_change(repository: Repository, change: Change) -> RecordChange:
+    """Compare this node's versions of a record with new ones, which are stored. Blocking."""
+    if not change.item.key.startswith((_KEYS, _USERS)):
         return RecordChange()
-    shape = KeyRecord if key.startswith(_KEYS) else UserRecord
+    shape = KeyRecord if change.item.key.startswith(_KEYS) else UserRecord
+
+    def read(versions: Iterable[Version]) -> tuple[AccessRecord, ...]:
+        bodies = (b"".join(repository.read(content)) for content in contents_of(versions))
+        return tuple(map(shape.from_json, bodies))
+
     try:
-        before = [shape.from_json(b"".join(repository.read(content))) for content in ours]
-        after = [shape.from_json(b"".join(repository.read(content))) for content in theirs]
-        if any(map(has_ended, after)):
+        before, after = read(change.ours), read(change.fresh)
+        if not after or any(map(has_ended, after)):
             return RecordChange()  # the end prevails over concurrent versions
-        granting = tuple(
-            new
-            for new in after
-            if not (before and all(reveals_nothing_new(old, new) for old in before))
+        pairs = [(old, new) for old in before for new in after]
+        return RecordChange(
+            before,
+            after,
+            may_grant=not (pairs and all(reveals_nothing_new(old, new) for old, new in pairs)),
+            may_deny=change.skips_versions
+            or not all(reveals_nothing_new(new, old) for old, new in pairs),
+            has_unknown_past=change.skips_versions,
         )
-        may_deny = not all(reveals_nothing_new(new, old) for old in before for new in after)
     except BadRequestError:
         return UNREADABLE
-    return RecordChange(granting, may_deny)
 
 
-def _may_read(record: AccessRecord, outdated: Outdated) -> bool:
-    """Return whether a record's own rules allow an outdated path. Others can only restrict it."""
-    if outdated.has_erased_history:
-        return True
-    if is_unlimited_root(record):
-        return False  # it may read the old versions anyway
-    if outdated.is_incomplete:
-        return True
-    access = access_within((record.rules, *record.bounds))
+def _gained_paths(others: Collection[AccessRecord], record: AccessRecord) -> PathTest:
+    """Return a test for the paths that a record may show, and that its other versions may hide."""
+    may_read = _may_read(access_within(rule_lists(record)))
+    if not (others and all(reveals_only_by_globs(other, record) for other in others)):
+        return may_read
+    accesses = [access_within(rule_lists(other)) for other in others]
+    return lambda path: may_read(path) and not all(one.may_read(path) for one in accesses)
+
+
+def _may_read(access: Access) -> PathTest:
+    """Return a test for the paths that some rules allow, with the stores of private folders."""
     with_stores = access.with_private_folders(lambda _: True)
-    return any(access.may_read(path) or with_stores.may_read(path) for path in outdated.paths)
+    return lambda path: access.may_read(path) or with_stores.may_read(path)
+
+
+def _denied_items(records: Iterable[AccessRecord]) -> set[BoundItem]:
+    rules = (rule for record in records for rules in rule_lists(record) for rule in rules)
+    return {rule.item for rule in rules if rule.is_denial and rule.item}

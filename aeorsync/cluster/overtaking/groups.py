@@ -11,14 +11,14 @@ Two changes are in one group if they share a *tie*:
     a repository   all changes in one Git directory
 """
 
-from collections.abc import Collection, Hashable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
 from aeorsync.cluster.pull.plan import IncomingEntry
-from aeorsync.core.paths import SYSTEM, TreePath, from_key, join, parent_key, to_key
+from aeorsync.core.paths import ROOT, SYSTEM, TreePath, from_key, join, parent_key, to_key
 from aeorsync.core.private import layout
-from aeorsync.core.versions import Content, Version, contents_of
+from aeorsync.core.versions import Content, Vector, Version, contents_of, covers
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.snapshot_records import (
     history_owner_key,
@@ -48,6 +48,12 @@ class Change:
     item: IncomingEntry
     ours: Sequence[Version]  # this node's live versions
     fresh: Sequence[Version]  # the peer's versions that are new here
+    seen: Vector  # the versions of this key that this node has seen
+
+    @property
+    def skips_versions(self) -> bool:
+        """Whether it replaces a version that this node has not seen. The cycle may bring that."""
+        return not all(covers(self.seen, dot) for one in self.fresh for dot in one.vector)
 
     @property
     def is_new_directory(self) -> bool:
@@ -58,23 +64,29 @@ class Change:
     def must_wait(self) -> bool:
         """Whether the change is a purge, or a record that only the cycle may apply."""
         is_record = is_system_key(owner_key(self.item.key)) and not self.is_new_directory
-        return is_record or self.erases_history
+        return is_record or self.erased_path is not None
 
     @property
-    def erases_history(self) -> bool:
-        """Whether the change purges a path, or deletes a snapshot or fork."""
+    def erased_path(self) -> TreePath | None:
+        """The path that the change purges; the root if it deletes a snapshot or fork."""
         key = self.item.key
-        if path_in_purge(key) is not None:
-            return True
-        return any(one.is_purge or (one.deleted and is_record_key(key)) for one in self.fresh)
+        if is_record_key(key):
+            return ROOT if any(one.deleted for one in self.fresh) else None
+        return path_in_purge(key) or (
+            self.path if any(one.is_purge for one in self.fresh) else None
+        )
+
+    @property
+    def path(self) -> TreePath | None:
+        """The path of the user's file that the change is about, also in its history or a fork."""
+        key = self.item.key
+        return path_in_fork(key) if is_system_key(key) else from_key(key)
 
     @property
     def outdated_path(self) -> TreePath | None:
         """The path of which this node has an older version, or may get one from the cycle."""
-        if not (self.ours or any(one.deleted or one.vector for one in self.fresh)):
-            return None
-        key = self.item.key
-        return path_in_fork(key) if is_system_key(key) else from_key(key)
+        has_past = self.ours or any(one.deleted or one.vector for one in self.fresh)
+        return self.path if has_past else None
 
     def scopes(self) -> Iterator[bytes]:
         """Yield the keys at and below which all changes depend on this one."""
@@ -132,6 +144,13 @@ class Group:
     def stamp(self) -> int:
         """The stamp of the newest version."""
         return max(version.stamp for change in self.changes for version in change.fresh)
+
+    def touches(self, is_affected: Callable[[TreePath], bool]) -> bool:
+        """Whether the group changes an affected path, or moves anything, which rules follow."""
+        return any(
+            move_records.is_record(change.item.key) or (change.path and is_affected(change.path))
+            for change in self.changes
+        )
 
     @property
     def removed_bytes(self) -> int:

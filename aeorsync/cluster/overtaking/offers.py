@@ -47,6 +47,8 @@ class OvertakingReceiver:
         """Receive any offer of a peer. What the reply reports as applied is durable."""
         sender, position = offer.header.node_id, offer.header.overtaking
         if position is None:
+            if not offer.parts:  # the push has ended
+                self._attempts.pop(sender, None)
             reply = await self._pushes.receive_offer(repository, offer, policy)
             return replace(reply, overtakes=True)
         reply = begin_reply(repository, offer.header, policy)

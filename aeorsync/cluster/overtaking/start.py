@@ -1,7 +1,7 @@
 """Runs a reader beside a cycle, from the moment at which the cycle turns out to be slow.
 
-The reader records no cursor, adds no knowledge and earns no vote. The cycle later reads the same
-entries again, so the reader may fail or be cancelled at any moment.
+The reader records no cursor, adds no knowledge and makes no joining node a voter. The cycle later
+reads the same entries again, so the reader may fail or be cancelled at any moment.
 """
 
 import asyncio

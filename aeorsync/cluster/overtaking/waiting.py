@@ -14,7 +14,7 @@ are newer than all before them. So the cycle, which can use relays, still does m
 This module only reads the repository.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -179,16 +179,17 @@ class WaitingChanges:
             for change in changes
             if _is_record(change.item.key)
         ]
-        selection = self._select_groups(repository, find_groups(files))
-        if holds_files:
-            selection = Selection(unfetched=selection.unfetched)
-        is_any_grant = any(record.may_grant for _, record in records)
-        outdated = self._find_outdated(files if is_any_grant else (), selection.ready)
-        early = {item.key for item, record in records if record.reveals(outdated)}
-        if any(record.may_deny for item, record in records if item.key in early):
-            # A denial waits with its record. No file and no other grant may precede it.
-            selection = Selection(unfetched=selection.unfetched)
-            early = {item.key for item, record in records if record.may_grant}
+        groups = find_groups(files)
+        selection = self._select_groups(repository, groups, lambda _: holds_files)
+        outdated = self._find_outdated(files if records else (), selection.ready)
+        early = {item.key: record for item, record in records if record.is_early(outdated)}
+        if any(record.may_deny for record in early.values()):
+            # A denial waits with its record. No other grant may precede it, nor what they hide.
+            early |= {item.key: record for item, record in records if record.may_grant}
+            tests = [record.make_denial_test() for record in early.values() if record.may_deny]
+            selection = self._select_groups(
+                repository, groups, lambda group: holds_files or any(map(group.touches, tests))
+            )
         selection.ready += (item for item, _ in records if item.key not in early)
         return selection
 
@@ -220,7 +221,7 @@ class WaitingChanges:
                 ours = view.entry(item.key)
                 if fresh := new_versions(ours, item.entry):
                     live = [one for one in ours.versions if not one.deleted] if ours else []
-                    changes.append(Change(item, live, fresh))
+                    changes.append(Change(item, live, fresh, ours.context if ours else ()))
                 else:
                     self._forget(item.key)
         return changes
@@ -228,10 +229,12 @@ class WaitingChanges:
     def _read_record(self, repository: Repository, change: Change) -> grants.RecordChange:
         if not self._is_ready(change.item):
             return grants.UNREADABLE
-        ours, theirs = contents_of(change.ours), contents_of(change.fresh)
-        return grants.read_change(repository, change.item.key, ours, theirs)
+        return grants.read_change(repository, change)
 
-    def _select_groups(self, repository: Repository, groups: Iterable[Group]) -> Selection:
+    def _select_groups(
+        self, repository: Repository, groups: Iterable[Group], is_held: Callable[[Group], bool]
+    ) -> Selection:
+        """Select among the groups. One that ``is_held`` may be fetched, but is not applied."""
         selection = Selection()
         for group in sorted(groups, key=lambda one: one.stamp):
             if any(self._must_wait(repository, change) for change in group.changes):
@@ -241,7 +244,7 @@ class WaitingChanges:
                 continue
             if unfetched := [item for item in group.items if not self._is_ready(item)]:
                 selection.unfetched.append(_make_batch(repository, group, unfetched))
-            else:
+            elif not is_held(group):
                 selection.ready += group.items
                 selection.removed_bytes = removed_bytes
         return selection
@@ -263,7 +266,7 @@ class WaitingChanges:
         return grants.Outdated(
             paths={path for change in waiting if (path := change.outdated_path)},
             is_incomplete=not self.takes_files,
-            has_erased_history=any(change.erases_history for change in waiting),
+            erased={path for change in waiting if (path := change.erased_path)},
         )
 
 
