@@ -1,13 +1,18 @@
 """Changes that overtake a slow transfer neither leak content nor weaken a quorum."""
 
+from pathlib import Path
+
 import pytest
 
 from aeorsync.cluster.feed import PAGE_ITEMS
 from tests.tools.simulation.defects import broken
 from tests.tools.simulation.overtaking import LEAK
-from tests.tools.simulation.running import encode, make, play
+from tests.tools.simulation.running import decode, encode, make, play
 from tests.tools.simulation.small import Schedule, Step
 
+OLDER_USER = (
+    Path(__file__).parent / "schedules" / "a_first_sync_brings_a_user_without_a_denial.json"
+)
 THRESHOLDS = {"SMALL_BYTES": 8192, "MIN_SLOW_BYTES": 8192, "PAGE_ITEMS": PAGE_ITEMS}
 ROUTES: dict[str, list[Step]] = {
     "pull": [("tie", 0, 1), ("tie", 1, 0)],
@@ -76,3 +81,8 @@ def test_simulation_detects_a_defect_in_overtaking(defect: str, route: str) -> N
     assert play(schedule).failure is None
     with broken(defect):
         assert failure in str(play(schedule).failure)
+
+
+def test_simulation_detects_a_file_that_precedes_an_older_user_record() -> None:
+    with broken("forgets the versions that the cycle still brings"):
+        assert LEAK in str(play(decode(OLDER_USER.read_bytes())).failure)

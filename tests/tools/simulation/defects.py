@@ -16,6 +16,7 @@ from aeorsync.cluster.acknowledgements.voters import PeerPosition
 from aeorsync.cluster.connections.peer_connection import PeerConnection
 from aeorsync.cluster.members import tombstones
 from aeorsync.cluster.overtaking import grants
+from aeorsync.cluster.overtaking.groups import Change
 from aeorsync.cluster.overtaking.waiting import WaitingChanges
 from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import FileHandover
@@ -178,10 +179,13 @@ DEFECTS: dict[str, Defect] = {
     ),
     "still calls a lost node": _patched(cleanup, "_cut_off_nodes", lambda *_: None),
     "lets a grant precede its files": _patched(
-        grants.RecordChange, "reveals", lambda self, _: self.is_unreadable
+        grants.RecordChange, "is_early", lambda self, _: self is grants.UNREADABLE
     ),
     "lets files precede a waiting denial": _patched(
         grants, "read_change", _read_change_without_denial
+    ),
+    "forgets the versions that the cycle still brings": _patched(
+        Change, "skips_versions", value=False
     ),
     "acknowledges without the waiting paths": _patched(
         WaitingChanges, "waiting_paths", _no_waiting_paths

@@ -23,9 +23,11 @@ import httpx
 from aeorsync.cluster.members.version_cleanup import process_purges_periodically
 from aeorsync.core.auth import tokens
 from aeorsync.core.hashing import content_hash
+from aeorsync.core.paths import TreePath, are_nested
 from aeorsync.core.private import layout
 from aeorsync.runtime import blocking
 from aeorsync.storage.maintenance.purging import PurgeWorker
+from aeorsync.storage.records.purges import read_purges
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.headers import ACK_TIMEOUT, ACKNOWLEDGED_BY, CONSISTENCY_HEADER
 from tests.support.virtual_loop import Loop
@@ -35,12 +37,13 @@ from tests.tools.simulation.live import KEY, Live, address
 from tests.tools.simulation.mechanisms import Transfers, watch_transfers
 from tests.tools.simulation.nodes import Node
 from tests.tools.simulation.old_nodes import use_old_nodes
-from tests.tools.simulation.readers import Readers
+from tests.tools.simulation.readers import Leak, Readers
 from tests.tools.simulation.small import Schedule, Step, StepRun
 from tests.tools.simulation.whole import WHOLE, Whole
 
 LEAK: Final = "a key reads what the origin never showed that key"
 PAGE_LEAK: Final = "a cycle of several pages shows what the origin never did"
+PURGE_LEAK: Final = "an old version is readable after its purge has arrived"
 _READ: Final = "-r--l---"
 _NO_ACCESS: Final = "--------"
 _ACK_TIMEOUT_S: Final = 20
@@ -117,20 +120,22 @@ class Overtaken(Whole):
         self.level: str | None = None
         self.old_nodes: set[int] = set()
         self._transfers = Transfers()
-        self._page_leaks: list[str] = []
+        self._other_leaks: list[BrokenError] = []
 
     async def run(self, steps: dict[str, StepRun]) -> None:
         with use_old_nodes(self.old_nodes, self.fail), watch_transfers(self._transfers):
             await super().run(steps)
-        if self._page_leaks:
-            raise BrokenError(f"{PAGE_LEAK}: {self._page_leaks[0]}")
+        if self._other_leaks:
+            raise self._other_leaks[0]
 
-    def report_leak(self, node: Node, leak: str) -> None:
-        """Fail the run. A cycle of several pages can leak by itself, so that comes last."""
-        if self._transfers.has_cut_page and node.id not in self._transfers.overtaking_nodes:
-            self._page_leaks.append(leak)
+    def report_leak(self, node: Node, leak: Leak) -> None:
+        """Fail the run. Leaks that need no overtaking come last, so that they hide no others."""
+        if leak.is_old_version and _has_purge(node, leak.path):
+            self._other_leaks.append(BrokenError(f"{PURGE_LEAK}: {leak.text}"))
+        elif self._transfers.has_cut_page and node.id not in self._transfers.overtaking_nodes:
+            self._other_leaks.append(BrokenError(f"{PAGE_LEAK}: {leak.text}"))
         else:
-            self.fail(BrokenError(f"{LEAK}: {leak}"))
+            self.fail(BrokenError(f"{LEAK}: {leak.text}"))
 
     def make_live(self, node: Node) -> Live:
         return ObservedLive(self, node)
@@ -208,6 +213,11 @@ class Overtaken(Whole):
 @lru_cache(32)
 def _random_bytes(size: int) -> bytes:
     return Random(size).randbytes(size)
+
+
+def _has_purge(node: Node, path: TreePath) -> bool:
+    with node.repository.view() as view:
+        return any(are_nested(one.path, path) for one in read_purges(node.repository, view))
 
 
 def _acknowledging_nodes(response: httpx.Response) -> set[int]:

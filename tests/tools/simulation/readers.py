@@ -9,6 +9,7 @@ lag: a key may still read there what it could once read on the origin.
 """
 
 from collections.abc import Iterator
+from typing import NamedTuple
 from uuid import UUID
 
 from aeorsync.core.auth.access import Access
@@ -17,6 +18,14 @@ from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.snapshots.history import history
 from aeorsync.storage.tree.views import is_system_key
 from tests.tools.simulation.nodes import Node
+
+
+class Leak(NamedTuple):
+    """Content that a key can read on a node, and never could on the origin."""
+
+    path: TreePath
+    is_old_version: bool
+    text: str
 
 
 class Readers:
@@ -32,19 +41,18 @@ class Readers:
         self._allowed: set[tuple[UUID, bytes]] = set()
         self._leaked: set[tuple[UUID, bytes]] = set()
 
-    def observe(self, node: Node, accounts: Accounts) -> list[str]:
-        """Record what can be read on a node now, and describe each leak that is new."""
+    def observe(self, node: Node, accounts: Accounts) -> list[Leak]:
+        """Record what can be read on a node now, and return the leaks that are new."""
         leaks = []
         for key_id, label, access in _valid_keys(node, accounts):
-            for path, content in _readable_contents(node, access):
+            for path, content, is_old in _readable_contents(node, access):
                 pair = key_id, content
                 if node is self._origin:
                     self._allowed.add(pair)
                 elif content in self.names and not (pair in self._allowed or pair in self._leaked):
                     self._leaked.add(pair)
-                    leaks.append(
-                        f"on node {node.id}, {label} reads {self.names[content]} at {path}"
-                    )
+                    text = f"on node {node.id}, {label} reads {self.names[content]} at {path}"
+                    leaks.append(Leak(path, is_old, text))
         return leaks
 
 
@@ -58,13 +66,16 @@ def _valid_keys(node: Node, accounts: Accounts) -> Iterator[tuple[UUID, str, Acc
             yield record.key_id, record.label, access
 
 
-def _readable_contents(node: Node, access: Access) -> Iterator[tuple[TreePath, bytes]]:
-    """Yield the hash of each readable version. A node would fetch chunks that it lacks."""
+def _readable_contents(node: Node, access: Access) -> Iterator[tuple[TreePath, bytes, bool]]:
+    """Yield the path and hash of each readable version, and whether it is an old one.
+
+    A version counts even without its chunks, because the node would fetch them from a peer.
+    """
     for key, known in node.history.by_key.items():
         if is_system_key(key) or not any(one.version.is_file for one in known):
             continue
         path = from_key(key)
         if access.may_read(path):
             found = history(node.repository, path, access)
-            for one in (*found.steps, *found.past):
-                yield path, one.version.content.hash
+            yield from ((path, one.version.content.hash, False) for one in found.steps)
+            yield from ((path, one.version.content.hash, True) for one in found.past)
