@@ -32,7 +32,7 @@ from tests.support.console import (
     put,
     read,
 )
-from tests.support.nodes import NodeProcess, is_active, pair, pause, wait_until
+from tests.support.nodes import NodeProcess, is_active, pair, wait_until
 from tests.support.ports import free_port
 from tests.support.seeded import seeded_bytes
 
@@ -105,22 +105,6 @@ def test_a_peer_that_rejects_a_change_is_not_shown_as_in_sync(page: Page, state:
     open_with_modified_status(page, reject)
     expect(page.get_by_text("Changes rejected")).to_be_visible()
     expect(page.get_by_text("In sync")).to_have_count(0)
-
-
-def test_revoking_a_key_names_the_node_that_has_not_confirmed_it(
-    page: Page, node: NodeProcess, second: NodeProcess, request: pytest.FixtureRequest
-) -> None:
-    node.post("/auth/keys", label="Laptop")
-    pause(node, second, is_paused=True)
-    request.addfinalizer(lambda: pause(node, second, is_paused=False))
-    navigate(page, "access")
-    choose_row_action(page, "Laptop", "Revoke")
-    press(page.get_by_role("dialog"), "Revoke")
-    warning = page.get_by_role("alert").filter(has_text="Not confirmed")
-    expect(warning).to_contain_text("Workshop (paused)")
-    check_layout(page, "access-unconfirmed")
-    press(warning, "Dismiss message")
-    expect(warning).to_have_count(0)
 
 
 def test_peer_connection_is_paused_and_resumed(

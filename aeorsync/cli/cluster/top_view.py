@@ -7,7 +7,6 @@ transfers.
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
-from functools import partial
 from typing import TYPE_CHECKING, ClassVar, Final, cast
 
 import typer
@@ -425,10 +424,11 @@ class ClusterView(App[None]):
             return
         member = f"/sync/members/{row.node_id}"
 
+        def send_removal() -> JsonResponse:
+            return send_request(self._node.at_named_node(), "DELETE", member, limits_access=True)
+
         async def remove() -> str:
-            send = partial(send_request, self._node.at_named_node(), limits_access=True)
-            reply: JsonResponse = await blocking.run(send, "DELETE", member)
-            report = merge_reports(reply)
+            report = merge_reports(await blocking.run(send_removal))
             if report is not None and report["count"]:
                 text = "\n".join(describe_unconfirmed(report))
                 self.notify(text, severity="warning", markup=False, timeout=_WARNING_TIME_S)
