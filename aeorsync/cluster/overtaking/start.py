@@ -2,6 +2,12 @@
 
 The reader records no cursor, adds no knowledge and makes no joining node a voter. The cycle later
 reads the same entries again, so the reader may fail or be cancelled at any moment.
+
+Reading twice costs processor time, so the reader starts only if one of these holds:
+
+- In `_SLOW_CHECKS` checks in a row, the files of one page needed over `SLOW_S` more.
+- The cycle has run for `SLOW_S`, and the sender has made a change since it began.
+- The cycle has run for `LONG_S`.
 """
 
 import asyncio
@@ -22,7 +28,8 @@ from aeorsync.wire.limits import KIB
 
 CHECK_INTERVAL_S: Final = 0.25
 SLOW_S: Final = 1.0
-"""A cycle is slow if its files need this much longer, or if it is this old and others wait."""
+LONG_S: Final = 10.0
+_SLOW_CHECKS: Final = 2
 MIN_SLOW_BYTES: Final = 256 * KIB
 RETRY_S: Final = 5.0
 ALL_FILES: Final = ("/**",)
@@ -69,7 +76,6 @@ class Overtaking:
         reader: Callable[["Overtaking"], Awaitable[None]],
     ) -> R:
         """Run a cycle, and beside it ``reader``, which is cancelled when the cycle ends."""
-        self.news.clear()
         task = asyncio.create_task(self._read_when_slow(reader))
         try:
             report = await cycle()
@@ -80,10 +86,7 @@ class Overtaking:
         return _add_counts(report, self._done) if self._done.changed else report
 
     async def _read_when_slow(self, reader: Callable[["Overtaking"], Awaitable[None]]) -> None:
-        began_at = loop_time()
-        await asyncio.sleep(CHECK_INTERVAL_S)
-        while not self._is_slow(loop_time() - began_at):  # noqa: ASYNC110  # it depends on time
-            await asyncio.sleep(CHECK_INTERVAL_S)
+        await self._wait_until_slow()
         while True:
             try:
                 return await reader(self)
@@ -91,11 +94,21 @@ class Overtaking:
                 _log.info("changes could not overtake a transfer", why=error.message)
             await asyncio.sleep(RETRY_S)
 
-    def _is_slow(self, age_s: float) -> bool:
-        progress = self.cycle.progress
-        done_bytes = progress.total_bytes - progress.remaining_bytes
-        has_much_left = progress.remaining_bytes > max(MIN_SLOW_BYTES, done_bytes * SLOW_S / age_s)
-        return has_much_left or (age_s >= SLOW_S and self.news.is_set())
+    async def _wait_until_slow(self) -> None:
+        progress, began_at = self.cycle.progress, loop_time()
+        await asyncio.sleep(CHECK_INTERVAL_S)
+        self.news.clear()  # most likely the cycle has read these itself
+        slow_checks = 0
+        while slow_checks < _SLOW_CHECKS:
+            age_s = loop_time() - began_at
+            if age_s >= (SLOW_S if self.news.is_set() else LONG_S):
+                return
+            total_bytes, remaining_bytes = progress.total_bytes, progress.remaining_bytes
+            await asyncio.sleep(CHECK_INTERVAL_S)
+            speed = (remaining_bytes - progress.remaining_bytes) / CHECK_INTERVAL_S
+            is_slow = progress.remaining_bytes > max(MIN_SLOW_BYTES, speed * SLOW_S)
+            is_same_page = progress.total_bytes == total_bytes
+            slow_checks = slow_checks + 1 if is_slow and is_same_page else 0
 
 
 def _add_counts(report: R, other: CycleReport) -> R:

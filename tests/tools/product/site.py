@@ -40,8 +40,7 @@ async def apply_late(context, entries):
     return await pull.apply_entries(context, entries)
 
 cycle.apply_entries = apply_late
-start.CHECK_INTERVAL_S = 0.005
-start.Overtaking._is_slow = lambda *_: True
+start.CHECK_INTERVAL_S = start.LONG_S = 0.005
 """
 """Delays every cycle, so that each change that may overtake it does."""
 
