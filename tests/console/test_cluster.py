@@ -333,7 +333,7 @@ def test_overview_mentions_the_exclusions_of_a_filtered_peer(
 ) -> None:
     navigate(page, "")
     about = page.get_by_role("listitem").filter(has_text="In sync")
-    expect(about).to_contain_text("Has all changes from this node.")
+    expect(about).to_contain_text("This node has all of its changes.")
     client.patch(peer, json={"excludes": ["**/*.tmp"]}).raise_for_status()
     expect(about).to_contain_text("everything, except files ending in .tmp.")
 
