@@ -21,6 +21,7 @@ def call(call: NodeClient) -> NodeClient:
         roster=call.here.node.member.roster,
         absence=StandaloneMember.absence,
         connections=StandaloneMember.connections,
+        upload_limit=None,
     )
     object.__setattr__(call.here.node, "member", member)
     return call
