@@ -122,6 +122,6 @@ def test_a_short_password_is_refused_before_it_is_repeated(
     monkeypatch.setattr("sys.stdin.isatty", lambda: True)
     monkeypatch.setattr("typer.prompt", lambda *_, **__: typed.pop(0))
     monkeypatch.setattr(password, "fetch_person", lambda _: person)
-    monkeypatch.setattr(password, "send_person_request", lambda *request: sent.append(request[-1]))
+    monkeypatch.setattr(password, "send_person_request", lambda *call, **_: sent.append(call[-1]))
     password.offer_password(TargetNode("https://nas", "key"))
     assert sent == [{"password": "three unrelated words"}]
