@@ -51,7 +51,7 @@ async def overtake_push(
     began_at: Cursor,
     ahead: str | None,
     sent: set[bytes],
-    acknowledge: Acknowledge | None,
+    acknowledge: Acknowledge,
 ) -> None:
     """Offer changes ahead of a push, until cancelled or until the peer needs no pushes.
 

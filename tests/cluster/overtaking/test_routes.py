@@ -56,6 +56,21 @@ def test_quorum_counts_a_node_only_for_the_files_that_it_has(route) -> None:
     run(route, story)
 
 
+@pytest.mark.parametrize("route", MEMBERS)
+@pytest.mark.parametrize("end", ["source", "target"])
+def test_quorum_write_passes_a_video_after_a_restart(route, end) -> None:
+    async def story(pair: Pair) -> None:
+        await pair.send_video()
+        pair.network.lines.limit(pair.source.id, RATE / 2)
+        pair.kill(getattr(pair, end))
+        await pair.revive(getattr(pair, end))
+        await asyncio.sleep(20)
+        await pair.put_with_quorum("/note.txt", b"a note")
+        assert (pair.read("/note.txt"), pair.read("/films/video.mp4")) == (b"a note", None)
+
+    run(route, story)
+
+
 @pytest.mark.parametrize("route", ALL_ROUTES)
 def test_photo_gets_most_of_the_line_and_no_chunk_is_sent_twice(route) -> None:
     async def story(pair: Pair) -> None:
