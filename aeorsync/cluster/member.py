@@ -232,7 +232,10 @@ class Member:
         if not self.guarantees.vote.may_lack_files:
             return False
         sources = [peer for peer in self.connections.all.values() if peer.record.pulls]
-        return bool(sources) and all(peer.status.synced_at is None for peer in sources)
+        synced = [peer.record.peer_id for peer in sources if peer.status.synced_at is not None]
+        # A sync with a node that does not vote proves nothing: it may be as new as this one.
+        positions = map(self.guarantees.positions.for_node, synced)
+        return len(synced) < len(sources) and all(one and not one.votes for one in positions)
 
     async def write_rejection_reason(self) -> str | None:
         """Return why this node rejects client writes; None if it accepts them."""

@@ -70,9 +70,11 @@ class TrashReply(msgspec.Struct, frozen=True, omit_defaults=True):
             them for at least a day.
         remaining: The requested ``paths`` that did not fit into this response. Send them again.
         moved: The ``restorable`` paths whose file was moved, and still exists.
+        is_joining: Whether this node is in its first sync, so that it may not know a deletion.
     """
 
     items: list[DeletedPath]
     restorable: list[str] = []
     remaining: list[str] = []
     moved: list[str] = []
+    is_joining: bool = False

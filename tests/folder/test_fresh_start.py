@@ -1,15 +1,19 @@
 """A client without synced state does not restore files that others deleted or renamed."""
 
 import shlex
+from contextlib import AbstractContextManager
 from pathlib import Path
 from unittest.mock import patch
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from aeorsync.client.call import Call
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.private.layout import MARKER_CONTENT
+from aeorsync.errors import UnavailableError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model.events import Noted, Planned, PlannedAction, ProblemReason
 from aeorsync.folder.model.options import DeleteLimit, Options
@@ -71,6 +75,48 @@ def test_a_lost_ledger_does_not_undo_deletions_and_renames(a: Person, b: Person)
     [notice] = notices(b)
     assert_mentions(notice.message, "3 more files", "on the server")
     assert (b.sync().changes, notices(b)) == (0, [])
+
+
+def node_in_first_sync() -> AbstractContextManager[object]:
+    """Make the node respond like one that has joined, and has received no deletions yet."""
+    request_json = SyncCalls._request_json
+
+    async def respond(self: SyncCalls, call: Call, reply_type: type) -> object:
+        if reply_type is TrashReply:
+            return msgspec.convert({"items": [], "is_joining": True}, TrashReply)
+        return await request_json(self, call, reply_type)
+
+    return patch.object(SyncCalls, "_request_json", respond)
+
+
+@pytest.mark.parametrize("options", [DEFAULT, PUSH, PULL], ids=["both", "push", "pull"])
+def test_a_fresh_start_waits_for_a_node_in_its_first_sync(
+    a: Person, b: Person, options: Options
+) -> None:
+    delete_and_rename(a, b)
+    delete_ledger(b)
+    with node_in_first_sync(), pytest.raises(UnavailableError) as raised:
+        b.sync(options)
+    assert_mentions(str(raised.value), "first sync", "aeorsync cluster remove")
+    assert stays_deleted(a, b)
+
+
+def test_stale_copies_are_not_uploaded_to_a_node_in_its_first_sync(a: Person, b: Person) -> None:
+    delete_and_rename(a, b)
+    delete_ledger(b)
+    b.sync(NO_LOCAL_DELETES)
+    with node_in_first_sync(), pytest.raises(UnavailableError):
+        b.sync(DEFAULT)
+    assert stays_deleted(a, b)
+
+
+def test_only_unknown_local_files_wait_for_a_node_in_its_first_sync(a: Person, b: Person) -> None:
+    create_and_sync(a, a, "keep")
+    with node_in_first_sync():
+        b.sync()
+        b.write("new", "new")
+        assert b.sync().uploaded == 1
+    assert b.names == ["keep", "new"]
 
 
 @pytest.mark.parametrize(

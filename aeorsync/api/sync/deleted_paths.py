@@ -13,6 +13,8 @@ from contextlib import suppress
 from itertools import takewhile
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from aeorsync.api.cluster.members import require_may_sync
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
@@ -74,6 +76,7 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     if len(request.paths) + len(request.versions) > MAX_PATHS:
         raise TooLargeError(f"a request may list at most {MAX_PATHS} paths")
     repository, access = call.node.repository, call.caller.access
+    is_joining = call.node.member.is_joining  # read first: the sync may end during the lookup
     found, remaining = await blocking.run(_find_deleted_paths, repository, request.paths, access)
     wanted = await blocking.run(_find_versions, repository, request.versions, access)
     sealed = [one for each in found for one in each.versions[:1] if one.media_type == SEALED_TYPE]
@@ -81,7 +84,7 @@ async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     reply = await blocking.run(_trash_reply, repository, found, wanted, remaining)
     if restorable := {path: wanted[path] for path in reply.restorable}:
         reply.moved.extend(await blocking.run(_moved_paths, call.node, call.caller, restorable))
-    return json_response(reply)
+    return json_response(replace(reply, is_joining=is_joining))
 
 
 class _DeletedPathFinder:

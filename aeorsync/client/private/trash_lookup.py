@@ -52,7 +52,8 @@ class PrivateTrashLookup:
         decrypted = await blocking.run(
             lambda: [self._decrypt_item(paths[one.path], one) for one in items]
         )
-        return TrashReply(decrypted, [wanted[one] for one in reply.restorable if one in wanted])
+        restorable = [wanted[one] for one in reply.restorable if one in wanted]
+        return TrashReply(decrypted, restorable, is_joining=reply.is_joining)
 
     def _by_encrypted_path(self, paths: list[str]) -> dict[str, str]:
         found = {}

@@ -56,7 +56,7 @@ from aeorsync.folder.model.local import LocalChange, LocalChanges
 from aeorsync.folder.model.remote import PendingChanges
 from aeorsync.folder.moves import detection
 from aeorsync.folder.pair import ScanScope, SyncPair
-from aeorsync.folder.plan import growing_directories, withheld
+from aeorsync.folder.plan import growing_directories, stale_copies, withheld
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
 from aeorsync.folder.stages.equal_files import EqualFiles
 from aeorsync.folder.stages.new_remote_paths import NewRemotePaths
@@ -253,7 +253,9 @@ class AdditionSorter:
         batches = batch_by_size(chain(kept, set_aside), lambda _: 1, backlog.SLICE_PATHS)
         while paths := await blocking.run(next, batches, None):
             request = TrashRequest([self._pair.scope.absolute(path) for path in paths])
-            if (await self._pair.server.deleted_versions(request)).items:
+            reply = await self._pair.server.deleted_versions(request)
+            stale_copies.require_history(reply)
+            if reply.items:
                 return True
         return False
 

@@ -41,6 +41,13 @@ def test_only_deleted_paths_are_listed_with_their_hashes(call: NodeClient, delet
     assert restorable(call, deleted)
 
 
+def test_a_node_in_its_first_sync_says_that_it_may_lack_deletions(call: NodeClient) -> None:
+    body = {"paths": ["/a"]}
+    assert call.json("POST", "/sync/trash", json=body) == {"items": []}
+    with patch.object(call.here.node.member, "is_joining", new=True):
+        assert call.json("POST", "/sync/trash", json=body) == {"items": [], "is_joining": True}
+
+
 def test_a_version_without_its_bytes_is_not_restorable(call: NodeClient, deleted) -> None:
     with patch.object(
         call.here.node.repository, "touch_file_chunks", return_value=({b"lost": 4}, False)
