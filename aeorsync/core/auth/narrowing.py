@@ -92,7 +92,9 @@ def _find_wider_rule(rules: RuleList, start: int, rule: KeyRule) -> int | None:
     """Return where ``rule`` was, unless a rule that hides something was dropped before it."""
     for position, old in enumerate(rules[start:], start):
         flags = parse_flags(old.permitted)
-        if _has_same_target(old, rule) and flags >= parse_flags(rule.permitted) - _WRITE_OPS:
+        is_wider = flags >= parse_flags(rule.permitted) - _WRITE_OPS
+        is_added_denial = rule.is_denial and not old.is_denial  # the grant may still follow
+        if is_wider and not is_added_denial and _has_same_target(old, rule):
             return position
         if not flags >= {Op.READ, Op.LIST}:
             break

@@ -24,6 +24,7 @@ USER = UserRecord(user_id=UUID(int=2), username="Bo", created_at=1, updated_at=1
     ("change", "is_narrowing"),
     [
         ({"rules": (NO_TAX, ALL)}, True),
+        ({"rules": (KeyRule("/**", "--------"), ALL)}, True),
         ({"rules": (VIEW,)}, True),
         ({"bounds": ((FILMS,),)}, True),
         ({"expires_at": 5, "label": "phone"}, True),
