@@ -222,6 +222,11 @@ class PushReceiver:
             [content for content in whole if content not in held],
             partial(verify_contents, repository),
         )
+        if again := list(plan.cluster_record_contents.intersection(failed)):
+            # A purge may have swept a record that had just arrived. Files must not precede it.
+            found = await blocking.run(ChunkLookup().find, repository, again, lost, space)
+            if found.wanted:
+                return ApplicablePlan([], []), found.wanted
         exempt_large_files(on_stored, (content for content in whole if content not in failed))
         return await blocking.run(exclude_failed_files, repository, plan, failed), {}
 
