@@ -77,6 +77,7 @@ class NodeSummary(NodePlacement):
     is_member: bool
     transfer: "JsonOf[CycleProgress] | None"  # of a cycle that the queried node runs
     waiting_paths: list[str]
+    awaits_acknowledgement: bool
 
 
 class UnwrittenFolder(TypedDict):
@@ -244,7 +245,20 @@ def _summarize_node(
         "is_member": True,
         "transfer": None if connection is None else connection.get("progress"),
         "waiting_paths": list(member.get("waiting_paths") or ()),
+        "awaits_acknowledgement": _awaits_acknowledgement(member, connection),
     }
+
+
+def _awaits_acknowledgement(
+    member: "JsonOf[MemberState]", connection: "JsonOf[PeerState] | None"
+) -> bool:
+    """Whether a peer should acknowledge the queried node's changes, but has never done so.
+
+    Its lag is then unknown. An AeorDB peer publishes no version, and never acknowledges.
+    """
+    if connection is None or connection.get("direction") == "pull":
+        return False
+    return bool(member.get("version")) and member.get("queue_size", 0) is None
 
 
 def _presence_label(member: "JsonOf[MemberState]", connection: "JsonOf[PeerState] | None") -> str:
@@ -334,6 +348,11 @@ def _describe_pending_work(node: NodeSummary) -> Iterator[str]:
             f"changes of {paths} wait behind that transfer"
             if is_sending
             else f"is in a long transfer from this node, and still lacks {paths}"
+        )
+    if node["awaits_acknowledgement"] and node["presence"] == "active" and not is_sending:
+        yield (
+            "has not confirmed this node's changes. It may be in its first sync, or set not to "
+            "pull them"
         )
     moves, leaving = node["moves"], node["leaving"]
     if leaving and leaving["leaving"]:

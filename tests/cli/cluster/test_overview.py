@@ -231,3 +231,25 @@ def test_a_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None
     )
     reply = overview.fetch_overview(Mock())
     assert "95 % full" in render_overview_text([], [], full_disk=reply["full_disk"])
+
+
+UNACKNOWLEDGED = {"version": "0.6.0", "queue_size": None, "lag_ms": None}
+
+
+def test_a_node_that_has_acknowledged_nothing_is_not_in_sync() -> None:
+    text = render_overview_text([peer(2, name="beta")], [member(1), member(2, **UNACKNOWLEDGED)])
+    assert text.splitlines()[0] == "2 nodes"
+    assert_mentions(" ".join(text.split()), "beta: has not confirmed", "first sync")
+
+
+@pytest.mark.parametrize(
+    ("of_peer", "of_member"),
+    [({}, {"queue_size": 0}), ({"direction": "pull"}, {}), ({}, {"version": None})],
+    ids=["idle", "only pulled from", "AeorDB"],
+)
+def test_a_node_that_owes_no_acknowledgement_is_in_sync(
+    of_peer: dict[str, Any], of_member: dict[str, Any]
+) -> None:
+    members = [member(1, **UNACKNOWLEDGED), member(2, **UNACKNOWLEDGED | of_member)]
+    text = render_overview_text([peer(2, **of_peer)], members)
+    assert text.splitlines()[0] == "2 nodes, all in sync"
