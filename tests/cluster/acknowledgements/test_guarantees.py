@@ -336,3 +336,16 @@ async def test_replication_lag_of_a_peer_is_reported(
         2, 1, SyncAcknowledgement(None, hears=[3]), ""
     )
     assert progress(2).queue_size == 0
+
+
+async def test_refused_write_does_not_call_a_node_in_its_first_sync_unreachable(
+    cluster: Cluster,
+) -> None:
+    await cluster.begin(2)
+    with (
+        cluster.guarantees.positions.track_listener(2),
+        pytest.raises(QuorumError, match="1 connected node has not caught up"),
+    ):
+        await cluster.write()
+    with pytest.raises(QuorumError, match="no other node can be reached"):
+        await cluster.write()
