@@ -48,7 +48,8 @@ from aeorsync.wire.conflicts import Author
 from aeorsync.wire.purges import BYTES_DEFERRED
 
 REPORT_TIMEOUT_MS: Final = 60_000
-"""A reachable node reports progress within this time, unless it runs an older version."""
+"""The time that a node has to report progress, before its version is blamed."""
+_VERSIONS_WITHOUT_PURGES: Final = ("0.0.", "0.1.")
 
 routes = Routes()
 
@@ -123,8 +124,8 @@ class PurgingNode(msgspec.Struct, frozen=True):
         done: Whether the node has removed all purged data.
         left: The work that remains or that the node is waiting for. Null if it has not reported.
         is_linked: Whether the responding node can currently reach the node.
-        is_older: Whether the node is reachable but has not reported for a minute. Its software
-            does not support this kind of purge, and keeps the path's history and data for a while.
+        is_older: Whether the node is reachable, has not reported for a minute, and runs a version
+            that does not support purges. It keeps the path's history and data for a while.
     """
 
     node_id: int
@@ -331,11 +332,14 @@ def _purge_states(
 def _node_purge_state(node: Node, one: Purge, node_id: int, is_connected: bool) -> PurgingNode:  # noqa: FBT001
     left = one.remaining_work.get(node_id)
     is_silent = left is None and node.wall.now_ms() - one.written.updated > REPORT_TIMEOUT_MS
+    # Silence alone proves nothing, because a purge waits behind a large transfer.
+    metadata = node.member.roster.facts.all().get(node_id)
+    lacks_purges = metadata is not None and metadata.version.startswith(_VERSIONS_WITHOUT_PURGES)
     return PurgingNode(
         node_id=node_id,
         name=node.member.node_names().get(node_id),
         done=left == "",
         left=left,
         is_linked=is_connected,
-        is_older=is_connected and is_silent,
+        is_older=is_connected and is_silent and lacks_purges,
     )

@@ -55,6 +55,8 @@ _PURGE_TIMEOUT_S: Final = 3600.0
 _MAX_POLLS: Final = 60
 """The maximum number of times to poll the reachable nodes for completion."""
 _POLL_INTERVAL_S: Final = 1.0
+_SILENT_POLLS: Final = 5
+"""The number of polls after which a wait is explained, if no terminal shows the progress."""
 _MAX_NAMES_SHOWN: Final = 5
 _WIDTH: Final = 80
 _SYNCED_FOLDERS_NOTICE: Final = (
@@ -365,13 +367,17 @@ def _format_first_names(names: Sequence[str]) -> str:
 
 def wait_for_purge(node: TargetNode, name: str) -> "JsonOf[PurgeState]":
     """Wait for the reachable nodes to finish, and return the progress of all nodes."""
-    with make_console(err=True).status("the nodes are removing it") as shown:
-        for _ in range(_MAX_POLLS):
+    console = make_console(err=True)
+    with console.status("the nodes are removing it") as shown:
+        for poll in range(_MAX_POLLS):
             state = _fetch_purge_status(node, name)
             busy = [one for one in _unfinished_nodes(state) if one["is_linked"]]
             if not busy:
                 break
-            shown.update(describe_pending_node(busy[0]))
+            reason = describe_pending_node(busy[0])
+            shown.update(reason)
+            if poll == _SILENT_POLLS and not console.is_interactive:
+                console.print(Text(f"Waiting up to a minute for a purge. {reason}"))
             asyncio.run(asyncio.sleep(_POLL_INTERVAL_S))
     return _fetch_purge_status(node, name)
 
@@ -390,12 +396,11 @@ def describe_pending_node(one: "JsonOf[PurgingNode]") -> str:
     name = escape_unprintable(str(one["name"] or one["node_id"]))
     if one["is_older"]:
         return f"{name} is too old to purge: upgrade it"
-    left = escape_unprintable(str(one["left"] or "not started"))
-    return (
-        f"{name}: {left}"
-        if one["is_linked"]
-        else f"{name} is offline and will purge when it reconnects"
-    )
+    if not one["is_linked"]:
+        return f"{name} is offline and will purge when it reconnects"
+    if not one["left"]:
+        return f"{name} has not reported yet; the purge may be waiting behind a large transfer"
+    return f"{name}: {escape_unprintable(one['left'])}"
 
 
 def _render_purge_result(
