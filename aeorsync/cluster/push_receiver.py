@@ -3,9 +3,9 @@
 The receiver treats an *offer* like a page that it pulled. The same functions plan it, and invalid
 entries are rejected individually. The other entries are applied in one commit that names the
 sender as their origin, so that they are not sent back. Between two offers, the receiver remembers
-only which chunks it requested from each peer. It accepts no other chunks, because no entry would
-ever refer to them. Sending anything twice is harmless. Peers that push the same files are asked
-for different chunks (`cluster.push_claims`).
+how far it has come, and which chunks it requested from each peer. It accepts no other chunks,
+because no entry would ever refer to them. Sending anything twice is harmless. Peers that push the
+same files are asked for different chunks (`cluster.push_claims`).
 """
 
 from collections.abc import AsyncIterator, Collection, Sequence

@@ -9,7 +9,7 @@ therefore names the node that it is for (`wire.headers.PIN_HEADER`).
     is 421, from another node          nothing was done, so the request is sent again
     is 421 `_MAX_ATTEMPTS` times       NodeChangedError, also for all further requests
     is another node's, to a request    a read is sent again; a write raises NodeChangedError
-    that was sent before the first
+    sent before a node was chosen
     names no node                      accepted: it is from a proxy, or from an old node
 """
 

@@ -17,7 +17,7 @@ from aeorsync.folder.scan.same_file import find_file_moves
 def find_edited_renames(
     context: PassContext, plan: Plan, moves: Mapping[str, DeleteRemote]
 ) -> dict[str, str]:
-    """Return the old paths whose deletion must not precede an upload, by its path. Blocking.
+    """Map each upload's path to the old path whose deletion must wait for it. Blocking.
 
     ``moves`` are the unchanged files (`Plan.find_moves`).
     """
