@@ -234,7 +234,7 @@ class _PullReader:
     async def _fetch_large(self, batch: Batch) -> ApplicablePlan:
         """Fetch like the cycle, with its claims, relays and bandwidth, while that yields."""
         cycle = self._overtaking.cycle
-        context = replace(cycle, progress=CycleProgressTracker())
+        context = replace(cycle, progress=CycleProgressTracker(cycle.progress))
         cycle.progress.set_yielding(is_yielding=True)
         try:
             return await fetch_plan_contents(context, batch.plan)

@@ -61,7 +61,7 @@ class Overtaking:
             self.cycle,
             remote=remote,
             wants_knowledge=False,
-            progress=CycleProgressTracker(),
+            progress=CycleProgressTracker(self.cycle.progress),
             downloads=self.cycle.downloads.overtaking,
             merged_roots=None,
         )

@@ -167,7 +167,9 @@ class CycleProgressTracker:
     A cycle discovers its files page by page, so the totals grow until the last page.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, overtaken: "CycleProgressTracker | None" = None) -> None:
+        """``overtaken`` is the cycle that this transfer passes, whose `sent` includes it."""
+        self._overtaken = overtaken
         self.remaining_bytes = 0  # bytes still to come of the files planned so far
         self.sent = 0  # bytes of the chunks that were transferred, as they were sent
         self.on_transfer: Callable[[], None] = lambda: None  # called by `start_files`
@@ -192,6 +194,8 @@ class CycleProgressTracker:
         """Count transferred chunks by their uncompressed size and their size on the wire."""
         self.remaining_bytes = max(0, self.remaining_bytes - size)
         self.sent += sent
+        if self._overtaken is not None:
+            self._overtaken.sent += sent
 
     def set_yielding(self, *, is_yielding: bool) -> None:
         """Set whether the cycle leaves the line to a smaller transfer that overtakes it."""
