@@ -62,6 +62,25 @@ def test_user_signs_in_with_a_key_and_signs_out(
     expect(key).to_be_visible()
 
 
+def test_signing_out_opens_no_page_while_the_console_reloads(
+    signed_out: Page, node: NodeProcess
+) -> None:
+    page, requested = signed_out, []
+    sign_in(page, node, place="history")
+    expect(page.get_by_role("heading", level=1)).to_be_visible()
+    page.wait_for_timeout(500)
+
+    def reload_slowly(route) -> None:
+        page.wait_for_timeout(700)
+        route.continue_()
+
+    page.route("**/console/", reload_slowly, times=1)
+    page.on("response", lambda response: requested.append(response.status))
+    press(page, "Sign out")
+    expect(page.get_by_label("Key or invitation code")).to_be_visible()
+    assert 401 not in requested
+
+
 def test_sign_in_link_works_once_and_is_removed_from_the_url(
     signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: PageErrors
 ) -> None:

@@ -110,6 +110,8 @@ def test_a_taken_name_is_explained_and_its_owner_links_the_account(
     expect(page.get_by_role("button", name="Unlink account")).to_be_visible()
     expect_text(page, containing("The account “Bo”"))
     check_layout(page, "settings-sso-linked")
+    # Linking has scheduled a refresh of these lists, which may cross the end of the session.
+    browser_errors.expect("401.*/(attention|sync/conflicts)")
     press(page, "Sign out")
     press(page, "Use single sign-on")
     allow(page, "Bo")
