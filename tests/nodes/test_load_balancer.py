@@ -33,6 +33,7 @@ def test_files_deleted_in_a_renamed_directory_stay_deleted_behind_a_round_robin_
             for node in (a, b, a):
                 assert node.post("/sync/trigger")["peers_failed"] == 0
 
+        exchange()  # a new folder waits for a node that has not had its first sync
         with Balancer([{"a": a, "b": b}[name].port for name in turns]) as balancer:
             folder = FolderProcess(tmp_path, "ada", f"{balancer.url}/ada", a.key)
             (folder.root / "new").mkdir()
