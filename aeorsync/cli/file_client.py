@@ -255,7 +255,7 @@ def run_with_client(
                 AsyncClient(node.url, connection=connection, patience_s=0) as client,
             ):
                 return await work(client)
-        connection = connect(node.url, node.key, node.cluster_ca, roaming_for(node, "one"))
+        connection = connect(node.request_url, node.key, node.cluster_ca, roaming_for(node, "one"))
         if node.is_home:
             connection.ask_for({HOME: "1"})
         async with AsyncClient(node.url, consistency=consistency, connection=connection) as client:

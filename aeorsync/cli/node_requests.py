@@ -75,14 +75,16 @@ JsonOption = Annotated[bool, flag("--json", "Print one JSON object.")]
 
 REQUEST_TIMEOUT_S: Final = 30.0
 _CLUSTER_WIDE_ROUTES: Final = (
-    "/auth/keys",
-    "/auth/suspensions",
+    "/auth/",
     "/blobs/config",
+    "/console/sso",
     "/devices",
     "/files",
+    "/sync/certificates",
     "/sync/conflicts",
     "/sync/policies",
     "/system/users",
+    "/versions/",
 )
 _SERVER_SIDE_ERRORS: Final = UnexpectedResponseError | DiskFullError | QuorumError
 """Errors that come from a reachable server."""
@@ -151,15 +153,17 @@ def send_request(
         from aeorsync.config.roaming import roaming_for  # noqa: PLC0415
         from aeorsync.remote import admin  # noqa: PLC0415
 
+    if not _is_cluster_wide(method, path):
+        node = node.at_named_node()
     call = admin.request_json(
-        node.url,
+        node.request_url,
         node.key,
         method,
         path,
         body,
         ca_file=node.cluster_ca,
         deadline_s=deadline_s,
-        roaming=roaming_for(node, "one" if _is_cluster_wide(method, path) else "named"),
+        roaming=roaming_for(node, "one"),
         limits_access=limits_access,
     )
     try:
@@ -171,7 +175,7 @@ def send_request(
 
 
 def _is_cluster_wide(method: str, path: str) -> bool:
-    """Whether any node can handle a request. All others concern the node that the login names."""
+    """Whether any node can handle a request. For the others, see `cli.living_node`."""
     return path.startswith(_CLUSTER_WIDE_ROUTES) or (method, path) == ("GET", "/addresses")
 
 

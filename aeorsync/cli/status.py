@@ -11,6 +11,7 @@ from rich.text import Text
 from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
+from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.node_requests import escape_json, send_request
 from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import format_size, format_time, print_lines
@@ -45,43 +46,42 @@ def status(*, caller: RequestOptions) -> None:
 
     This requires a root key. On a computer that was invited, it shows the synced folders instead.
     """
+    node = at_living_node(caller.node)
     try:
-        reply: JsonOf[StatusReply] = caller.request("GET", "/sync/status")
+        reply: JsonOf[StatusReply] = send_request(node, "GET", "/sync/status")
     except CommandError as error:
         if not isinstance(error.__cause__, DeniedError):
             raise
-        raise typer.Exit(_show_folders_instead(caller)) from None
-    conflicts: JsonOf[ConflictsReply] = send_request(
-        caller.node.at_named_node(), "GET", "/sync/conflicts"
-    )
-    suspensions = list_suspensions(caller.node.at_named_node())
-    attention = _fetch_attention(caller.node)
-    expiring = list_expiring(caller.node)
+        raise typer.Exit(_show_folders_instead(caller, node)) from None
+    conflicts: JsonOf[ConflictsReply] = send_request(node, "GET", "/sync/conflicts")
+    suspensions = list_suspensions(node)
+    attention = _fetch_attention(node)
+    expiring = list_expiring(node)
     extra_fields = {
         **({"attention": attention} if attention else {}),
         **({"expiring": expiring} if expiring else {}),
         **({"suspensions": suspensions} if suspensions else {}),
-        "url": caller.node.url,
+        "url": node.request_url,
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
     }
     printable = escape_json(reply)
     if attention is None:
-        warnings = _render_older_warnings(printable, suspensions, caller.node)
+        warnings = _render_older_warnings(printable, suspensions, node)
     else:
-        warnings = list(_render_attention(attention, caller.node))
+        warnings = list(_render_attention(attention, node))
     if reply.get("full_disk") and not caller.as_json:
-        warnings += _render_trash_size(caller.node)
+        warnings += _render_trash_size(node)
     caller.show(
         {**reply, **extra_fields},
-        lambda _: _render_status(printable, conflicts, warnings, expiring, caller.node),
+        lambda _: _render_status(printable, conflicts, warnings, expiring, node),
     )
 
 
 def _fetch_attention(node: TargetNode) -> "list[JsonOf[AttentionItem]] | None":
     """Return what needs the caller's attention, or None if the node is too old to tell."""
     try:
-        reply: JsonOf[AttentionReply] = send_request(node.at_named_node(), "GET", "/attention")
+        reply: JsonOf[AttentionReply] = send_request(node, "GET", "/attention")
     except CommandError as error:
         if isinstance(error.__cause__, NotFoundError | DeniedError):
             return None
@@ -106,7 +106,7 @@ def _render_trash_size(node: TargetNode) -> list[RenderableType]:
 
     size = None
     with suppress(CommandError):  # a failing disk must not hide the rest of the status
-        size = run_with_client(node.at_named_node(), lambda client: fetch_trash_size(client, "/"))
+        size = run_with_client(node, lambda client: fetch_trash_size(client, "/"))
     if not size:
         return []
     return [
@@ -127,25 +127,25 @@ def _render_older_warnings(
     return [*lines, *render_suspensions(suspensions, node, "  ")]
 
 
-def _show_folders_instead(caller: RequestOptions) -> int:
+def _show_folders_instead(caller: RequestOptions, node: TargetNode) -> int:
     """Print the status of the synced folders, unless the caller asked about a particular node."""
     from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # loads the registry
     from aeorsync.service.folder_list import list_folders  # noqa: PLC0415
 
-    attention = _fetch_attention(caller.node)
+    attention = _fetch_attention(node)
     if attention is None:
-        warnings = render_suspensions(list_suspensions(caller.node), caller.node)
+        warnings = render_suspensions(list_suspensions(node), node)
     else:
-        warnings = list(_render_attention(attention, caller.node))
-    for line in (*warnings, *render_expiring(list_expiring(caller.node))):
+        warnings = list(_render_attention(attention, node))
+    for line in (*warnings, *render_expiring(list_expiring(node))):
         print_lines(line, err=caller.as_json)
     if caller.as_json or caller.url or caller.key or caller.profile or not list_folders().folders:
         raise CommandError(
-            f"only an administrator may see the status of {caller.node.url}. For the folders of "
+            f"only an administrator may see the status of {node.request_url}. For the folders of "
             "this computer, run: aeorsync sync status",
             Exit.NODE_REFUSED,
         )
-    print_text(f"{caller.node.url} responds. Only an administrator may see its status.", "dim")
+    print_text(f"{node.request_url} responds. Only an administrator may see its status.", "dim")
     return show_status(None, as_json=False, with_attention=False)  # it was printed above
 
 

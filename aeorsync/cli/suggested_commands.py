@@ -19,7 +19,7 @@ def path_command(name: str, where: ServerPath, *options: str) -> str:
 
 def node_command(node: TargetNode, *words: str) -> str:
     """Return a command that goes to this node, also if another one is the default."""
-    where = () if _is_default_server(node) else ("--url", node.url)
+    where = () if _is_default_server(node) else ("--url", node.request_url)
     return escape_unprintable(command_line(*words, *where))
 
 
@@ -34,6 +34,6 @@ def attention_command(node: TargetNode, kind: str, command: str) -> str:
 def _is_default_server(node: TargetNode) -> bool:
     """Whether a command that names no server goes to this node."""
     try:
-        return ServerOptions().node.url == node.url
+        return ServerOptions().node.url == node.request_url
     except StartupError:
         return False

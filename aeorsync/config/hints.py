@@ -3,7 +3,8 @@
 from typing import Final
 
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profiles
-from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, TargetNode
+from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, TargetNode, is_own_server
+from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import is_loopback_url
 from aeorsync.errors import (
     AeorError,
@@ -31,10 +32,35 @@ def is_connection_failure(error: Exception) -> bool:
 
 
 def other_address_hint(node: TargetNode, error: Exception) -> str:
-    """Return advice for a cluster that responds at none of its known addresses, or ""."""
-    if not is_connection_failure(error) or not _may_be_on_other_network(node):
+    """Return advice for a node or a cluster that responds at no known address, or ""."""
+    if not is_connection_failure(error):
+        return ""
+    if is_own_server(node) and not node.is_explicit and not isinstance(error, UntrustedError):
+        return ". To start this machine's server: aeorsync service start node"
+    if node.is_node_bound and (other := _address_of_other_node(node)):
+        return f". This command applies only to that node. For another one, add --url {other}"
+    if not _may_be_on_other_network(node):
         return ""
     return f". No other known address responds either. {_TRY_ADVICE}"
+
+
+def _address_of_other_node(node: TargetNode) -> str | None:
+    """Return an address of another node of a login's cluster, preferably the one used last."""
+    # Imported here because it is needed only after a failure.
+    from aeorsync.remote.address_cache import Route, cluster_cache  # noqa: PLC0415
+
+    cache = (
+        None
+        if node.is_explicit
+        else cluster_cache(app_directory("XDG_STATE_HOME"), node.cluster_ca)
+    )
+    if cache is None:
+        return None
+    known = cache.read()
+    nodes = known.nodes_by_url
+    others = [url for url in nodes if nodes[url] not in {None, nodes.get(node.request_url)}]
+    last_url = known.routes.get(node.url, Route()).last_url
+    return last_url if last_url in others else next(iter(others), None)
 
 
 def _may_be_on_other_network(node: TargetNode) -> bool:

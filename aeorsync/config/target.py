@@ -10,6 +10,7 @@ from aeorsync.config import values
 from aeorsync.config.profiles import DEFAULT_PROFILE, PROFILE_VARIABLE, Profile, Profiles
 from aeorsync.config.values import RawValue, config_error, read_env_variable
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.addresses import is_loopback_url
 
 URL_VARIABLE: Final = "AEORSYNC_URL"
 CA_VARIABLE: Final = "AEORSYNC_CLUSTER_CA"
@@ -32,12 +33,19 @@ class TargetNode:
     is_node_bound: bool = field(default=False, compare=False)
     # Whether an administrator's requests reach only the own folder and the shares.
     is_home: bool = False
+    # The address of another node, which takes the requests because the named one does not respond.
+    substitute_url: str | None = field(default=None, compare=False)
 
     def __repr__(self) -> str:
         return f"Target({self.url!r})"
 
+    @property
+    def request_url(self) -> str:
+        """The URL to send requests to. `url` still identifies the login and its folders."""
+        return self.substitute_url or self.url
+
     def at_named_node(self) -> "TargetNode":
-        """Return this target for a command that must not use another node of the cluster."""
+        """Return this target for a command that concerns one particular node."""
         return replace(self, is_node_bound=True)
 
     def at_exact_url(self) -> "TargetNode":
@@ -106,6 +114,11 @@ def ca_file_from_environment(environment: Mapping[str, str] = os.environ) -> Pat
 def is_unconfigured() -> bool:
     """Whether neither a variable nor a stored login specifies a node."""
     return not (read_env_variable(os.environ, URL_VARIABLE) or _all_profiles(os.environ))
+
+
+def is_own_server(node: TargetNode) -> bool:
+    """Whether a target is the server that ``invite`` or ``accept`` has set up on this machine."""
+    return is_loopback_url(node.url) and os.path.lexists(app_directory("XDG_DATA_HOME"))
 
 
 def profile_name(flag: str | None) -> str | None:

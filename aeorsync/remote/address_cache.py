@@ -31,6 +31,8 @@ T = TypeVar("T")
 
 MAX_LIST_SIZE: Final = MIB
 """Maximum size of an address list in bytes."""
+NodeChoice = Literal["any", "one", "named", "named_first"]
+"""See `Roaming`."""
 _MAX_REMEMBERED: Final = 16
 _MAX_PORT: Final = 65535
 _URL: Final = lazy_regex(
@@ -54,14 +56,15 @@ class Roaming(msgspec.Struct, frozen=True, kw_only=True):
         discovery: Whether to search the local network for nodes with multicast DNS.
         nodes: With ``any``, the client moves to another node whenever its node fails. With
             ``one``, it selects a node once, and then uses only that node. With ``named``, it
-            uses only the node that the URL leads to, at any of its addresses.
+            uses only the node that the URL leads to, at any of its addresses. ``named_first`` is
+            like ``one``, but selects that node whenever it responds.
         may_restart: With ``one``, raise `NodeChangedError` when the node fails and another is
             available, so that the caller can start again with a new client.
     """
 
     state: Path | None = None
     discovery: bool = False
-    nodes: Literal["any", "one", "named"] = "any"
+    nodes: NodeChoice = "any"
     may_restart: bool = False
 
 

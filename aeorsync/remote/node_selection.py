@@ -12,6 +12,7 @@ identifies its node, so a node is recognized at any address before a request is 
 
     the node                                         result
     --------                                         ------
+    is the named URL's, with ``named_first``         used
     rejects the key                                  last resort, so the caller sees the 401
     was named by the user                            used; last resort if removed or leaving, or if
                                                      too old and not the named URL's node
@@ -116,7 +117,10 @@ class NodeSelector:
         self._named_url = named_url
         self._authority = authority
         self._is_named_only = roaming.nodes == "named"
-        self._keeps_first_node = roaming.nodes == "one" and not roaming.may_restart
+        self._prefers_named = roaming.nodes in {"named", "named_first"}
+        self._keeps_first_node = (
+            roaming.nodes in {"one", "named_first"} and not roaming.may_restart
+        )
         self._cache: AddressCache | None = None
         if roaming.state is not None:
             self._cache = AddressCache(roaming.state, authority.cache_name)
@@ -130,6 +134,11 @@ class NodeSelector:
         """Whether the client knows another node that it might move to."""
         nodes = set(self.known.nodes_by_url.values()) - {self.node_id}
         return bool(nodes) and self._may_change_node
+
+    @property
+    def is_at_other_node(self) -> bool:
+        """Whether the node in use is not the one that the named URL leads to."""
+        return self.node_id not in {None, self._named_node()}
 
     @property
     def _may_change_node(self) -> bool:
@@ -200,7 +209,7 @@ class NodeSelector:
 
     def _starts_at_named_url(self) -> bool:
         """Whether the named URL goes first. A node on this machine is always the best one."""
-        return self._is_named_only or is_loopback_url(self._named_url)
+        return self._prefers_named or is_loopback_url(self._named_url)
 
     def _last_url(self) -> str:
         if self.node_id is not None:
@@ -307,6 +316,8 @@ class NodeSelector:
         if self._is_named_only:
             is_only_node = len(roles) == 1
             return _Verdict.USE if is_named or is_only_node else _Verdict.SKIP
+        if self._prefers_named and is_node_of_named_url:
+            return _Verdict.USE
         candidate = _Candidate(
             node_id=node,
             is_node_of_named_url=is_node_of_named_url,
@@ -375,7 +386,7 @@ class NodeSelector:
             route = known.routes.get(self._named_url, Route())
             if line.url == self._named_url:
                 route = replace(route, named_node=node)
-            if not self._is_named_only:
+            if not self._prefers_named:
                 route = replace(route, last_url=line.url, last_node=node)
             if route != known.routes.get(self._named_url):
                 known = known.with_route(self._named_url, route)

@@ -193,14 +193,54 @@ def test_commands_use_another_node_unless_they_concern_the_named_one(stack, tmp_
     home.kill()
     assert succeed(laptop, "cat", "/docs/a") == "a"
     succeed(laptop, "keys", "list")
-    for words in (("status",), ("cluster", "leave", "--yes"), ("ls", "--url", home.url)):
-        assert laptop.aeorsync(*words).returncode == Exit.NODE_UNREACHABLE
+    for words in (("cluster", "leave", "--yes"), ("peers", "remove", "x"), ("addresses", "map")):
+        refused = laptop.aeorsync(*words)
+        assert refused.returncode == Exit.NODE_UNREACHABLE
+        assert f"applies only to that node. For another one, add --url {far.url}" in refused.stderr
+    succeed(laptop, "peers", "list", "--url", far.url)
+    for command in ("ls", "status"):
+        assert laptop.aeorsync(command, "--url", home.url).returncode == Exit.NODE_UNREACHABLE
 
     far.kill()
     offline = json.loads(succeed(laptop, "addresses", "list", "--json"))
     assert offline["cached"]
     assert far.url in [one["url"] for one in offline["items"]]
     assert stranger.url not in [one["url"] for one in offline["items"]]
+
+
+def test_cluster_commands_use_a_living_node_only_while_the_named_one_is_gone(
+    stack, tmp_path, home, far
+):
+    laptop = logged_in(stack, tmp_path, "laptop", home)
+    succeed(laptop, "addresses", "try", far.url)
+    home_id = home.node_id
+    home.kill()
+    for words in (("status",), ("cluster", "status"), ("cluster", "info")):
+        done = laptop.aeorsync(*words, "--json")
+        assert (done.returncode, json.loads(done.stdout)["node_id"]) == (0, far.node_id)
+        assert f"{home.url} does not respond. Using the node at {far.url}." in done.stderr
+    assert succeed(laptop, "console", "--no-open").startswith(f"{far.url}/console/#")
+
+    succeed(laptop, "ls", "/")  # file commands now prefer the second node
+    home.start()
+    done = laptop.aeorsync("status", "--json")
+    assert (json.loads(done.stdout)["node_id"], done.stderr) == (home_id, "")
+
+    home.kill()
+    succeed(laptop, "cluster", "remove", str(home_id), "--yes")
+    nodes = json.loads(succeed(laptop, "cluster", "status", "--json"))["nodes"]
+    assert [one["node_id"] for one in nodes] == [far.node_id]
+
+
+def test_status_on_a_server_fails_while_its_own_node_is_down(stack, tmp_path, home, far):
+    server = logged_in(stack, tmp_path, "server", home)
+    succeed(server, "addresses", "try", far.url)
+    (tmp_path / "share" / "aeorsync").mkdir(parents=True)
+    server.environment["XDG_DATA_HOME"] = str(tmp_path / "share")
+    home.kill()
+    done = server.aeorsync("status")
+    assert done.returncode == Exit.NODE_UNREACHABLE
+    assert "aeorsync service start node" in done.stderr
 
 
 def test_offline_sync_advises_addresses_try_which_needs_no_new_key(stack, tmp_path, home):

@@ -10,7 +10,14 @@ from rich.text import Text
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.commands import Commands
-from aeorsync.cli.node_requests import JsonOption, JsonResponse, UrlOption, to_command_error
+from aeorsync.cli.living_node import at_living_node, find_living_node
+from aeorsync.cli.node_requests import (
+    JsonOption,
+    JsonResponse,
+    UrlOption,
+    send_request,
+    to_command_error,
+)
 from aeorsync.cli.output.confirm import YesOption, confirm_at_terminal
 from aeorsync.cli.output.text import aligned_lines, format_time, print_json
 from aeorsync.cli.server_options import RequestOptions, ServerOptions
@@ -56,7 +63,7 @@ def authority(*, url: UrlOption = None, as_json: JsonOption = False) -> None:
     from aeorsync.remote.ca_bootstrap import fetch_trusted_ca  # noqa: PLC0415
 
     try:
-        text = asyncio.run(fetch_trusted_ca(node.url, node.cluster_ca))
+        text = asyncio.run(fetch_trusted_ca(find_living_node(node).url, node.cluster_ca))
     except StartupError:
         raise
     except AeorError as error:
@@ -73,11 +80,14 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
 
     The node is excluded from the cluster until it is given a new key.
     """
-    node_id = find_node(caller.node, node, MEMBERS_ROUTE)["node_id"]
+    target = at_living_node(caller.node)
+    node_id = find_node(target, node, MEMBERS_ROUTE)["node_id"]
     confirm_at_terminal(f"Exclude node {node_id} from the cluster?", assume_yes=yes)
-    reply: JsonResponse = caller.limit_access("DELETE", f"/sync/certificates/{node_id}")
+    reply: JsonResponse = send_request(
+        target, "DELETE", f"/sync/certificates/{node_id}", limits_access=True
+    )
     caller.report(reply, f"{node} is excluded from the cluster")
-    warn_of_unconfirmed_nodes(caller.node, reply, besides=node_id)
+    warn_of_unconfirmed_nodes(target, reply, besides=node_id)
 
 
 def _render_certificates(reply: "JsonOf[CertificatesReply]") -> list[RenderableType]:

@@ -1,10 +1,12 @@
 """``aeorsync console``: opens the web console of a node, signed in with the stored key."""
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from aeorsync.cli.commands import Commands, argument, flag
+from aeorsync.cli.living_node import find_living_node
 from aeorsync.cli.node_requests import JsonOption, KeyOption, ProfileOption, send_request
 from aeorsync.cli.output.text import format_time, print_json
 from aeorsync.cli.printing import print_text
@@ -48,8 +50,9 @@ def console(
     The link works once and signs in with your stored key. On a machine without a display, the link
     is only printed. You can open it in any browser that can reach the node.
     """
-    # The link names this URL. If only another address responds, a stranger may have this one.
-    node = ServerOptions(url, key, profile).node.at_exact_url()
+    node = ServerOptions(url, key, profile).node
+    # The link names the address that was verified. A stranger may have one that did not respond.
+    node = replace(node, url=find_living_node(node).url).at_exact_url()
     try:
         created: JsonOf[SignInLink] = send_request(node, "POST", "/console/links")
     except CommandError as error:

@@ -19,6 +19,7 @@ from aeorsync.cli.cluster import overview
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.file_client import run_with_client
+from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.node_requests import JsonResponse, escape_json, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, ask_yes_no, confirm
 from aeorsync.cli.output.tables import peers_table
@@ -94,9 +95,8 @@ def status(*, caller: RequestOptions) -> None:
 
     For details on one node's peer connections, use aeorsync status.
     """
-    caller.show(
-        overview.fetch_overview(caller.node), lambda it: overview.render_overview(it, caller.node)
-    )
+    node = at_living_node(caller.node)
+    caller.show(overview.fetch_overview(node), lambda it: overview.render_overview(it, node))
 
 
 @cluster.command("join")
@@ -145,8 +145,9 @@ def join(
 @cluster.command("info")
 def info(*, caller: RequestOptions) -> None:
     """Show a node's name, id, address and cluster."""
-    status = overview.fetch_status(caller.node)
-    address = status.get("address") or caller.node.url
+    node = at_living_node(caller.node)
+    status = overview.fetch_status(node)
+    address = status.get("address") or node.request_url
     details = {
         "node_id": status["node_id"],
         "name": status.get("name"),
@@ -164,7 +165,7 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     To only stop syncing between two nodes, use aeorsync peers remove. If the machine was stolen,
     use aeorsync key rotate instead, which also makes its keys useless.
     """
-    node = caller.node
+    node = at_living_node(caller.node)
     member = find_node(node, name, MEMBERS_ROUTE)
     display_name = escape_unprintable(name)
     orphans = _describe_orphaned_data(node, member["node_id"])
@@ -174,7 +175,9 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
         "aeorsync cluster leave --url ITS_URL. It can only rejoin as a new node."
     )
     _confirm_orphaned_data(orphans, text, is_agreed=yes)
-    reply: JsonResponse = caller.limit_access("DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}")
+    reply: JsonResponse = send_request(
+        node, "DELETE", f"{MEMBERS_ROUTE}/{member['node_id']}", limits_access=True
+    )
     caller.report(reply, f"{display_name} is removed from the cluster")
     warn_of_unconfirmed_nodes(node, reply, besides=member["node_id"])
     _advise_rotation(display_name, may_ask=not yes and sys.stdin.isatty())
@@ -259,10 +262,11 @@ def set_role(
     """Set whether a node's changes are replicated, or it is a read-only replica."""
     if role not in _REPLICA_ONLY_BY_ROLE:
         raise UsageError("specify full or readonly; nothing was changed")
-    member = find_node(caller.node, name, MEMBERS_ROUTE)
+    node = at_living_node(caller.node)
+    member = find_node(node, name, MEMBERS_ROUTE)
     body = {"replica_only": _REPLICA_ONLY_BY_ROLE[role]}
-    reply: JsonResponse = caller.limit_access(
-        "PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body
+    reply: JsonResponse = send_request(
+        node, "PATCH", f"{MEMBERS_ROUTE}/{member['node_id']}", body, limits_access=True
     )
     effect = (
         "only receives changes" if _REPLICA_ONLY_BY_ROLE[role] else "sends and receives changes"
@@ -272,7 +276,7 @@ def set_role(
         text = "Client writes to that node are not replicated. To reject them, start it with"
         lines.append(Text(f"{text} --reject-local-writes on", "dim"))
     caller.show(reply, lambda _: lines)
-    warn_of_unconfirmed_nodes(caller.node, reply)
+    warn_of_unconfirmed_nodes(node, reply)
 
 
 @push.command("config")

@@ -132,7 +132,7 @@ def fetch_overview(node: TargetNode) -> Overview:
     if has_placement:
         placement = send_request(node, "GET", "/sync/placement")
     return {
-        "url": node.url,
+        "url": node.request_url,
         "node_id": status["node_id"],
         "name": status.get("name"),
         "cluster": status.get("cluster"),

@@ -5,6 +5,7 @@ from typing import Final
 
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.commands import Commands, UsageError
+from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.server_options import ServerOptions
 from aeorsync.config.settings import preserve_environment
 
@@ -31,7 +32,7 @@ def top(*, server: ServerOptions) -> None:
             "state, and aeorsync events shows changes as they happen"
         )
         raise UsageError(text)
-    node = server.node
+    node = at_living_node(server.node)
     overview.fetch_overview(node)  # reports a bad address or key the same way as other commands
     # Imported here: loading it takes longer than most commands run.
     from aeorsync.cli.cluster.top_view import ClusterView  # noqa: PLC0415

@@ -216,7 +216,7 @@ class ClusterView(App[None]):
         self._node = node
         # The user is watching, so report an unresponsive node without retrying.
         self._client = AsyncClient(
-            node.url,
+            node.request_url,
             node.key,
             authorities=node.cluster_ca,
             patience_s=0,
@@ -404,7 +404,7 @@ class ClusterView(App[None]):
 
         async def open_console() -> str:
             created: JsonOf[SignInLink] = await self._client.call("POST", "/console/links")
-            connection = console_link_at(self._node.url, created["url"])
+            connection = console_link_at(self._node.request_url, created["url"])
             if has_display():
                 typer.launch(connection)
                 return "The console is in your browser."

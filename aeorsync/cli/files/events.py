@@ -7,6 +7,7 @@ from rich.text import Text
 
 from aeorsync.cli.commands import Commands, UsageError, flag, option
 from aeorsync.cli.file_client import run_with_client
+from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles
 from aeorsync.cli.output.text import format_time, join_printable, print_json, print_lines
 from aeorsync.cli.path_arguments import resolve_path
@@ -84,8 +85,10 @@ def events(
             if left == 0:
                 return
 
+    # Event IDs are those of one node.
+    node = at_living_node(node) if since is None else node.at_named_node()
     try:
-        run_with_client(node.at_named_node(), listen)  # event IDs are those of one node
+        run_with_client(node, listen)
     except CommandError as error:
         # Ctrl-C is the normal end of this command.
         if error.exit_code != Exit.INTERRUPTED:

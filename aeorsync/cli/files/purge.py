@@ -12,6 +12,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands, UsageError, flag
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files.completion import path_argument
+from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.node_requests import escape_json, send_request
 from aeorsync.cli.output.confirm import YesOption, confirm
 from aeorsync.cli.output.text import (
@@ -116,7 +117,7 @@ def purge(
     if path is None:
         raise UsageError("specify a path to purge, or --status")
     where = resolve_path(path, caller)
-    where = replace(where, node=where.node.at_named_node())
+    where = replace(where, node=at_living_node(where.node))
     stored_path, is_root = _resolve_stored_path(where)
     is_inside = stored_path != where.path
     if old_versions and is_root:
@@ -203,7 +204,7 @@ def _print_closing_notes(
 def _show_status(path: str | None, caller: RequestOptions) -> None:
     """Show all purges, or those that concern a path; fail if a node has not finished one."""
     where = None if path is None else resolve_path(path, caller)
-    reply = fetch_purges(caller.node if where is None else where.node)
+    reply = fetch_purges(at_living_node(caller.node if where is None else where.node))
     if where is not None:
         stored_path, is_root = _resolve_stored_path(where)
         own = {stored_path, stored_path + SUFFIX} if is_root else {stored_path}

@@ -14,6 +14,7 @@ from aeorsync.cli.commands import UsageError
 from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.files import purge
 from aeorsync.cli.files.transfer_report import progress_bar
+from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_json, print_lines, printable_text
 from aeorsync.cli.passphrases import ask_passphrase
@@ -63,7 +64,7 @@ def convert_folder(
         CommandError: It was not converted, or plaintext remains on a node.
     """
     # A purge on another node than the one that was listed would destroy files that only it has.
-    where = replace(where, node=where.node.at_named_node())
+    where = replace(where, node=at_living_node(where.node))
     root, registry = where.path, user_registry()
     local = registry.recorded_spelling(local)
     if local.exists() and not local.is_dir():
