@@ -67,7 +67,7 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.concurrency.task_group import time_limit
 from aeorsync.server.addresses import own_url
 from aeorsync.server.first_contact import UnknownAuthorityError, establish_join_trust
-from aeorsync.server.open_data import OpenedData, join_existing, request_admission
+from aeorsync.server.open_data import OpenedData, is_join_needed, join_existing, request_admission
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.peers import JoiningReply, JoiningRequest, PeerSettings
 
@@ -184,7 +184,9 @@ class Joiner:
             request_admission, join_settings, self.gate, self.member.node_id, self.port, dial
         )
         folder, repository = self.folder, self.data.repository
-        granted = await join_existing(join_settings, folder, repository, None, dial, ask)
+        granted = None
+        if await is_join_needed(folder, repository, address, may_rejoin=True):
+            granted = await join_existing(join_settings, folder, repository, None, dial, ask)
         if isinstance(terms.direction, str):
             # The other node cannot read anything from this node until this node has its key.
             await set_remote_direction(remote, self.member.node_id, terms.direction)

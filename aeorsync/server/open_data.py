@@ -33,7 +33,7 @@ from aeorsync.cluster.members.join import (
     require_merge_consent,
 )
 from aeorsync.cluster.rotation.completion import complete_rotation
-from aeorsync.cluster.rotation.follower import follow_missed_rotations
+from aeorsync.cluster.rotation.follower import fetch_cluster_name, follow_missed_rotations
 from aeorsync.config.settings import AuthMode, Exit, Settings
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.tokens import ROOT, SigningKey
@@ -184,15 +184,19 @@ async def _open_folder(
             keys = await blocking.run(load_or_create_identity, settings, repository)
             if keys is None and folder.has_key:
                 await _complete_rotations(folder, repository, is_restart=is_restart)
-            if settings.join and not _has_joined(folder, repository, settings.join):
-                settings, dial = await _prepare_join(settings, settings.join, dial)
-            request_join = partial(
-                request_admission, settings, gate, repository.head.node, port, dial
-            )
-            identity = None if keys is None else keys.identity
-            granted = await join_existing(
-                settings, folder, repository, identity, dial, request_join
-            )
+            granted = None
+            address = settings.join
+            if address and await is_join_needed(
+                folder, repository, address, may_rejoin=settings.merge and not is_restart
+            ):
+                settings, dial = await _prepare_join(settings, address, dial)
+                request_join = partial(
+                    request_admission, settings, gate, repository.head.node, port, dial
+                )
+                identity = None if keys is None else keys.identity
+                granted = await join_existing(
+                    settings, folder, repository, identity, dial, request_join
+                )
         except BaseException:
             await blocking.run(repository.close)
             raise
@@ -279,14 +283,14 @@ async def join_existing(
     dial: Dial,
     request_join: Callable[[], Awaitable[GrantedJoin | None]],
 ) -> GrantedJoin | None:
-    """Join an existing node to the configured cluster, unless it is already a member.
+    """Join an existing node to the configured cluster. Check `is_join_needed` first.
 
     Nothing is stored yet. The caller saves the grant, and the next start completes the join.
 
     Raises:
         StartupError: The cluster refused or does not respond, or a user must agree first.
     """
-    if not settings.join or _has_joined(folder, repository, settings.join):
+    if not settings.join:
         return None
     if not settings.merge and settings.join_token is not None:
         key = _current_signing_key(folder, identity)
@@ -325,14 +329,46 @@ async def request_admission(
     )
 
 
-def _has_joined(folder: DataFolder, repository: Repository, address: str) -> bool:
-    """Whether this node already belongs to the cluster that it joined at this address."""
+async def is_join_needed(
+    folder: DataFolder, repository: Repository, address: str, *, may_rejoin: bool
+) -> bool:
+    """Whether this node must ask the node at an address for admission.
+
+    ``--join`` often stays in a node's settings, with a token that no longer works. A node that has
+    joined at this address before therefore decides by the cluster that is there now:
+
+        the cluster there        decision
+        -----------------        --------
+        this node's              no join
+        unknown (no response)    no join; the node must start while the other one is down
+        has a former key of ours no join, which would restore a key that was replaced
+        another one              join only with ``may_rejoin``, which a user has asked for
+    """
     granted = folder.read_granted_join()
     if granted is not None:
-        return address in {granted.address, granted.settled}
-    if not folder.has_key:
+        return address not in {granted.address, granted.settled}
+    key = folder.read_signing_key() if folder.has_key else None
+    if key is None or not has_joined_at(repository, address, key):
+        return True
+
+    name = await fetch_cluster_name(address, key)
+    if name == key.fingerprint or (name is None and not may_rejoin):
         return False
-    return has_joined_at(repository, address, folder.read_signing_key())
+    if name is None:
+        reason = "it does not say which cluster it belongs to, and may be down"
+    elif name in former_cluster_names(repository, key):
+        reason = "it has a signing key that this node has replaced"
+    elif may_rejoin:
+        return True
+    else:
+        reason = (
+            "it belongs to another cluster now. To join that one, start once with --merge, and "
+            "with a --join-token of that cluster"
+        )
+    get_logger(__name__).warning(
+        f"this node stays in its cluster, and did not join {address} again: {reason}"
+    )
+    return False
 
 
 def _current_signing_key(folder: DataFolder, identity: Identity | None) -> SigningKey | None:

@@ -91,6 +91,58 @@ def test_member_may_join_any_node_of_its_own_cluster_without_confirmation(tmp_pa
         assert c.paths() == {"/x"}
 
 
+@pytest.fixture
+def rebuilt(tmp_path: Path) -> Iterator[tuple[NodeProcess, NodeProcess]]:
+    """A node that was set up anew at its old address, and the node that once joined it there."""
+    with pair(tmp_path, *SOON) as (lost, partner):
+        lost.put("/letter")
+        await_idle(lost, partner)
+        lost.stop()
+        with NodeProcess(tmp_path / "new", *SOON, port=lost.port) as new:
+            yield new, partner
+
+
+def test_merge_joins_a_node_that_was_set_up_anew_at_its_old_address(
+    rebuilt: tuple[NodeProcess, NodeProcess],
+) -> None:
+    new, partner = rebuilt
+    partner.stop()
+    partner.flags = (*partner.flags, "--merge")  # with the key of the lost node
+    with pytest.raises(NodeFailedError, match="cannot join"):
+        partner.start()
+    partner.flags = (*SOON, *new.join_flags, "--merge")
+    partner.start()
+    wait_until(lambda: new.paths() == {"/letter"})
+
+
+def test_running_node_joins_a_node_that_was_set_up_anew_at_its_old_address(
+    rebuilt: tuple[NodeProcess, NodeProcess],
+) -> None:
+    new, partner = rebuilt
+    partner.post("/sync/joining", address=new.url, key=new.key, merge=True)
+    wait_until(lambda: new.paths() == {"/letter"})
+
+
+def test_without_merge_a_node_warns_that_it_did_not_join_the_new_cluster_at_the_old_address(
+    rebuilt: tuple[NodeProcess, NodeProcess],
+) -> None:
+    new, partner = rebuilt
+    partner.restart(*SOON, *new.join_flags)
+    assert f"did not join {new.url} again" in partner.log_file.read_text()
+    assert (new.paths(), partner.paths()) == (set(), {"/letter"})
+
+
+def test_member_starts_with_merge_and_an_expired_token_whether_or_not_its_partner_runs(
+    tmp_path: Path,
+) -> None:
+    with pair(tmp_path, *SOON) as (a, b):
+        b.restart(*SOON, "--join", a.url, "--join-token", "7-river-lamp", "--merge")
+        assert "did not join" not in b.log_file.read_text()
+        a.stop()
+        b.restart()
+        assert "may be down" in b.log_file.read_text()
+
+
 def test_join_asks_for_confirmation_on_a_terminal(tmp_path: Path, other: NodeProcess) -> None:
     with NodeProcess(tmp_path / "a", *SOON) as a:
         a.put("/asked")

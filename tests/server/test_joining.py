@@ -2,23 +2,16 @@
 
 from pathlib import Path
 
-from aeorsync.cluster.members.join import dial
-from aeorsync.config.settings import load
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.server.open_data import join_existing
+from aeorsync.server.open_data import is_join_needed
 from aeorsync.storage.data_folder import DataFolder, GrantedJoin
 from tests.support.loops import run
 from tests.support.repositories import memory_repository
-
-
-async def nobody() -> None:
-    raise AssertionError("another node was asked")
 
 
 def test_restart_with_the_old_join_address_does_not_rejoin_the_old_cluster(tmp_path: Path) -> None:
     folder, repository = DataFolder(tmp_path), memory_repository()
     key = SigningKey(b"k" * 32).to_text()
     folder.save_granted_join(GrantedJoin("http://there", 2, key, settled="http://former"))
-    settings = load({"join": "http://former", "join_token": "x"}, {})
-    assert run(join_existing(settings, folder, repository, None, dial, nobody)) is None
+    assert not run(is_join_needed(folder, repository, "http://former", may_rejoin=True))
     repository.close()

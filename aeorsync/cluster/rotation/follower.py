@@ -178,16 +178,28 @@ class RotationFollower:
         """Return a peer's reply; None if there is none, or the peer takes no part in rotations."""
         if peer.node_id not in self._known_nodes.node_keys():
             return None
-        body = msgspec.json.encode(RotationsRequest(self._key.fingerprint, notice))
-        try:
-            async with self._dial(peer.address, None) as remote:
-                response = await remote.connection.call(
-                    "POST", ROTATIONS_PATH, body, deadline_s=REQUEST_TIMEOUT_S
-                )
-            return msgspec.json.decode(response, type=RotationsReply)
-        except (AeorError, *DECODE_ERRORS) as error:
-            _log.debug("a peer gave no news of the signing key", url=peer.address, why=str(error))
-            return None
+        request = RotationsRequest(self._key.fingerprint, notice)
+        return await _send_request(peer.address, request, self._dial)
+
+
+async def fetch_cluster_name(address: str, key: SigningKey) -> str | None:
+    """Return the name that a node gives for its cluster, or None. No secret is sent."""
+    reply = await _send_request(address, RotationsRequest(key.fingerprint, None), _DIAL_UNVERIFIED)
+    return None if reply is None else reply.cluster
+
+
+async def _send_request(
+    address: str, request: RotationsRequest, dial: Dial
+) -> RotationsReply | None:
+    try:
+        async with dial(address, None) as remote:
+            response = await remote.connection.call(
+                "POST", ROTATIONS_PATH, msgspec.json.encode(request), deadline_s=REQUEST_TIMEOUT_S
+            )
+        return msgspec.json.decode(response, type=RotationsReply)
+    except (AeorError, *DECODE_ERRORS) as error:
+        _log.debug("a peer gave no news of the signing key", url=address, why=str(error))
+        return None
 
 
 async def follow_missed_rotations(
