@@ -1,4 +1,5 @@
-# Three nodes of one cluster on this machine: docker compose up
+# Three nodes on this machine, to try out a cluster: docker compose up
+# For a server to keep your files on, see docker/compose.yaml.
 # They listen at http://localhost:6830, 6831 and 6832; without the 127.0.0.1 below, other machines reach them, too.
 services:
   a: &node

@@ -32,7 +32,8 @@ def texts_that_tests_follow() -> dict[Path, set[str]]:
     texts: dict[Path, set[str]] = {page: set() for page in PAGES}
     for heading, *others in calls("networks", "Recipe"):
         page = str(others[0]) if others else "away-from-home.md"
-        texts[(GUIDE / page).resolve()].add(section(heading, page))
+        if (file := (GUIDE / page).resolve()) in texts:
+            texts[file].add(section(heading, page))
     for path, heading in calls("windows", "installation.follow"):
         if (file := ROOT / "docs" / str(path)) in texts:
             [first_block, *_] = re.findall(r"\n\n(?:    .*\n)+", section(heading, file.name))

@@ -44,9 +44,10 @@ def test_no_two_settings_share_a_flag_a_variable_or_a_key() -> None:
         assert len(names) == len(set(names))
 
 
-def test_each_variable_in_the_compose_file_is_a_setting() -> None:
+@pytest.mark.parametrize("file", ["compose.yaml", "docker/compose.yaml"])
+def test_each_variable_in_a_compose_file_is_a_setting(file: str) -> None:
     known = {setting.env for setting in SETTINGS}
-    for service in yaml.safe_load((ROOT / "compose.yaml").read_text())["services"].values():
+    for service in yaml.safe_load((ROOT / file).read_text())["services"].values():
         assert set(service["environment"]) <= known
         assert set(re.findall(r"AEORSYNC_\w+", service["healthcheck"]["test"])) <= known
 

@@ -152,14 +152,22 @@ def oldest_version(listing: str) -> str:
     return str(re.findall(r"\b[0-9a-f]{6,}-[0-9a-f]+\b", listing)[-1])
 
 
-def test_the_readme_sets_up_a_home(internet: Internet, nas: Machine, laptop: Machine) -> None:
-    readme = Recipe(internet, "Sync your files", "../../README.md", laptop)
+def test_the_readme_sets_up_a_home_with_two_servers(
+    internet: Internet, nas: Machine, laptop: Machine
+) -> None:
+    spare = internet.add_machine("spare", "home", "192.168.1.22")
+    readme = Recipe(internet, "aeorsync", "../../README.md", laptop)
     readme.replies |= NO_PASSWORD
     inviting = readme.invite("invite")
-    readme.follow()
+    readme.run("accept")
     assert inviting.wait() == 0
     upload(nas, "/Ada/plan.txt", "the plan")
     await_file(laptop, "aeorsync/plan.txt", "the plan")
+
+    inviting = readme.invite("invite --node")
+    readme.run("accept")
+    assert inviting.wait() == 0
+    assert download(spare, "/Ada/plan.txt") == "the plan"
 
 
 def test_a_guest_gets_one_folder_and_a_revoked_device_gets_nothing(
@@ -653,12 +661,12 @@ def test_an_administrator_frees_disk_space_and_replaces_a_lost_root_key(
     assert download(laptop, "/notes/plan.txt") == "the plan"
 
 
-def test_nodes_start_join_leave_and_are_removed(
+def test_nodes_start_join_and_leave_by_hand(
     internet: Internet, nas: Machine, desktop: Machine
 ) -> None:
     spare = internet.add_machine("spare", "home", "192.168.1.22")
     internet.set_dns_name("spare.local", "192.168.1.22")
-    page = Recipe(internet, None, "servers.md", desktop, {"NAME": "desktop"})
+    page = Recipe(internet, "Start a node manually", "../reference/running.md", desktop)
     node = page.start("aeorsync start")
     desktop.wait_until(lambda: "/console/" in node.output)
     await_node(desktop, "http://localhost:6830")
@@ -668,6 +676,7 @@ def test_nodes_start_join_leave_and_are_removed(
     nas.aeorsync("invite --person Ada --admin")
     upload(nas, "/from-nas.txt", "nas")
     key = root_key(nas)
+    page = Recipe(internet, "Join a cluster", "../reference/running.md", desktop)
     inviting = page.invite("invite --node")
     page.start("--join")
     assert inviting.wait() == 0
@@ -676,17 +685,15 @@ def test_nodes_start_join_leave_and_are_removed(
     )
     # The NAS learns the new node's name when it connects back, a moment later.
     nas.wait_until(lambda: "spare" in nas.run("aeorsync cluster status", code=None).stdout)
-    assert_mentions(page.run("cluster status"), "nas", "spare")
 
-    page.replies |= {"Root key": key, "API key": key}
+    page.replies |= {"Root key": key}
     page.run_inline("cluster join")
     nas.wait_until(lambda: download(nas, "/from-desktop.txt") == "desktop")
 
+    page = Recipe(internet, "Remove a node from another machine", "../reference/running.md", nas)
+    page.replies |= {"Root key": key, "API key": key}
     assert "can be shut down" in page.run("cluster leave")
     spare.power_off()
-    desktop.power_off()
-    page.replies |= {"stolen? [Y/n]": "y"}
-    assert "aeorsync key rotate" in " ".join(page.run("cluster remove").split())
     assert download(nas, "/from-desktop.txt") == "desktop"
 
 
@@ -696,11 +703,10 @@ def test_after_a_theft_one_command_shuts_the_thief_out_and_the_laptop_keeps_work
     sign_in_as_ada(nas, laptop)
     upload(laptop, "/plan.txt", "the plan")
     spare = internet.add_machine("spare", "home", "192.168.1.22")
-    joining = Recipe(internet, "Add a second node", "servers.md", nas)
+    joining = Recipe(internet, "Add a server", "servers.md", nas)
     joining.invite("invite --node")
-    joining.start("--join")
+    joining.run("accept")
     nas.wait_until(lambda: "spare" in nas.run("aeorsync cluster status", code=None).stdout)
-    joining.run("cluster status")
     stolen_key = root_key(nas)
     spare.power_off()
 
@@ -726,7 +732,7 @@ def test_an_administrator_gets_all_files_out_of_a_node(
 def test_a_new_installation_passes_its_checks_and_prints_a_link_to_the_console(
     internet: Internet, laptop: Machine
 ) -> None:
-    node = Recipe(internet, "aeorsync", "../../README.md", laptop).start("aeorsync start")
+    node = laptop.open_window("aeorsync start", {})
     laptop.wait_until(lambda: "/console/" in node.output)
     [link] = re.findall(r"http://\S+/console/\S*", node.output)
     laptop.wait_until(lambda: laptop.http_status(link) == 200)

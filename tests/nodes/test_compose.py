@@ -39,12 +39,12 @@ def test_all_files_that_the_containerfile_copies_exist() -> None:
     assert [name for name in copied if "[" not in name and not (ROOT / name).exists()] == []
 
 
-def test_the_guide_restores_into_the_folder_that_a_container_starts_from(tmp_path: Path) -> None:
+def test_the_manual_restores_into_the_folder_that_a_container_starts_from(tmp_path: Path) -> None:
     (volume := tmp_path / "volume").mkdir()
     back_up(write_files(tmp_path / "lost", {"/tax.pdf": b"tax"}), tmp_path / "usb")
     environment = {"HOME": str(volume), "XDG_DATA_HOME": str(volume / ".local/share")}
-    guide = (ROOT / "docs/guide/servers.md").read_text()
-    [recipe] = re.findall(r"`docker run .* aeorsync (backup restore .*?)`", guide)
+    page = (ROOT / "docs/reference/running.md").read_text()
+    [recipe] = re.findall(r"`docker run .* aeorsync (backup restore .*?)`", page)
     words = (
         recipe.replace("/backup", str(tmp_path / "usb")).replace(" /data", f" {volume}").split()
     )

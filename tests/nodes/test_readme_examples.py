@@ -90,9 +90,8 @@ def test_the_two_node_and_conflict_examples_print_what_the_readme_shows(tmp_path
 
 
 def test_the_two_computer_example_syncs_in_both_directions(tmp_path: Path) -> None:
-    [invite] = re.findall(r"^    nas\$ aeorsync (.*)", README, re.MULTILINE)
+    [invite] = re.findall(r"^    nas\$ aeorsync (invite --person .*)", README, re.MULTILINE)
     [accept] = re.findall(r"^    laptop\$ aeorsync (.*)", README, re.MULTILINE)
-    [label] = re.findall(rf"^    (.*: +)aeorsync {re.escape(accept)}$", README, re.MULTILINE)
     url = f"https://127.0.0.1:{free_port()}"
     with ExitStack() as cleanup:
         nas, laptop = (
@@ -111,7 +110,7 @@ def test_the_two_computer_example_syncs_in_both_directions(tmp_path: Path) -> No
         cleanup.callback(inviting.kill)
         assert inviting.stdout is not None
         line = next(line for line in inviting.stdout if "aeorsync accept" in line)
-        [code] = re.findall(rf"{label}aeorsync accept \S+ (\S+) ~/aeorsync", line)
+        [code] = re.findall(r"aeorsync accept \S+ (\S+) ~/aeorsync", line)
         accept = accept.replace("nas.local", url).replace("7-river-lamp", code)
         laptop.run(*accept.replace("~", str(laptop.home)).split())
         assert inviting.wait(60) == 0

@@ -116,9 +116,9 @@ def test_a_service_backs_up_an_access_change_and_reports_a_forbidden_destination
         assert "ReadWritePaths=" in run("status", *node.client_flags)
 
 
-def test_the_guide_restores_a_service(tmp_path: Path) -> None:
-    guide = (UNITS.parent / "docs/guide/servers.md").read_text()
-    [recipe] = re.findall(r"`/opt/aeorsync/bin/aeorsync (backup restore .*?)`", guide)
+def test_the_manual_restores_a_service(tmp_path: Path) -> None:
+    page = (UNITS.parent / "docs/reference/running.md").read_text()
+    [recipe] = re.findall(r"`/opt/aeorsync/bin/aeorsync (backup restore .*?)`", page)
     recipe = recipe.replace("/mnt/backup/aeorsync", str(tmp_path / "usb"))
     recipe = recipe.replace("/var/lib/aeorsync", str(tmp_path / "state"))
     program = [sys.executable, "-m", "aeorsync"]

@@ -53,6 +53,16 @@ class Internet:
         self.move(machine, network, address)
         return machine
 
+    def reboot(self, machine: Machine, network: str, address: str) -> Machine:
+        """Cut a host's power, and return it with the same home and its enabled units running."""
+        if machine.is_on:
+            machine.unplug()
+            machine.power_off()
+        booted = self.add_machine(machine.name, network, address)
+        for unit in sorted(booted.path(".config/systemd/user/default.target.wants").glob("*")):
+            booted.run(f"systemctl --user start {unit.name}")
+        return booted
+
     def move(self, machine: Machine, network: str, address: str) -> None:
         """Connect a host to a network, with that network's router as its gateway."""
         has_router = network in {"home", "cafe"} and getattr(self, f"{network}_router")

@@ -34,7 +34,7 @@ exec env --ignore-signal=CHLD cat
 """Process 1 of a machine. It exits when its input closes, and the kernel then kills all others."""
 
 _SYSTEMCTL: Final = [sys.executable, "-IS", str(Path(__file__).with_name("systemctl.py"))]
-_ACTIONS: Final = "*start*|*stop*|*kill*|*is-active*|*--now*"
+_ACTIONS: Final = "*start*|*stop*|*kill*|*is-active*|*' enable '*|*' disable '*|*--now*"
 """The calls that need Python. The others do nothing, and ``accept`` polls with one of them."""
 _SUBSTITUTES: Final = {
     "systemctl": f'case "$*" in {_ACTIONS}) exec {shlex.join(_SYSTEMCTL)} "$@";; esac',
@@ -63,7 +63,7 @@ class Machine:
         self._switch = switch
         self._interfaces: set[str] = set()
         self._windows: list[Window] = []
-        (home / ".logs").mkdir(parents=True)
+        (home / ".logs").mkdir(parents=True, exist_ok=True)
         for program, script in _SUBSTITUTES.items():
             self.write(f".bin/{program}", f"#!/bin/sh\n{script}\n").chmod(0o755)
         self.environment = {
@@ -101,6 +101,11 @@ class Machine:
             self._init.communicate(timeout=60)
             for window in self._windows:
                 window.close()
+
+    def unplug(self) -> None:
+        """Remove the network cables, so that another machine can have the same name."""
+        while self._interfaces:
+            self._configure_switch(f"link delete {self.name}-{self._interfaces.pop()}")
 
     # Commands
 

@@ -27,9 +27,8 @@ from tests.support.networks.window import Window
 from tests.support.nodes import wait_until
 
 NOT_RUN: Final = {
-    r"winget |brew |docker ": "the program is not available here",
+    r"winget |brew ": "the program is not available here",
     r"sudo apt ": "it would change the real machine",
-    r"/usr/bin/python3 -m venv /opt/|cp systemd/|systemctl enable ": "it needs the real systemd",
     r"\./scripts/start$": "it installs from the network; a recipe runs `aeorsync start`",
     r"\./scripts/test ": "it is this test suite",
     r"uv tool |pipx ": "it installs from the network; see tests/windows and the wheel's tests",

@@ -1,7 +1,7 @@
 """Replaces systemctl on a machine of the test bed.
 
-Supports ``start``, ``stop``, ``restart``, ``kill``, ``is-active`` and ``enable --now`` for the
-units in ``~/.config/systemd/user``. It applies ``ExecStart``, ``Environment``, the restart rules,
+Supports ``start``, ``stop``, ``restart``, ``kill``, ``is-active``, ``enable`` and ``disable`` for
+the units in ``~/.config/systemd/user``. It applies ``ExecStart``, ``Environment``, the restart rules,
 and the restrictions that `tests.support.systemd_sandbox` knows, such as the socket families.
 The output of a unit goes to ``~/.logs/NAME``.
 
@@ -104,17 +104,30 @@ def is_active(name: str) -> bool:
     return False
 
 
+def set_enabled(name: str, *, is_enabled: bool) -> None:
+    """Record whether a user's unit starts at boot, where systemd does."""
+    mark = Path.home() / f".config/systemd/user/default.target.wants/{name}.service"
+    mark.parent.mkdir(parents=True, exist_ok=True)
+    if is_enabled:
+        mark.touch()
+    else:
+        mark.unlink(missing_ok=True)
+
+
 def main(arguments: list[str]) -> None:
     action, *units = (word for word in arguments if not word.startswith("-"))
     for name in (Path(unit).name.removesuffix(".service") for unit in units):
         if name.startswith("wg-quick@"):
             subprocess.run(["wg-quick", "up", name.partition("@")[2]], check=True)
             continue
+        if action in {"enable", "disable"} and "--user" in arguments:
+            set_enabled(name, is_enabled=action == "enable")
         if action == "is-active":
             os.write(1, b"active\n" if is_active(name) else b"inactive\n")
-        if action in {"stop", "restart", "kill"}:
+        is_now = "--now" in arguments
+        if action in {"stop", "restart", "kill"} or (action == "disable" and is_now):
             stop(name, signal.SIGKILL if action == "kill" else signal.SIGTERM)
-        if action in {"start", "restart"} or "--now" in arguments:
+        if action in {"start", "restart"} or (action == "enable" and is_now):
             start(name, is_user="--user" in arguments)
 
 
