@@ -1,9 +1,9 @@
 """Replaces systemctl on a machine of the test bed.
 
 Supports ``start``, ``stop``, ``restart``, ``kill``, ``is-active``, ``enable`` and ``disable`` for
-the units in ``~/.config/systemd/user``. It applies ``ExecStart``, ``Environment``, the restart rules,
-and the restrictions that `tests.support.systemd_sandbox` knows, such as the socket families.
-The output of a unit goes to ``~/.logs/NAME``.
+the units in ``~/.config/systemd/user``. It applies ``ExecStart``, ``Environment``, the restart
+rules, and the restrictions that `tests.support.systemd_sandbox` knows, such as the socket
+families. The output of a unit goes to ``~/.logs/NAME``.
 
 Of the system's units, it knows only those in `_SYSTEM_UNITS`, and it can start ``wg-quick@``.
 """
