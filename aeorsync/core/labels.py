@@ -32,6 +32,12 @@ def is_label(text: str) -> bool:
     return len(text) <= MAX_LABEL and text.isprintable()
 
 
+def name_choices(node_id: int, name: str) -> tuple[str, ...]:
+    """Return the display names that `unique_names` may give to a node, the best first."""
+    digits = str(node_id)
+    return name, f"{name}-{digits[-_DIGITS:]}", f"{name}-{digits}"
+
+
 def unique_names(names: Iterable[tuple[int, str]]) -> dict[int, str]:
     """Return a unique display name for each node.
 
@@ -43,8 +49,7 @@ def unique_names(names: Iterable[tuple[int, str]]) -> dict[int, str]:
     shown: dict[int, str] = {}
     taken: set[str] = set()
     for node_id, name in names:
-        digits = str(node_id)
-        choices = (name, f"{name}-{digits[-_DIGITS:]}", f"{name}-{digits}")
+        choices = name_choices(node_id, name)
         shown[node_id] = next((one for one in choices if one not in taken), choices[-1])
         taken.add(shown[node_id])
     return shown

@@ -45,6 +45,7 @@ from aeorsync.cluster.members.join import dialer
 from aeorsync.cluster.peers.records import PeerConnectionDefaults
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.rotation.follower import RotationFollower
+from aeorsync.cluster.rotation.pins import record_node_key_change
 from aeorsync.config.settings import AuthMode, Exit, Settings
 from aeorsync.core.auth.rotation import public_node_key, sign_node_key
 from aeorsync.errors import AeorError, CorruptError, StartupError
@@ -372,12 +373,12 @@ def _prepare_rotations(
     node_id = data.repository.head.node
     if settings.shared is not None or settings.identity_file is not None:
         return None, sign_node_key(data.key, node_id, b"")
-    follower = RotationFollower(folder, data.repository, data.key)
-    try:
-        node_key = RotationFiles(folder.path).load_or_create_node_key()
-    except OSError:
-        return follower, b""  # a node also starts on a full disk
-    return follower, sign_node_key(data.key, node_id, public_node_key(node_key))
+    files, statement = RotationFiles(folder.path), b""
+    with contextlib.suppress(OSError):  # a node also starts on a full disk
+        public_key = public_node_key(files.load_or_create_node_key())
+        statement = sign_node_key(data.key, node_id, public_key)
+        record_node_key_change(files, data.repository, data.key)
+    return RotationFollower(folder, data.repository, data.key), statement
 
 
 def _record_service_url(settings: Settings, data: OpenedData, port: int) -> None:

@@ -61,6 +61,13 @@ class LastRotation(msgspec.Struct, frozen=True):
     result: CleanupResult
 
 
+class NodeKeyChange(msgspec.Struct, frozen=True):
+    """Records that this node has lost the node key that it had published, as in a restore."""
+
+    cluster: str  # fingerprint of the signing key that was in use
+    at: int  # in milliseconds since the Unix epoch
+
+
 class KnownNodes(msgspec.Struct, frozen=True):
     """The content of ``node-keys.json``."""
 
@@ -70,6 +77,7 @@ class KnownNodes(msgspec.Struct, frozen=True):
     members: dict[int, KnownMember] = {}
     pins: dict[int, Pin] = {}
     last_rotation: LastRotation | None = None
+    node_key_change: NodeKeyChange | None = None
 
     def current_members(self) -> dict[int, KnownMember]:
         """Return the other members that were not removed."""
@@ -80,6 +88,13 @@ class KnownNodes(msgspec.Struct, frozen=True):
         removed = {node_id for node_id, member in self.members.items() if member.is_removed}
         keys = {node_id: pin.key for node_id, pin in self.pins.items() if pin.key}
         return {node_id: key for node_id, key in keys.items() if node_id not in removed}
+
+    def distrusting_ids(self) -> set[int]:
+        """Return the members that pinned an earlier key of this node, and ignore its notices."""
+        change = self.node_key_change
+        if change is None or change.cluster != self.cluster:
+            return set()
+        return {node for node, member in self.members.items() if member.joined_at <= change.at}
 
     def has_confirmed(self, node_id: int, cluster: str) -> bool:
         """Return whether a node has shown that it uses the signing key with this fingerprint."""

@@ -12,6 +12,7 @@ from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.config.settings import Exit
 from tests.support.commands.processes import aeorsync, peer_token, refused_start
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, wait_until
 
 LIMITED = {"label": "laptop", "rules": [{"/work/**": "crudl---"}, {"**": "--------"}]}
@@ -178,6 +179,78 @@ def test_the_json_report_says_how_to_carry_the_key_to_a_node(start):
     (advice,) = [task for task in report["tasks"] if task.startswith("restored: ")]
     assert "aeorsync key export" in advice
     assert "aeorsync key import" in advice
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_a_restored_node_says_beforehand_how_to_carry_the_key(start, tmp_path, is_running):
+    restored, other = start("restored", "other")
+    old_root = other.key
+    restored.stop()
+    for name in ("node.key", "node-keys.json"):  # backups omit them
+        (restored.data / name).unlink()
+    if is_running:
+        restored.start()
+        restored.restart()  # the first start has replaced the statement of its earlier key
+    command = ("key", "rotate", "-D", restored.data, "--keep", "other")
+    unconfirmed_run = aeorsync(*command, code=Exit.USAGE).stderr
+    assert_mentions(unconfirmed_run, "other cannot receive the new key", "key import new.key")
+
+    report = rotate(restored, "--keep", "other", code=Exit.PROBLEMS)
+    assert report["nodes"] == {"this node": "done", "other": "by hand"}
+    aeorsync("key", "export", "-D", restored.data, "-o", tmp_path / "new.key")
+    other.stop()
+    aeorsync("key", "import", tmp_path / "new.key", "-D", other.data, "--yes")
+    other.start()
+    assert (status_of(other, old_root), status_of(other, restored.key)) == (401, 200)
+    if not is_running:
+        restored.start()
+    wait_until(lambda: unconfirmed(restored) == [])
+    assert rotate(restored, "--keep", "other")["nodes"]["other"] == "done"
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_files_that_only_the_lost_nodes_had_are_named_beforehand(start, is_running):
+    nas, attic, office = start("nas", "attic", "office")
+    nas.request_json("PUT", "/sync/policies", json={"path": "/films", "copies": 2})
+    await_idle(nas, attic, office)
+    films = [f"/films/{number}.mp4" for number in range(40)]
+    for film in films:
+        attic.put(film, film.encode() * 10_000)
+    await_idle(nas, attic, office)
+    attic.kill()
+    office.kill()
+    gone = [film for film in films if nas.read(film) is None]
+    if not is_running:
+        nas.stop()
+    command = ("key", "rotate", "-D", nas.data, "--lost", "attic", "--lost", "office")
+    said = aeorsync(*command, code=Exit.USAGE).stderr
+    assert_mentions(said, f"{len(gone)} files are only on", min(gone), "aeorsync backup get")
+
+
+@pytest.mark.parametrize("is_removed", [True, False])
+def test_a_name_that_two_nodes_have_had_removes_neither(start, tmp_path, is_removed):
+    nas, old = start("nas", "attic")
+    old.stop()
+    wait_until(lambda: all(peer["state"] != "active" for peer in nas.peers()))
+    if is_removed:
+        aeorsync("cluster", "remove", "attic", "--yes", *nas.client_flags)
+    with nas.start_peer(tmp_path / "replacement", "--name", "attic") as new:
+        await_idle(nas, new)
+        command = ("key", "rotate", "-D", nas.data, "--yes", "--lost", "attic")
+        said = aeorsync(*command, code=Exit.USAGE).stderr
+        assert_mentions(said, "2 nodes have had the name", str(old.node_id), str(new.node_id))
+        report = rotate(nas, "--lost", str(old.node_id), "--keep", str(new.node_id))
+        assert [*report["nodes"].values()] == ["done", "done"]
+
+
+def test_the_tasks_name_only_devices_and_services_that_exist(start):
+    nas, attic = start("nas", "attic")
+    attic.kill()
+    tasks = " ".join(rotate(nas, "--lost", "attic")["tasks"])
+    for word in ("device", "DNS", "PostgreSQL", "sign-on", "certificate"):
+        assert word not in tasks
+    nas.request_json("POST", "/addresses", json={"url": "https://home.invalid:6830"})
+    assert "dynamic DNS" in " ".join(rotate(nas)["tasks"])
 
 
 def test_importing_a_rotated_key_warns_of_a_merge_only_if_one_is_possible(start, tmp_path):

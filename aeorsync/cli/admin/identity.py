@@ -25,6 +25,9 @@ from aeorsync.errors import StartupError
 from aeorsync.runtime import command_lines
 
 commands = Commands()
+_OwnDataOption = Annotated[
+    Path | None, option("-D --database FOLDER", "The data folder. (default: that of this server)")
+]
 _KeepOption = Annotated[
     list[str] | None, option("--keep NODE", "Another node that you still have. Repeatable.")
 ]
@@ -46,6 +49,16 @@ The other nodes keep their data. To stop them from waiting for this node:
 Skip this if another machine still runs as that node from a copy of this folder."""
 
 
+def _find_own_data() -> Path:
+    """Return the data folder of this server. Fails if it has none, so that none is created."""
+    # Imported here: help and usage errors do not need the stores.
+    from aeorsync.cli.admin.maintenance_work import find_data_folder  # noqa: PLC0415
+
+    folder = find_data_folder(None)
+    folder.check_initialized()
+    return folder.path
+
+
 @commands.group("key")
 def key() -> None:
     """Replace, export or import the cluster's signing key."""
@@ -54,7 +67,7 @@ def key() -> None:
 @key.command("rotate")
 def rotate(
     *,
-    data: DataFolderOption,
+    data: _OwnDataOption = None,
     keep: _KeepOption = None,
     lost: _LostOption = None,
     wait: Annotated[int, option("--wait SECONDS", "How long to wait for the nodes.", min=0)] = 30,
@@ -70,13 +83,13 @@ def rotate(
     # Imported here: help and usage errors do not need the stores.
     from aeorsync.cli.admin.rotate_key import RotateOptions, rotate_key  # noqa: PLC0415
 
-    rotate_key(data, RotateOptions(keep or [], lost or [], wait, yes, as_json))
+    rotate_key(data or _find_own_data(), RotateOptions(keep or [], lost or [], wait, yes, as_json))
 
 
 @key.command("export")
 def export_key(
     *,
-    data: DataFolderOption,
+    data: _OwnDataOption = None,
     output: Annotated[
         str, option("-o --output FILE", "File to create, or - for standard output.")
     ],
@@ -92,6 +105,7 @@ def export_key(
     from aeorsync.runtime.durable import write_atomically  # noqa: PLC0415
     from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415
 
+    data = data or _find_own_data()
     folder = DataFolder(data)
     if not folder.has_key:
         folder.check_initialized()
@@ -128,7 +142,7 @@ def export_key(
 def import_key(  # noqa: PLR0913  # one flag per setting
     *,
     source: Annotated[str, argument("FILE", "The exported file, or - for standard input.")],
-    data: DataFolderOption,
+    data: _OwnDataOption = None,
     auth: Annotated[
         str | None,
         option(
@@ -151,15 +165,15 @@ def import_key(  # noqa: PLR0913  # one flag per setting
 ) -> None:
     """Replace the signing key of a stopped node.
 
-    The data folder is created if it does not exist. Everything signed with the old key becomes
-    invalid: tokens (log in again), ETags and bases (read the files again), and connections to
-    nodes that still have the old key.
+    A folder given with -D is created if it does not exist. Everything signed with the old key
+    becomes invalid: tokens (log in again), ETags and bases (read the files again), and connections
+    to nodes that still have the old key.
 
     A file that was exported after aeorsync key rotate also revokes what the rotation has revoked.
     With any other file, --revoke does that. --keep and --lost imply it.
     """
     given = {"store": store, "postgres": postgres, "s3": s3, "auth": auth, "config": config}
-    settings = load({**given, "data": str(data)})
+    settings = load({**given, "data": str(data or _find_own_data())})
     # Imported here: help and usage errors do not need the stores.
     from aeorsync.cli.admin.key_file import read_key_file  # noqa: PLC0415
     from aeorsync.cli.admin.replace_key import ImportOptions, replace_key  # noqa: PLC0415

@@ -1,12 +1,12 @@
-"""Asks which nodes were lost, and tells the owner what a cleanup ends and what is left to do.
+"""Asks which nodes were lost, and tells the owner what a cleanup ends.
 
 A *cleanup* (`core.auth.rotation.Cleanup`) shuts out the lost nodes when the signing key is
 replaced. ``aeorsync key rotate`` and ``aeorsync key import`` share these parts.
 """
 
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Final, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 
 from msgspec.structs import replace
 from rich.text import Text
@@ -14,31 +14,22 @@ from rich.text import Text
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_notice, print_warning
+from aeorsync.cluster.members.leave import MAX_EXAMPLES, describe_orphans, find_orphans
 from aeorsync.config.profiles import Profile, Profiles
 from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth.api_keys import PREFIX
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.tokens import SigningKey
+from aeorsync.core.labels import name_choices
+from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.times import utc_datetime
 from aeorsync.errors import AeorError
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import files
 from aeorsync.storage.data_folder import DataFolder
+from aeorsync.storage.repository import Repository
 from aeorsync.storage.rotation_files import CleanupResult, KnownMember
-
-_ALWAYS_TO_DO: Final = (
-    "Log in again wherever a root key was used.",
-    "If a lost machine was signed in or synced folders, revoke it: aeorsync devices revoke NAME",
-    "Have weak passwords and passphrases changed, because the lost data lets them be guessed.",
-    "With --tls auto, remove the old certificate authority from browsers and phones.",
-    (
-        "Replace the secrets of other services that the lost node had: the dynamic DNS URL, the "
-        "certificate of a public address, the cluster port token, and those of PostgreSQL, S3 "
-        "and single sign-on."
-    ),
-    "Make a new backup. Restoring an older one brings the old key back.",
-)
 
 
 class NodeChoice(NamedTuple):
@@ -53,8 +44,8 @@ def choose_nodes(
 ) -> NodeChoice:
     """Ask about each member that the options do not name. None is kept without being chosen."""
     removed = {node_id for node_id, member in members.items() if member.is_removed}
-    kept_ids = {_find_member(members, name) for name in keep}
-    lost_ids = {_find_member(members, name) for name in lost} | removed
+    kept_ids = {_find_member(members, name, is_lost=False) for name in keep}
+    lost_ids = {_find_member(members, name, is_lost=True) for name in lost} | removed
     if contradicted := kept_ids & lost_ids:
         name = members[min(contradicted)].name
         raise UsageError(f"{name} is lost or removed, so it cannot be kept; nothing was changed")
@@ -65,29 +56,82 @@ def choose_nodes(
             f"name each other node with --keep or --lost: {names}; nothing was changed"
         )
     for node_id in undecided:
-        if _ask_if_kept(node_id, members[node_id]):
+        if _ask_if_kept(members, node_id):
             kept_ids.add(node_id)
         else:
             lost_ids.add(node_id)
     return NodeChoice(tuple(sorted(kept_ids)), tuple(sorted(lost_ids)))
 
 
-def _find_member(members: Mapping[int, KnownMember], name: str) -> int:
-    """Return the id of the member that has this name or id."""
-    matches = [node_id for node_id in members if name in {members[node_id].name, str(node_id)}]
-    if not matches:
+def _find_member(members: Mapping[int, KnownMember], name: str, *, is_lost: bool) -> int:
+    """Return the id of the member that has this id, or of the only one that has had this name."""
+    for node_id in members:
+        if str(node_id) == name:
+            return node_id
+    if all(member.name != name for member in members.values()):
         names = ", ".join(member.name for member in members.values() if not member.is_removed)
         text = f"no other node is named {name}; nothing was changed"
         raise UsageError(f"{text}. The other nodes: {names or 'none'}")
-    # A new node may have taken the name of a removed one, so current members come first.
-    current = [node_id for node_id in matches if not members[node_id].is_removed]
-    return current[0] if current else matches[0]
+    # A node that took the name of another member is shown with a suffix.
+    matches = [
+        node_id for node_id in members if members[node_id].name in name_choices(node_id, name)
+    ]
+    if not is_lost:  # a removed node cannot be kept, so the name cannot mean it
+        matches = [node_id for node_id in matches if not members[node_id].is_removed] or matches
+    if len(matches) > 1:
+        matches.sort(key=lambda node_id: members[node_id].joined_at)
+        choices = "; ".join(_describe_member(node_id, members[node_id]) for node_id in matches)
+        raise UsageError(
+            f"{len(matches)} nodes have had the name {name}; nothing was changed. Give the id of "
+            f"the one that you mean, in place of its name: {choices}"
+        )
+    return matches[0]
 
 
-def _ask_if_kept(node_id: int, member: KnownMember) -> bool:
-    name, joined = escape_unprintable(member.name), utc_datetime(member.joined_at)
-    details = f"id {node_id}, joined on {joined:%Y-%m-%d}"
+def _describe_member(node_id: int, member: KnownMember) -> str:
+    details = f"id {node_id}, joined on {utc_datetime(member.joined_at):%Y-%m-%d at %H:%M} UTC"
+    return f"{details}, removed already" if member.is_removed else details
+
+
+def _ask_if_kept(members: Mapping[int, KnownMember], node_id: int) -> bool:
+    member = members[node_id]
+    name = escape_unprintable(member.name)
+    for other_id, other in members.items():
+        is_namesake = other.name in name_choices(other_id, member.name) or (
+            member.name in name_choices(node_id, other.name)
+        )
+        if other_id != node_id and is_namesake:
+            print_notice(f"Another node has had this name ({_describe_member(other_id, other)}).")
+    details = _describe_member(node_id, member)
     return ask_yes_no(f"Is {name} ({details}) your node, and still in your hands?")
+
+
+def names_to_remove(members: Mapping[int, KnownMember], lost: Sequence[int]) -> dict[int, str]:
+    """Return the names of the lost members that were not removed earlier, by id."""
+    return {
+        node_id: members[node_id].name
+        for node_id in lost
+        if node_id in members and not members[node_id].is_removed
+    }
+
+
+def describe_lost_data(repository: Repository, lost: Mapping[int, str]) -> list[str]:
+    """Return the warnings about what only the lost members had. ``lost`` has their names by id."""
+    if not lost:
+        return []
+    names, found = " and ".join(lost.values()), find_orphans(repository, *lost)
+    # The usual advice for files, to let the node hand them over, cannot help here.
+    lines = describe_orphans(replace(found, files=0), names)
+    if found.files:
+        count = format_count(found.files, "file is", "files are")
+        examples = join_first(found.examples, MAX_EXAMPLES, found.files)
+        lines.append(
+            f"{count} only on {names} ({examples}). The remaining nodes cannot serve them. Upload "
+            "them again from a computer that has them, or from a backup: see aeorsync backup get."
+        )
+    if repository.placement.has_missing_content:
+        lines.append(f"This node still has to fetch files, which may exist only on {names}.")
+    return lines
 
 
 def print_what_ends(members: Mapping[int, KnownMember], lost: Sequence[int], where: str) -> None:
@@ -95,9 +139,8 @@ def print_what_ends(members: Mapping[int, KnownMember], lost: Sequence[int], whe
     print_notice(f"{where}, this revokes:")
     print_notice("  - the signing key, and the certificate authority of --tls auto")
     print_notice("  - all root keys, public links and open invitations")
-    for node_id in lost:
-        if node_id in members and not members[node_id].is_removed:
-            print_notice(f"  - the membership of {members[node_id].name}, permanently")
+    for name in names_to_remove(members, lost).values():
+        print_notice(f"  - the membership of {name}, permanently")
     print_notice("Devices, passwords, app passwords and limited keys keep working.")
 
 
@@ -107,26 +150,6 @@ def render_root_key(root_key: str) -> list[Text]:
         Text("New root key, shown only this once. Keep it safe:"),
         Text(f"  {root_key}", "bold yellow"),
     ]
-
-
-def list_remaining_tasks(result: CleanupResult | None) -> list[str]:
-    """Return what only the owner can do after a cleanup, whose result may not be known yet."""
-    if result is None:
-        return ["Make and send your public links again.", *_ALWAYS_TO_DO]
-    tasks = [f"Make and send the link to {path} again." for path in result.link_paths]
-    tasks += [
-        f"The connection to {address} is paused. If that node is yours, give it the new key, "
-        f"and run: aeorsync peers set {address} --enable"
-        for address in result.paused_peers
-    ]
-    return [*tasks, *_ALWAYS_TO_DO]
-
-
-def render_tasks(tasks: Sequence[str]) -> Iterator[Text]:
-    """Render the result of `list_remaining_tasks`."""
-    yield Text("\nWhat only you can do:", "bold")
-    for task in tasks:
-        yield Text(f"  - {escape_unprintable(task)}")
 
 
 def replace_root_key_file(folder: DataFolder, root_key: str) -> None:

@@ -8,12 +8,12 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 from rich.text import Text
 
-from aeorsync.cli.admin import lost_nodes
+from aeorsync.cli.admin import lost_nodes, remaining_tasks
 from aeorsync.cli.admin.key_file import KeyFile
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
-from aeorsync.cli.printing import print_warning
+from aeorsync.cli.printing import print_escaped_warning, print_warning
 from aeorsync.cluster.members.join import count_cluster_contents
 from aeorsync.cluster.rotation.cleanup import apply_cleanup
 from aeorsync.cluster.rotation.completion import prepare_for_devices, record_cleanup
@@ -89,9 +89,11 @@ def replace_key(settings: Settings, imported: KeyFile, options: ImportOptions) -
             return
         plan = _plan_cleanup(settings, repository, imported, options)
         _confirm_import(repository, location, old, imported, is_agreed=options.is_agreed)
-        root_key, ended = None, None
+        root_key, ended, tasks = None, None, None
         if repository is not None and plan is not None:
             root_key, ended = plan.root_key, _clean_up(settings, repository, key, plan.cleanup)
+            access_tasks = remaining_tasks.find_access_tasks(repository, plan.cleanup.lost)
+            tasks = remaining_tasks.list_tasks(folder, ended, access_tasks)
             if old is not None:
                 prepare_for_devices(repository, old, key)
         if file is None:
@@ -107,7 +109,7 @@ def replace_key(settings: Settings, imported: KeyFile, options: ImportOptions) -
         if root_key is not None and ended is not None:
             lost_nodes.replace_root_key_file(folder, root_key)
             lost_nodes.renew_logins(ended, root_key, key)
-    _report(location, (old, key), root_key, ended, as_json=options.as_json)
+    _report(location, (old, key), root_key, tasks, as_json=options.as_json)
     if old is not None and repository is not None and plan is None:
         print_warning(_UNREVOKED_WARNING)
 
@@ -137,6 +139,9 @@ def _plan_cleanup(
     else:
         return None  # nothing was lost, or this node was not in that cluster
     lost_nodes.print_what_ends(members, cleanup.lost, "On this node")
+    lost_names = lost_nodes.names_to_remove(members, cleanup.lost)
+    for line in lost_nodes.describe_lost_data(repository, lost_names):
+        print_escaped_warning(line)
     if cleanup.root_key is not None or settings.identity_file is not None:
         return _PlannedCleanup(cleanup)
     root_key, record = new_root_key(repository.now_ms())
@@ -179,7 +184,7 @@ def _report(
     location: Path,
     keys: tuple[SigningKey | None, SigningKey],
     root_key: str | None,
-    ended: CleanupResult | None,
+    tasks: list[str] | None,
     *,
     as_json: bool,
 ) -> None:
@@ -196,10 +201,10 @@ def _report(
     if root_key is not None:
         result["root_key"] = root_key
         lines += lost_nodes.render_root_key(root_key)
-    if ended is not None:
-        result["tasks"] = tasks = lost_nodes.list_remaining_tasks(ended)
+    if tasks is not None:
+        result["tasks"] = tasks
         lines.append(Text("The old root keys and links are revoked."))
-        lines += lost_nodes.render_tasks(tasks)
+        lines += remaining_tasks.render_tasks(tasks)
     print_response(result, lambda _: lines, as_json=as_json)
 
 

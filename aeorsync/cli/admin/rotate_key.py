@@ -5,20 +5,21 @@ others. The command then reads from the same folder which nodes have confirmed t
 """
 
 import logging
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+import sqlite3
+from collections.abc import Collection, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from rich.text import Text
 
-from aeorsync.cli.admin import lost_nodes
+from aeorsync.cli.admin import lost_nodes, remaining_tasks
 from aeorsync.cli.node_requests import print_response
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import print_lines
-from aeorsync.cli.printing import print_notice
+from aeorsync.cli.printing import print_escaped_warning, print_notice
 from aeorsync.cluster.rotation.completion import complete_rotation
-from aeorsync.cluster.rotation.pins import observe_members
+from aeorsync.cluster.rotation.pins import observe_members, record_node_key_change
 from aeorsync.config.values import CommandError, Exit
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.rotation import (
@@ -30,9 +31,12 @@ from aeorsync.core.auth.rotation import (
     public_node_key,
 )
 from aeorsync.core.auth.tokens import SigningKey
-from aeorsync.errors import StartupError, UnavailableError
+from aeorsync.errors import AeorError, StartupError, UnavailableError
 from aeorsync.runtime import log, randomness
 from aeorsync.runtime.clock import SystemClock, sleep
+from aeorsync.runtime.command_lines import command_line
+from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.storage.backup.inspection import inspect_running_node
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import new_root_key
@@ -47,11 +51,13 @@ _NodeState = Literal["done", "waiting", "by hand"]  # the values appear in JSON 
 _STATE_TEXTS: Final = {
     "done": "has the new key",
     "waiting": "has NOT confirmed the new key. If it is off or paused, start it",
-    "by hand": (
-        "STILL HAS THE OLD KEY, and cannot receive the new one. Run aeorsync key export here. "
-        "Then stop that node, upgrade it, and run aeorsync key import there"
-    ),
+    "by hand": "STILL HAS THE OLD KEY, and cannot receive the new one",
 }
+_CARRY_TASK: Final = (
+    "Run aeorsync key export here. Then stop that node, upgrade it, and run aeorsync key import "
+    "there"
+)
+_KEY_FILE: Final = "new.key"
 _OWN_WAITING_TEXT: Final = (
     "has not finished yet. It does so by itself, at the latest when it starts"
 )
@@ -90,6 +96,10 @@ def rotate_key(data: Path, options: RotateOptions) -> None:
         known = _refresh_known_nodes(folder, repository, old)
         choice = lost_nodes.choose_nodes(known.members, options.keep, options.lost)
         lost_nodes.print_what_ends(known.members, choice.lost, "On all nodes")
+        lost_data, access_tasks = _inspect_data(folder, repository, known, choice)
+        for line in lost_data:
+            print_escaped_warning(line)
+        by_hand = _announce_nodes_by_hand(folder, known, choice)
         confirm("Replace the signing key?", assume_yes=options.is_agreed)
         if folder.read_signing_key() != old:
             raise CommandError("another rotation has just replaced the key; nothing was changed")
@@ -106,8 +116,74 @@ def rotate_key(data: Path, options: RotateOptions) -> None:
         _apply_to_this_node(folder, repository, new, root_key, as_json=options.as_json)
     is_node_running = repository is None
     if is_node_running:
-        _wait_for_nodes(files, rotation, new, options.wait_s)
-    _report(files.read_known_nodes(), rotation, root_key, as_json=options.as_json)
+        awaited = {known.node_id, *choice.kept} - by_hand
+        _wait_for_nodes(files, awaited, new, options.wait_s)
+    tasks = [*lost_data, *access_tasks]
+    _report(folder, rotation, root_key, by_hand, tasks, as_json=options.as_json)
+
+
+def _inspect_data(
+    folder: DataFolder,
+    repository: Repository | None,
+    known: KnownNodes,
+    choice: lost_nodes.NodeChoice,
+) -> tuple[list[str], list[str]]:
+    """Return the warnings about what only the lost nodes had, and the tasks for their access.
+
+    A rotation is urgent, so data that cannot be read does not prevent it.
+    """
+    lost_names = lost_nodes.names_to_remove(known.members, choice.lost)
+    try:
+        with ExitStack() as stack:
+            if repository is None:
+                repository = stack.enter_context(inspect_running_node(folder.path))
+            lost_data = lost_nodes.describe_lost_data(repository, lost_names)
+            return lost_data, remaining_tasks.find_access_tasks(repository, choice.lost)
+    except (AeorError, OSError, sqlite3.Error) as error:
+        warnings = [
+            f"Some files may exist only on {name}. That could not be checked: {error}"
+            for name in lost_names.values()
+        ]
+        return warnings, [remaining_tasks.UNNAMED_DEVICE_TASK]
+
+
+def _announce_nodes_by_hand(
+    folder: DataFolder, known: KnownNodes, choice: lost_nodes.NodeChoice
+) -> set[int]:
+    """Say which kept nodes cannot receive the new key, and how to carry it. Return their ids."""
+    safe_keys, distrusting = _safe_node_keys(known, choice), known.distrusting_ids()
+    reasons = {}
+    for node_id in choice.kept:
+        if node_id in distrusting:
+            reasons[node_id] = "this node was restored from a backup, so it cannot prove who it is"
+        elif node_id not in safe_keys:
+            reasons[node_id] = (
+                "it was restored or copied, is older than 0.5.0, keeps its key outside its data "
+                "folder, or has never synced with this node"
+            )
+    for node_id, reason in reasons.items():
+        name = known.members[node_id].name
+        print_escaped_warning(f"{name} cannot receive the new key: {reason}.")
+    if reasons:
+        heading = "The old key opens such a node until you carry the new one to it afterwards:"
+        print_lines(*_render_carrying(folder, heading), err=True)
+    return set(reasons)
+
+
+def _render_carrying(folder: DataFolder, heading: str) -> list[Text]:
+    """Render the steps that bring the new key to another node by hand."""
+    export = command_line("key", "export", "-D", str(folder.path), "-o", _KEY_FILE)
+    return [
+        Text(heading),
+        Text("  1. On this server, run:"),
+        Text(f"     {escape_unprintable(export)}", "cyan"),
+        Text(f"  2. Move {_KEY_FILE} to the other server, and run there:"),
+        Text("     aeorsync service stop node", "cyan"),
+        Text(f"     aeorsync key import {_KEY_FILE}", "cyan"),
+        Text("     aeorsync service start node", "cyan"),
+        Text("     If you start that node yourself, stop it, and import with -D DATA."),
+        Text(f"  3. Delete {_KEY_FILE}."),
+    ]
 
 
 def _begin(files: RotationFiles, rotation: Rotation) -> bool:
@@ -177,7 +253,9 @@ def _refresh_known_nodes(
     if repository is not None:
         if not is_last_key(repository, key):
             raise StartupError(_KEY_ELSEWHERE_MESSAGE.format(data=folder.path), Exit.DATA_UNUSABLE)
-        known = observe_members(known, repository, NodeMetadataStore(repository), key)
+        record_node_key_change(files, repository, key)
+        metadata = NodeMetadataStore(repository)
+        known = observe_members(files.read_known_nodes(), repository, metadata, key)
         files.save_known_nodes(known)
     elif known.cluster != key.fingerprint:
         raise StartupError(
@@ -195,6 +273,13 @@ def _unfinished_rotation_error() -> CommandError:
     )
 
 
+def _safe_node_keys(known: KnownNodes, choice: lost_nodes.NodeChoice) -> dict[int, bytes]:
+    """Return the trusted node keys that no lost node has, by node id."""
+    # A lost node whose folder began as a copy may have the node key of its original.
+    exposed_keys = {known.pins[node_id].key for node_id in choice.lost if node_id in known.pins}
+    return {node_id: key for node_id, key in known.node_keys().items() if key not in exposed_keys}
+
+
 def _make_rotation(
     files: RotationFiles,
     known: KnownNodes,
@@ -205,11 +290,7 @@ def _make_rotation(
     """Build the rotation from the old to the new signing key, which are the two ``keys``."""
     old, new = keys
     next_node_key = randomness.token_bytes(NODE_KEY_SIZE)
-    # A lost node whose folder began as a copy may have the node key of its original.
-    exposed_keys = {known.pins[node_id].key for node_id in choice.lost if node_id in known.pins}
-    safe_keys = {
-        node_id: key for node_id, key in known.node_keys().items() if key not in exposed_keys
-    }
+    safe_keys = _safe_node_keys(known, choice)
     # A kept node without a safe node key cannot receive the new key, and must import it by hand.
     kept = {node_id: safe_keys.get(node_id) for node_id in choice.kept}
     kept[known.node_id] = public_node_key(next_node_key)
@@ -226,14 +307,13 @@ def _make_rotation(
 
 
 def _wait_for_nodes(
-    files: RotationFiles, rotation: Rotation, new: SigningKey, wait_s: float
+    files: RotationFiles, awaited: Collection[int], new: SigningKey, wait_s: float
 ) -> None:
-    """Wait until this node, and each node that is sent the new key, has confirmed it.
+    """Wait until the nodes with these ids have confirmed the new key.
 
     Ctrl-C ends only the wait, so the report is still printed.
     """
     print_notice(f"Waiting up to {wait_s:g} s for the nodes to confirm ...")
-    awaited = [rotation.notice.sender, *rotation.notice.boxes]
     wall = SystemClock()
     deadline = wall.monotonic() + wait_s
     with suppress(KeyboardInterrupt):
@@ -244,7 +324,9 @@ def _wait_for_nodes(
             sleep(_POLL_S)
 
 
-def _node_states(known: KnownNodes, rotation: Rotation, cluster: str) -> dict[str, _NodeState]:
+def _node_states(
+    known: KnownNodes, rotation: Rotation, cluster: str, by_hand: Collection[int]
+) -> dict[str, _NodeState]:
     """Return the state of each remaining member, also of one that appeared meanwhile."""
     names = {known.node_id: _THIS_NODE}
     for node_id, member in known.members.items():
@@ -256,7 +338,7 @@ def _node_states(known: KnownNodes, rotation: Rotation, cluster: str) -> dict[st
     for node_id, name in names.items():
         if known.has_confirmed(node_id, cluster):
             states[name] = "done"
-        elif rotation.cleanup.kept.get(node_id):  # the new key was encrypted for its node key
+        elif node_id in rotation.cleanup.kept and node_id not in by_hand:
             states[name] = "waiting"
         else:
             states[name] = "by hand"
@@ -268,20 +350,34 @@ def _render_state(name: str, state: _NodeState) -> Text:
     return Text(f"{name}: {text}", "green" if state == "done" else "red")
 
 
-def _report(known: KnownNodes, rotation: Rotation, root_key: str, *, as_json: bool) -> None:
+def _report(
+    folder: DataFolder,
+    rotation: Rotation,
+    root_key: str,
+    by_hand: Collection[int],
+    found_tasks: list[str],
+    *,
+    as_json: bool,
+) -> None:
+    known = RotationFiles(folder.path).read_known_nodes()
     signing_key = SigningKey.from_text(rotation.signing_key)
     cluster = signing_key.fingerprint
-    states = _node_states(known, rotation, cluster)
+    states = _node_states(known, rotation, cluster, by_hand)
     cleanup_result = None  # not known until this node has completed the rotation
     if known.last_rotation is not None and known.last_rotation.cluster == cluster:
         cleanup_result = known.last_rotation.result
         lost_nodes.renew_logins(cleanup_result, root_key, signing_key)
-    tasks = lost_nodes.list_remaining_tasks(cleanup_result)
+    tasks = remaining_tasks.list_tasks(folder, cleanup_result, found_tasks)
     lines = [_render_state(name, state) for name, state in states.items()]
-    lines += lost_nodes.render_tasks(tasks)
-    # The text gives this advice beside each node's name.
+    if any(state != "done" for name, state in states.items() if name != _THIS_NODE):
+        heading = "\nTo carry the new key to a node that runs but does not confirm it:"
+        lines += _render_carrying(folder, heading)
+    lines += remaining_tasks.render_tasks(tasks)
+    # The text gives this advice as the steps above.
     advice = [
-        f"{name}: {_STATE_TEXTS[state]}" for name, state in states.items() if state == "by hand"
+        f"{name}: {_STATE_TEXTS[state]}. {_CARRY_TASK}"
+        for name, state in states.items()
+        if state == "by hand"
     ]
     tasks = [*advice, *tasks]
     result = {"fingerprint": cluster, "root_key": root_key, "nodes": states, "tasks": tasks}

@@ -85,27 +85,25 @@ class Orphans(msgspec.Struct, frozen=True):
     examples: tuple[str, ...] = ()
 
 
-def find_orphans(repository: Repository, node_id: int) -> Orphans:
-    """Return what a node would leave behind if it left now.
+def find_orphans(repository: Repository, node_id: int, *other_ids: int) -> Orphans:
+    """Return what a node would leave behind if it left now, together with any others.
 
     Blocking; where folders limit their copies, it reads the names of all files.
     """
     placement = repository.placement
-    gone = Members(repository).removed_or_former_ids() | placement.roles.leaving_nodes() - {
-        node_id
-    }
+    leaving = frozenset((node_id, *other_ids))
+    gone = Members(repository).removed_or_former_ids() | placement.roles.leaving_nodes() - leaving
     unwritten = [
         to_glob(folder)
         for folder, policy in repository.policies.table.applied.items()
         if policy.writers
         and has_writer(policy.writers, gone)
-        and not has_writer(policy.writers, gone | {node_id})
+        and not has_writer(policy.writers, gone | leaving)
     ]
-    alone = frozenset((node_id,))
     unkept = [
         to_glob(folder)
         for folder, rule in placement.rules().items()
-        if rule != EVERYWHERE and not all(placement.placement_map(rule, alone).partitions)
+        if rule != EVERYWHERE and not all(placement.placement_map(rule, leaving).partitions)
     ]
     count = size = 0
     examples: list[str] = []
@@ -114,7 +112,8 @@ def find_orphans(repository: Repository, node_id: int) -> Orphans:
             for key, data in view.walk():
                 version = decode_winner(data)
                 path = from_key(key)
-                if version.is_file and placement.holders(path) == (node_id,):
+                holders = placement.holders(path) if version.is_file else None
+                if holders and leaving.issuperset(holders):
                     count, size = count + 1, size + version.content.size
                     examples += [path] if count <= MAX_EXAMPLES else []
     return Orphans(tuple(unwritten), tuple(unkept), count, size, tuple(examples))

@@ -13,12 +13,18 @@ confirms a rotation: only a node that uses the new key can make it.
 
 from msgspec.structs import replace
 
-from aeorsync.core.auth.rotation import verify_node_key
+from aeorsync.core.auth.rotation import public_node_key, verify_node_key
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
 from aeorsync.storage.repository import Repository
-from aeorsync.storage.rotation_files import KnownMember, KnownNodes, Pin
+from aeorsync.storage.rotation_files import (
+    KnownMember,
+    KnownNodes,
+    NodeKeyChange,
+    Pin,
+    RotationFiles,
+)
 
 
 def observe_members(
@@ -35,6 +41,22 @@ def observe_members(
         pins[node_id] = _next_pin(pins.get(node_id), published_pin)
     members = list_other_members(repository, metadata)
     return replace(known, node_id=own_id, cluster=key.fingerprint, members=members, pins=pins)
+
+
+def record_node_key_change(files: RotationFiles, repository: Repository, key: SigningKey) -> None:
+    """Record it if this node's key is not the one that it has published. Blocking.
+
+    Call this before the node publishes its metadata, which replaces the earlier statement.
+    """
+    own_id = repository.head.node
+    metadata = NodeMetadataStore(repository).all().get(own_id)
+    if metadata is None:
+        return
+    published = verify_node_key(key, own_id, metadata.signed_node_key)
+    if published is None or published == public_node_key(files.load_or_create_node_key()):
+        return
+    change = NodeKeyChange(key.fingerprint, repository.now_ms())
+    files.save_known_nodes(replace(files.read_known_nodes(), node_key_change=change))
 
 
 def list_other_members(

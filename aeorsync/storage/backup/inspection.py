@@ -23,6 +23,7 @@ from aeorsync.runtime import databases
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.destination import ORIGIN, SECRET_FILES, refusal, require_backup
+from aeorsync.storage.backup.reader import connect_read_only
 from aeorsync.storage.backup.tree_gaps import salvage_trees
 from aeorsync.storage.data_folder import DATA_LOCKED, DATA_UNUSABLE
 from aeorsync.storage.random_ids import first_head, new_node_id
@@ -90,6 +91,27 @@ def inspect_backup(folder: Path, *, salvage: bool = False) -> Iterator[OpenedBac
             return _stat_database_files(folder) != file_stats
 
         yield OpenedBackup(repository, scratch, has_changed, gaps)
+
+
+@contextmanager
+def inspect_running_node(folder: Path) -> Iterator[Repository]:
+    """Open the data of a running node as it is now. Changes to the repository are discarded.
+
+    Raises `AeorError`, `OSError` or `sqlite3.Error` if the data cannot be copied or read.
+    """
+    with TemporaryDirectory(prefix="aeorsync-") as scratch:
+        database = Path(scratch, _DATABASE)
+        with (
+            closing(connect_read_only(folder / _DATABASE)) as original,
+            closing(databases.connect(database, isolation_level=None)) as copy,
+        ):
+            original.backup(copy)
+        with ExitStack() as on_failure:
+            store = on_failure.enter_context(closing(_InspectedStore(Path(scratch), folder)))
+            repository = Repository(store, SystemClock())
+            on_failure.pop_all()  # from here on, closing the repository closes the store
+        with closing(repository):
+            yield repository
 
 
 def _open_repository(
