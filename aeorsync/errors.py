@@ -88,6 +88,10 @@ class BadRangeError(BadRequestError):
         self.size = size  # size of the whole file
 
 
+UNKNOWN_KEY_MESSAGE = "The API key is unknown to this node"
+"""How a node refuses a key of which it has no record. Clients recognize this text."""
+
+
 class UnauthorizedError(AeorError):
     """The token is missing, forged, expired or from another cluster."""
 

@@ -106,6 +106,15 @@ def access_revoked_hint(node: TargetNode) -> str:
     )
 
 
+def unknown_key_hint(node: TargetNode) -> str:
+    """Return advice for a key that the server used to accept and now has no record of."""
+    return (
+        "The server does not know this computer. Your files are kept. If the server has lost its "
+        "data, restore its backup, or add it to its cluster again. Otherwise, ask for a new code, "
+        f"or log in again: {_login_command(node)}"
+    )
+
+
 def folder_revoked_hint(node: TargetNode, path: str) -> str:
     """Return advice for a key that is valid, but has no access to a synced folder."""
     if path == "/":

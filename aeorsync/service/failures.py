@@ -9,6 +9,7 @@ from aeorsync.config.folders import SyncFolder
 from aeorsync.config.target import TargetNode, uses_stored_key
 from aeorsync.config.values import Exit
 from aeorsync.errors import (
+    UNKNOWN_KEY_MESSAGE,
     AeorError,
     BusyError,
     CorruptError,
@@ -103,7 +104,8 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
     reason = describe_error(error)
     if node is not None:
         if isinstance(error, UnauthorizedError) and uses_stored_key(node):
-            return hints.access_revoked_hint(node)
+            is_unknown = error.remote_message == UNKNOWN_KEY_MESSAGE
+            return hints.unknown_key_hint(node) if is_unknown else hints.access_revoked_hint(node)
         if isinstance(error, DeniedError) and error.remote_message == _NO_PERMISSIONS_RESPONSE:
             return hints.folder_revoked_hint(node, folder.remote.path)
         if isinstance(error, UnauthorizedError | DeniedError):

@@ -49,7 +49,7 @@ def test_rejected_login_explains_why_and_what_to_do(run: Run, node: NodeProcess)
     wrong = "aeor_k_0123456789abcdef_" + "0" * 64
     for words in (("login", node.url), ("ls",), ("put", "-", "/a")):
         done = run(*words, "--key", wrong, code=Exit.NODE_REFUSED)
-        assert b"unknown, revoked or expired" in done.stderr
+        assert b"unknown to this node" in done.stderr
     run("login", node.url, give=(node.key or "").encode(), **nothing)
     other = node.url.replace("127.0.0.1", "localhost")
     assert other != node.url

@@ -86,6 +86,20 @@ def test_accept_reports_its_result_as_json_and_stores_the_login(
     laptop.run(*words)
 
 
+def test_a_server_that_has_lost_its_data_is_not_said_to_have_revoked_a_key(
+    machine: Make, tmp_path: Path
+) -> None:
+    laptop = machine("laptop")
+    with NodeProcess(tmp_path / "old") as old:
+        laptop.run("login", old.url, "--key", old.key or "")
+        words = ("sync", str(tmp_path / "notes"), f"{old.url}/notes")
+        laptop.run(*words)
+    with NodeProcess(tmp_path / "empty", port=old.port):
+        said = " ".join(laptop.run(*words, code=Exit.NODE_REFUSED).split())
+    assert "restore its backup" in said
+    assert "revoked" not in said
+
+
 def test_configured_folder_accepts_a_new_address_of_its_cluster_but_no_other_server(
     machine: Make, nas: NodeProcess, tmp_path: Path
 ) -> None:

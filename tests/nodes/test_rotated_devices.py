@@ -59,6 +59,8 @@ def test_devices_follow_two_nodes_that_rotate_after_a_third_is_lost(stack, tmp_p
     succeed(laptop, *rotate, "--lost", "lost", "--keep", "office")
     (laptop.root / "second.txt").write_text("second")
     wait_until(lambda: any(event.get("path") == "second.txt" for event in laptop.events()), 40)
+    heading = succeed(laptop, "sync", "status").stdout.split("<->")[1].split()[0]
+    assert heading in {f"{attic.url}/docs", f"{office.url}/docs"}
 
     # A device that was away follows with its first command, and says so once.
     first, second = (succeed(traveller, "ls", "/docs") for _ in range(2))

@@ -21,7 +21,9 @@ from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit, TargetNode
+from aeorsync.config.target import stored_ca_file
 from aeorsync.config.values import RawValue
+from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import compute_state_code, read_key
@@ -34,6 +36,7 @@ from aeorsync.folder.ledger.registry import (
 )
 from aeorsync.folder.local_checks.linked_folders import describe_linked_folder, find_linked_folder
 from aeorsync.folder.moves.selection import configured_paths
+from aeorsync.remote.address_cache import Route, cluster_cache
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import MountNames, command_line
 from aeorsync.runtime.redact import redact
@@ -198,7 +201,7 @@ def held_to_dicts(status: FolderStatus, record: FolderRecord) -> list[dict[str, 
 def _status_lines(status: FolderStatus, code: str, mount: MountNames | None) -> Iterator[Text]:
     stored = status.status_record
     arrow = {"pull": "<-", "push": "->"}.get(stored.direction, "<->")
-    remote = redact(f"{stored.url}{stored.current_path}")
+    remote = redact(f"{_address_in_use(stored)}{stored.current_path}")
     yield Text.assemble((redact(stored.local), "bold"), f" {arrow} {remote}")
     state, client = _describe_state(stored, status.client), _CLIENT_STATE_LABELS[status.client]
     if mount is not None:
@@ -253,6 +256,16 @@ def _status_lines(status: FolderStatus, code: str, mount: MountNames | None) -> 
     elif stored.conflict_count:
         command = command_line("conflicts", "list", stored.local)
         yield Text(f"  To resolve them, start with: {redact(command)}", "dim")
+
+
+def _address_in_use(stored: StatusRecord) -> str:
+    """Return the address that a folder used last. Its own URL may be that of a lost node."""
+    with suppress(AeorError):
+        ca_file = stored_ca_file(stored.url, stored.profile)
+        cache = cluster_cache(app_directory("XDG_STATE_HOME"), ca_file)
+        if cache is not None:
+            return cache.read().routes.get(stored.url, Route()).last_url or stored.url
+    return stored.url
 
 
 def _message_lines(message: str) -> Iterator[Text]:

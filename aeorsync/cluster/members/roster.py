@@ -272,7 +272,8 @@ class DuplicateNodes:
         if node is not None and run in node.copies:
             raise DuplicateNodeError(
                 f"node {node_id} runs twice, and this is the one that was started later, from "
-                "a copy of its data folder. Stop one of the two. To keep both, stop this "
+                "a copy of its data folder. Stop one of the two. Files that this one has accepted "
+                "may exist only here. To bring them to the cluster and keep both nodes, stop this "
                 "one, make it a standalone node with aeorsync leave -D DATA, which keeps its "
                 "files, and start it with --join URL --merge"
             )
@@ -314,7 +315,8 @@ class RejectionState:
             return None
         return (
             f"{why}. Writes to this node would never reach the other nodes, so nothing was "
-            f"changed. Write to another node; {STANDALONE_HINT}"
+            "changed. Files that it accepted earlier may exist only here. Write to another node; "
+            f"{STANDALONE_HINT}"
         )
 
     async def load(self) -> None:
