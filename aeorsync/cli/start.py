@@ -13,6 +13,7 @@ import typer
 from msgspec.structs import replace
 
 from aeorsync.cli.commands import Commands, flag
+from aeorsync.cli.devices.joined_node import record_joined_node
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.setting_option import setting_option, with_setting_options
 from aeorsync.config.settings import is_service, load, misspelled_variable_warnings
@@ -66,14 +67,19 @@ def start(
     from aeorsync.cluster.members.join import MergeError  # noqa: PLC0415
     from aeorsync.runtime import log  # noqa: PLC0415
     from aeorsync.server.first_contact import UnknownAuthorityError  # noqa: PLC0415
-    from aeorsync.server.node import run  # noqa: PLC0415
+    from aeorsync.server.node import ReadyInfo, run  # noqa: PLC0415
 
     log.set_up(settings.log_format, level=logging.DEBUG if is_debug_enabled() else logging.INFO)
     for text in (*misspelled_variable_warnings(), *warn_if_in_synced_folder(settings.data)):
         log.get_logger(__name__).warning(text)
     as_json = settings.log_format == "json"
     reread = partial(load, flags)
-    show = partial(banner.print_banner, as_json=as_json)
+
+    def show(ready: ReadyInfo) -> None:
+        if ready.has_joined:
+            record_joined_node(settings, flags)
+        banner.print_banner(ready, as_json=as_json)
+
     while True:
         try:
             code = run(settings, show, reread)

@@ -121,6 +121,11 @@ def is_own_server(node: TargetNode) -> bool:
     return is_loopback_url(node.url) and os.path.lexists(app_directory("XDG_DATA_HOME"))
 
 
+def is_selected_by_variable() -> bool:
+    """Whether a variable specifies the node or the login."""
+    return any(read_env_variable(os.environ, name) for name in (URL_VARIABLE, PROFILE_VARIABLE))
+
+
 def profile_name(flag: str | None) -> str | None:
     """Return the profile that a flag or the variable names; None if neither does."""
     given = _flag_or_variable(flag, "--profile", PROFILE_VARIABLE, os.environ)

@@ -88,7 +88,7 @@ def _rejection_message(address: str, guest: Invitee, tries: int) -> str:
     if not tries:
         advice = "Ask for a new code."
         if guest.is_node:
-            advice = "On the first machine: aeorsync invite --node"
+            advice = "For a new one, run this on a server: aeorsync invite --node"
         return f"{CODE_INVALID_TEXT} {advice}"
     host = urlsplit(address).hostname
     left = "One more try" if tries == 1 else "Two more tries"

@@ -89,7 +89,12 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.roles import RoleSettings
 from aeorsync.storage.records.sync_history import SyncHistory
 from aeorsync.storage.rotation_files import RotationFiles
-from aeorsync.storage.signing_key import former_app_secret, former_cluster_names, seal_secret
+from aeorsync.storage.signing_key import (
+    JOINED,
+    former_app_secret,
+    former_cluster_names,
+    seal_secret,
+)
 
 log = get_logger(__name__)
 
@@ -112,6 +117,7 @@ class ReadyInfo:
     console: str | None = None
     # The fingerprint of the cluster's CA, if that signed this node's certificate.
     fingerprint: str | None = None
+    has_joined: bool = False  # whether it has joined a cluster, now or earlier
 
 
 def run(
@@ -363,6 +369,7 @@ async def _start(
         if settings.console
         else None,
         fingerprint=tls.fingerprint,
+        has_joined=bool(await blocking.run(JOINED.all, data.repository)),
     )
 
 

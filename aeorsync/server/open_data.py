@@ -236,6 +236,15 @@ async def _complete_rotations(
 # Joining a cluster first
 
 
+async def join_before_first_start(settings: Settings) -> None:
+    """Ask for the admission of a new node. Its first start completes the join, without a token."""
+    folder, gate = DataFolder(settings.data), StartupGate(SystemClock())
+    settings, dial = await _prepare_join(settings, settings.join or "", _initial_dialer(settings))
+    folder.create()
+    if granted := await _join_as_new_node(settings, folder, gate, settings.port, dial):
+        await blocking.run(folder.save_granted_join, granted)
+
+
 async def _prepare_join(settings: Settings, address: str, dial: Dial) -> tuple[Settings, Dial]:
     """Establish trust in the node to join, and redeem an invitation code for a token."""
     name, secret = settings.name or gethostname(), settings.join_token or ""

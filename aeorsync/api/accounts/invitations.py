@@ -74,6 +74,7 @@ from aeorsync.storage.tree import items
 from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.invitations import (
+    NODE_CODE_TEXT,
     HelloReply,
     HelloRequest,
     InvitationGrant,
@@ -261,7 +262,8 @@ async def _folder_terms(
         permissions.reject_peer(call, "cannot invite a node")
         if caller.login or not caller.is_root:
             raise DeniedError(
-                "only a root key without rules can invite a node, because a node receives all keys"
+                "only a root key without rules can invite a node, because a node receives all "
+                "keys. Run this on a server: aeorsync invite --node"
             )
     else:
         permissions.require_folder_access(call, path)
@@ -398,11 +400,10 @@ async def admit_guest(
     """
     terms = found.terms
     if guest.is_node and not terms.is_for_node:
-        text = "this code is for a folder and cannot be used to join a node; on the first machine:"
+        text = "this code is for a folder and cannot be used to join a node; on a server:"
         raise ConflictError(f"{text} aeorsync invite --node")
     if terms.is_for_node and not guest.is_node:
-        command = "aeorsync start --join ADDRESS --join-token CODE"
-        raise ConflictError(f"this code is for a node: {command}")
+        raise ConflictError(NODE_CODE_TEXT)
 
     async def create_credential() -> Admission:
         keys = await blocking.run(_keys_visible_to_inviter, node, terms)
@@ -521,13 +522,11 @@ async def _reachable_url(call: Call, address: str | None) -> str:
 
 def _guest_command(url: str, created: Invitation, request: InvitationRequest) -> str:
     """Return the command to run on the other machine."""
+    command = f"aeorsync accept {quote_posix(shorten_address(url))} {created.code}"
     if created.terms.is_for_node:
-        tls = " --tls auto" if url.startswith("https:") else ""
-        return f"aeorsync start{tls} --join {quote_posix(url)} --join-token {created.code}"
+        return command
     # Never suggest a hidden folder such as ~/.ssh, whose contents the guest's programs trust.
     name = local_folder_name(created.terms.path).lstrip(".") or local_folder_name(paths.ROOT)
     if request.sign_in and request.path is None:
         name = "aeorsync"  # the person's home
-    return (
-        f"aeorsync accept {quote_posix(shorten_address(url))} {created.code} ~/{quote_posix(name)}"
-    )
+    return f"{command} ~/{quote_posix(name)}"

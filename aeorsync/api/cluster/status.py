@@ -56,6 +56,7 @@ class StatusReply(msgspec.Struct, frozen=True):
         unconfirmed_nodes: The names of the nodes that have not confirmed the new signing key since
             it was replaced. The old key may still open them.
         rejections: The changes that this node or a peer cannot store. Such a peer is not in sync.
+        is_joining: Whether this node has joined a cluster, and has yet to finish its first sync.
     """
 
     node_id: int
@@ -81,6 +82,7 @@ class StatusReply(msgspec.Struct, frozen=True):
     backup: BackupStatus | None
     unconfirmed_nodes: list[str]
     rejections: list[PeerRejection]
+    is_joining: bool
 
 
 @routes.add("GET", "/sync/status")
@@ -120,6 +122,7 @@ async def show_status(call: Call) -> Json[StatusReply]:
             backup=await node.backup_status(),
             unconfirmed_nodes=node.rotations.unconfirmed_names() if node.rotations else [],
             rejections=await list_rejections(node),
+            is_joining=member.is_joining,
             full_disk=full_disk,
             old_versions=await blocking.run(
                 eviction.describe_evictions, node.repository, node.wall.now_ms()

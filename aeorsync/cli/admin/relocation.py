@@ -22,7 +22,8 @@ from typing import Final, NamedTuple
 
 from aeorsync.cli.admin.maintenance_work import show_progress
 from aeorsync.cli.devices.data_location import reject_whole_disk, switch_data_link
-from aeorsync.cli.devices.local_node import start_service, store_login
+from aeorsync.cli.devices.local_node import start_service
+from aeorsync.cli.devices.server_login import store_login
 from aeorsync.cli.devices.service_command import ServiceName, start_installed, stop_installed
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import format_time, print_json

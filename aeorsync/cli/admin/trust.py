@@ -45,7 +45,13 @@ from aeorsync.remote.connection import Connection
 from aeorsync.remote.invitations import CODE_INVALID_TEXT, redeem_invitation
 from aeorsync.remote.trust import trust_any_certificate
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.wire.invitations import MAX_DEVICE_KEYS, InvitationGrant, Invitee
+from aeorsync.wire.invitations import (
+    MAX_DEVICE_KEYS,
+    NODE_CODE_PREFIX,
+    NODE_CODE_TEXT,
+    InvitationGrant,
+    Invitee,
+)
 
 UNENCRYPTED_WARNING: Final = (
     "The connection to {} is not encrypted: anyone who can monitor the network can read the "
@@ -156,6 +162,13 @@ class RedeemedCode(msgspec.Struct, frozen=True):
     grant: InvitationGrant
 
 
+class NodeCodeError(CommandError):
+    """A code that was meant to give a login is for a node. It remains usable."""
+
+    def __init__(self) -> None:
+        super().__init__(NODE_CODE_TEXT)
+
+
 def parse_code(text: str) -> InvitationCode:
     """Parse an invitation code that the user typed. Nothing is sent.
 
@@ -167,17 +180,20 @@ def parse_code(text: str) -> InvitationCode:
         raise UsageError(error.message) from error
 
 
-def redeem_code(address: str, code: InvitationCode) -> RedeemedCode:
+def redeem_code(address: str, code: InvitationCode, *, is_node: bool = False) -> RedeemedCode:
     """Exchange an invitation code for a login, and determine which CA to trust.
 
-    ``address`` is a URL or a host. For a host, HTTPS is tried first.
+    ``address`` is a URL or a host. For a host, HTTPS is tried first. With ``is_node``, the
+    login's key is a token with which this machine can join as a node.
     """
     schemes = ("https", "http") if "://" not in address else ("",)
     urls = [_url_of_host(address, scheme) for scheme in schemes]
-    return asyncio.run(_redeem_at_first_url(urls, code))
+    return asyncio.run(_redeem_at_first_url(urls, code, is_node=is_node))
 
 
-async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> RedeemedCode:
+async def _redeem_at_first_url(
+    urls: list[str], code: InvitationCode, *, is_node: bool
+) -> RedeemedCode:
     name = socket.gethostname().partition(".")[0]
     clusters = _logins_by_cluster()
     for url in urls:
@@ -185,6 +201,8 @@ async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> Redeeme
             logins = await _logins_verified_at(url, clusters)
             keys = tuple(dict.fromkeys(one.key for one in logins if one.key))[:MAX_DEVICE_KEYS]
             invitee = Invitee(name, is_device=True, device_keys=keys)
+            if is_node:
+                invitee = Invitee(name, is_node=True)
             ca_file = logins[0].cluster_ca if logins else None
             grant = await redeem_invitation(url, code, invitee, ca_file)
         except UnauthorizedError as error:
@@ -193,6 +211,8 @@ async def _redeem_at_first_url(urls: list[str], code: InvitationCode) -> Redeeme
             if url == urls[-1]:
                 raise _unreachable_error(url, error) from error
         except AeorError as error:
+            if error.remote_message.startswith(NODE_CODE_PREFIX):
+                raise NodeCodeError from error
             raise to_command_error(TargetNode(url, None), error) from error
         else:
             return await _choose_address(url, grant)

@@ -5,10 +5,12 @@ The default data folder becomes a link, so services and older versions still fin
 
 import os
 from pathlib import Path
+from typing import Final
 
 import typer
 
 from aeorsync.cli.commands import UsageError
+from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.output.text import format_size
 from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
@@ -18,8 +20,11 @@ from aeorsync.runtime import durable
 from aeorsync.runtime.system import user, volumes
 from aeorsync.storage.data_folder import DataFolder
 
+_USABLE_FRACTION: Final = 0.9
+"""The part of a disk's free space that the data of a new server may take."""
 
-def choose_data_folder(requested: str | None, *, may_ask: bool) -> None:
+
+def choose_data_folder(requested: str | None, *, may_ask: bool, needed_bytes: int = 0) -> None:
     """Set up the data folder of a new node from ``-D``, ``AEORSYNC_DATA`` or a question."""
     default = app_directory("XDG_DATA_HOME")
     durable.make_private_parent(default)
@@ -32,8 +37,25 @@ def choose_data_folder(requested: str | None, *, may_ask: bool) -> None:
         reject_whole_disk(target)
         folder = DataFolder(target)
         folder.check_usable()
+        _require_space(target, needed_bytes, may_ask=may_ask)
         folder.create()
         switch_data_link(target)
+    else:
+        _require_space(default, needed_bytes, may_ask=may_ask)
+
+
+def _require_space(folder: Path, needed_bytes: int, *, may_ask: bool) -> None:
+    """Refuse a folder that is too small, unless the user knows that less data will arrive."""
+    free = volumes.space(folder if folder.exists() else folder.parent).free
+    if needed_bytes <= free * _USABLE_FRACTION:
+        return
+    text = (
+        f"{folder} has {format_size(free)} free, which is too little for "
+        f"{format_size(needed_bytes)} and a tenth to spare"
+    )
+    if not (may_ask and ask_yes_no(f"{text}. Use it anyway?")):
+        advice = "Repeat the command, and name a folder on a larger disk with -D"
+        raise CommandError(f"{text}; nothing was set up. {advice}", Exit.DATA_UNUSABLE)
 
 
 def reject_whole_disk(target: Path) -> None:

@@ -1,4 +1,4 @@
-"""Starts a node on a machine that has none, for ``aeorsync invite``.
+"""Starts the user's own node, for ``aeorsync invite``, ``accept`` and ``service start``.
 
 The node stores its data in the user's data directory and serves HTTPS with its own certificate.
 It runs as a service if possible, and otherwise in the foreground of the command. Every step is
@@ -7,7 +7,6 @@ idempotent, so a stopped node is restarted with its existing data.
 
 import asyncio
 import os
-import re
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,22 +16,28 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.devices.data_location import choose_data_folder, other_data_folder
+from aeorsync.cli.devices.data_location import (
+    choose_data_folder,
+    other_data_folder,
+    switch_data_link,
+)
+from aeorsync.cli.devices.joined_node import JoinedNode, find_joined_node, forget_joined_node
+from aeorsync.cli.devices.server_login import sign_in_on_server
 from aeorsync.cli.devices.service import find_managers, install, node_service, print_service_limits
 from aeorsync.cli.devices.setup_marker import is_setup_unfinished, mark_setup_unfinished
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_remark
-from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode, is_loopback
 from aeorsync.config.target import is_unconfigured, stored_key
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
-from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.errors import AeorError, ResponseTimeoutError, UnavailableError
 from aeorsync.remote.authority_file import load_client_trust
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.trust import trust_any_certificate
+from aeorsync.runtime import durable
+from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.system import processes, services
 from aeorsync.runtime.system.interface.processes import Signal
 from aeorsync.runtime.system.interface.services import ServiceDefinition
@@ -62,28 +67,114 @@ def ensure_node_running(
     Without a service, the block ends when the node is stopped. Yields whether the node is new,
     which it is until the caller removes the `setup_marker`.
     """
+    joined = None if is_named else _find_joined_node_for(node)
+    if joined is not None and is_unconfigured():
+        node = TargetNode(joined.url, None)
     is_running = _is_running(node)
     _reject_other_data_folder(data_folder, is_running=is_running)
-    url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
+    url = _DEFAULT_NODE_URL if is_unconfigured() and not (is_named or joined) else node.url
     is_unfinished = may_start and is_setup_unfinished(url)
     needs_login = is_unfinished and node.key is None
     if is_running and not needs_login:
+        if joined is not None and joined.fits_service and node.key is None:
+            sign_in_on_server(joined.url, DataFolder(Path(joined.data)))
         yield is_unfinished
         return
-    _require_startable(node, may_start=may_start)
-    data = app_directory("XDG_DATA_HOME")
-    _prepare_data(url, data_folder, may_ask=may_ask, has_service=has_service)
-    _announce_start(data, is_unfinished=is_unfinished)
+    if may_start and joined is not None and _choose_joined_node(joined, data_folder, may_ask=may_ask):
+        url = joined.url
+        print_remark(f"Starting this computer's server, with its data in {joined.data}")
+    else:
+        if is_unconfigured() and not (is_named or (joined and joined.is_in_default_folder)):
+            url = _DEFAULT_NODE_URL
+        _require_startable(node, may_start=may_start)
+        _prepare_data(url, data_folder, may_ask=may_ask, has_service=has_service)
+        _announce_start(app_directory("XDG_DATA_HOME"), is_unfinished=is_unfinished)
     is_new = is_setup_unfinished(url)
-    if has_service and start_service(url):
+    with running_node(url, has_service=has_service):
         yield is_new
+
+
+@contextmanager
+def running_node(
+    url: str, *, has_service: bool, options: tuple[str, ...] | None = None
+) -> Iterator[bool]:
+    """Start the node in the default data folder, sign in, and yield whether it is a service.
+
+    Without a service, the block ends when the node is stopped. ``options`` are its further flags;
+    by default, a node that has joined a cluster keeps those of its last start.
+    """
+    if has_service and start_service(url, options):
+        yield True
         return
-    with _run_node_in_foreground(_node_service(url)) as process:
-        _log_in(url, data, process, None)
+    with _run_node_in_foreground(_node_service(url, options)) as process:
+        _log_in(url, app_directory("XDG_DATA_HOME"), process, None)
         print_remark("The node runs until this command exits.")
-        yield is_new
+        yield False
         if process.wait():
             raise CommandError("the node exited with an error", _exit_code_of(process))
+
+
+def install_joined_node(joined: JoinedNode) -> None:
+    """Run a node that has joined a cluster as the node service from now on."""
+    if asyncio.run(_responds(joined.url)):
+        raise CommandError(
+            f"a node is running at {joined.url}, but not as the service. Stop it, with Ctrl-C in "
+            "its terminal, and run this command again",
+            Exit.PORT_IN_USE,
+        )
+    _link_joined_node(joined)
+    if not start_service(joined.url):
+        start = command_line(*_node_service(joined.url).arguments)
+        raise CommandError(f"no service can be set up on this system. Instead, run: {start}")
+
+
+def _find_joined_node_for(node: TargetNode) -> JoinedNode | None:
+    """Return the node that has joined a cluster here, if it is what a command should use."""
+    joined = find_joined_node()
+    if joined is None or _is_remote(node):
+        return None
+    if not (joined.is_in_default_folder or DataFolder(app_directory("XDG_DATA_HOME")).is_new):
+        return None
+    has_same_port = urlsplit(node.url).port == urlsplit(joined.url).port
+    return joined if is_unconfigured() or has_same_port else None
+
+
+def _choose_joined_node(joined: JoinedNode, data_folder: str | None, *, may_ask: bool) -> bool:
+    """Make a joined node the user's own one, unless they want another. Return whether it is."""
+    if joined.is_in_default_folder:
+        folder = DataFolder(app_directory("XDG_DATA_HOME"))
+        return not folder.is_new and bool(find_managers(node_service()))
+    if data_folder and other_data_folder(data_folder) != Path(joined.data):
+        return False
+    question = f"This computer has joined a cluster, with its data in {joined.data}. Use that server?"
+    if may_ask and not ask_yes_no(question, default=True):
+        forget_joined_node()
+        return False
+    _link_joined_node(joined)
+    return True
+
+
+def _link_joined_node(joined: JoinedNode) -> None:
+    """Make the default data folder lead to the data of a joined node."""
+    folder = DataFolder(Path(joined.data))
+    if folder.is_new:
+        raise CommandError(
+            f"this computer has joined a cluster, but its data is not in {folder.path} now; "
+            "nothing was started. Connect and mount its disk. For a new, empty server, name a "
+            "folder: aeorsync invite -D FOLDER",
+            Exit.DATA_UNUSABLE,
+        )
+    if joined.is_in_default_folder:
+        return
+    if not joined.fits_service:
+        raise CommandError(
+            f"this computer's server, with its data in {folder.path}, has settings that the "
+            "service would lack; nothing was started. Start it as you did before",
+            Exit.CONFIG,
+        )
+    folder.check_usable()
+    durable.make_private_parent(app_directory("XDG_DATA_HOME"))
+    switch_data_link(folder.path)
 
 
 def _is_remote(node: TargetNode) -> bool:
@@ -116,6 +207,9 @@ def _require_startable(node: TargetNode, *, may_start: bool) -> None:
     data = app_directory("XDG_DATA_HOME")
     if os.path.lexists(data):
         DataFolder(data).check_usable()  # its disk may not be mounted
+    if DataFolder(data).is_new and DataFolder(data).reserved_node_id() is not None:
+        text = "this computer has begun to join a cluster. To finish, repeat aeorsync accept"
+        raise CommandError(text, Exit.DATA_UNUSABLE)
     if node.key is not None and DataFolder(data).is_new:
         # A new node would refuse the key, and take the port of the old one at every restart.
         text = (
@@ -157,19 +251,24 @@ def _confirm_old_data(data: Path, *, may_ask: bool, has_service: bool) -> None:
         raise CommandError(text, Exit.DATA_UNUSABLE)
 
 
-def start_service(url: str) -> bool:
+def start_service(url: str, options: tuple[str, ...] | None = None) -> bool:
     """Install the node's service, wait for it and log in. False if no service manager works."""
-    service = _node_service(url)
+    service = _node_service(url, options)
     if manager := install(service):
         _log_in(url, app_directory("XDG_DATA_HOME"), None, manager.log_location(service))
         print_service_limits(manager)
     return bool(manager)
 
 
-def _node_service(url: str) -> ServiceDefinition:
+def _node_service(url: str, options: tuple[str, ...] | None = None) -> ServiceDefinition:
     parts = urlsplit(url)
     port = None if parts.port == DEFAULT_PORT else parts.port
-    return node_service(has_tls=parts.scheme == "https", port=port)
+    service = node_service(has_tls=parts.scheme == "https", port=port)
+    if options is None:
+        joined = find_joined_node()
+        is_joined = joined and joined.is_in_default_folder and joined.fits_service
+        options = joined.options if joined and is_joined else ()
+    return service._replace(arguments=(*service.arguments, *options))
 
 
 @contextmanager
@@ -197,33 +296,11 @@ def _exit_code_of(process: "subprocess.Popen[bytes]") -> int:
 def _log_in(
     url: str, data: Path, process: "subprocess.Popen[bytes] | None", log: str | None
 ) -> None:
-    """Wait until the node responds, and store a login with its root key if none exists."""
+    """Wait until the node responds, and sign in unless there is a login."""
     folder = DataFolder(data)
     asyncio.run(_wait_until_ready(url, folder, process, log))
     if stored_key(url) is None:
-        store_login(url, folder)
-
-
-def store_login(url: str, folder: DataFolder) -> None:
-    """Store a login with the root key in a data folder. It replaces a login for the same URL."""
-    profiles = Profiles.for_current_user()
-    authority = None
-    if url.startswith("https:"):
-        # The last certificate in the file is that of the authority, which made the others.
-        found = re.findall(
-            r"-+BEGIN CERT.*?END CERT\w+-+\n?",
-            folder.certificate_path.read_text("ascii"),
-            re.DOTALL,
-        )
-        authority = profiles.store_ca_certificate(fingerprint(found[-1]), found[-1])
-    try:
-        key = folder.root_key_path.read_text("ascii").strip()
-    except OSError as error:
-        text = f"the root key is not in {folder.root_key_path}; log in: aeorsync login {url}"
-        raise CommandError(text, Exit.CONFIG) from error
-    name = profiles.unused_name("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
-    name = next((login.name for login in profiles.all() if login.url == url), name)
-    profiles.save(Profile(name, url, key, authority))
+        sign_in_on_server(url, folder)
 
 
 async def _wait_until_ready(
@@ -233,9 +310,7 @@ async def _wait_until_ready(
     for _ in range(int(_READY_TIMEOUT_S / _POLL_INTERVAL_S)):
         if process is not None and process.poll() is not None:
             raise CommandError("the node did not start; see above", _exit_code_of(process))
-        if await _responds(url, "/system/ready") and (
-            folder.root_key_path.exists() or stored_key(url) is not None
-        ):
+        if await _responds(url, "/system/ready") and not folder.unshown_key():
             return
         await asyncio.sleep(_POLL_INTERVAL_S)
     text = f"the node was started but does not respond at {url}"

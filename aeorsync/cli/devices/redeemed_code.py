@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 import typer
 
-from aeorsync.cli.admin.trust import RedeemedCode, redeem_code
+from aeorsync.cli.admin.trust import NodeCodeError, RedeemedCode, redeem_code
 from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
@@ -40,19 +40,34 @@ class _StoredResponse(msgspec.Struct, frozen=True):
 
 
 @contextmanager
-def redeeming(address: str, code: InvitationCode) -> Iterator[RedeemedCode]:
-    """Redeem a code, and keep the result for the next attempt if the block is interrupted."""
+def redeeming(
+    address: str, code: InvitationCode, *, is_node: bool = False
+) -> Iterator[RedeemedCode]:
+    """Redeem a code, and keep the result for the next attempt if the block is interrupted.
+
+    With ``is_node``, the code must be for a node, and the result is kept after any error.
+
+    Raises:
+        NodeCodeError: The code is for a node, and remains usable.
+    """
     redeemed = _load(address, code)
     if redeemed is None:
-        redeemed = redeem_code(address, code)
+        redeemed = redeem_code(address, code, is_node=is_node)
         _store(address, code, redeemed)
+    elif redeemed.grant.key_id is None and not is_node:
+        raise NodeCodeError
     try:
         yield redeemed
     except Exception as error:
-        if not _is_worth_repeating(error):
+        if not (is_node or _is_worth_repeating(error)):
             forget_redeemed_code()
         raise
     forget_redeemed_code()
+
+
+def is_redeemed(address: str, code: InvitationCode) -> bool:
+    """Whether an unfinished command has redeemed this code."""
+    return _load(address, code) is not None
 
 
 def forget_redeemed_code() -> None:

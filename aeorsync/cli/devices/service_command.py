@@ -8,6 +8,7 @@ from typing import Annotated, Any, Final
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, argument
+from aeorsync.cli.devices.joined_node import find_joined_node
 from aeorsync.cli.devices.service import (
     find_managers,
     install,
@@ -42,7 +43,7 @@ aeorsync service start
 aeorsync service remove node
 
 The sync service syncs the folders in aeorsync.toml. The node service exists
-only where aeorsync invite has started a node.
+only on a server, where aeorsync invite or accept has started a node.
 """
 _STATES: Final = {True: "running", False: "stopped", None: "unknown"}
 _READY_TIMEOUT_S: Final = 60
@@ -94,8 +95,8 @@ def status(*, as_json: JsonOption = False) -> None:
 def start(name: NameArgument = ServiceName.SYNC, *, as_json: JsonOption = False) -> None:
     """Start a service, or restart it if it is running.
 
-    The sync service is installed first if necessary. For the node, the command waits until it is
-    ready.
+    The sync service is installed first if necessary, and so is the service of a node that has
+    joined a cluster with aeorsync start. For the node, the command waits until it is ready.
     """
     definition = name.definition()
     if name is ServiceName.SYNC:
@@ -106,8 +107,7 @@ def start(name: NameArgument = ServiceName.SYNC, *, as_json: JsonOption = False)
     if find_managers(definition):
         start_installed(name)
     elif name is ServiceName.NODE:
-        text = "the node service is not installed. aeorsync invite installs it"
-        raise CommandError(text, Exit.NOT_FOUND)
+        _install_node()
     elif manager := install(definition):
         print_service_limits(manager)
     else:
@@ -148,6 +148,17 @@ def remove(name: NameArgument = ServiceName.SYNC, *, as_json: JsonOption = False
         _print_state(name, as_json=as_json)
     else:
         print_text(f"Removed the {name.value} service. Your files and settings were kept.")
+
+
+def _install_node() -> None:
+    """Install the service for a node that has joined a cluster. Others are set up by invite."""
+    from aeorsync.cli.devices.local_node import install_joined_node  # noqa: PLC0415  # loads HTTP
+
+    joined = find_joined_node()
+    if joined is None:
+        text = "the node service is not installed. aeorsync invite installs it"
+        raise CommandError(text, Exit.NOT_FOUND)
+    install_joined_node(joined)
 
 
 def _print_state(name: ServiceName, *, as_json: bool) -> None:

@@ -1,0 +1,97 @@
+"""Remembers the node on this computer that has joined a cluster, wherever its data is.
+
+``aeorsync start`` writes the record. With it, ``invite`` and ``service start node`` run that node
+instead of a new, empty one, and a command that concerns this computer's server can reach it.
+"""
+
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from aeorsync.config.settings import SETTINGS, AuthMode, Settings, is_loopback, load
+from aeorsync.config.xdg import app_directory
+from aeorsync.errors import StartupError
+from aeorsync.runtime import durable
+
+_JOIN_SETTINGS: Final = ("join", "join_token", "fingerprint")
+_SET_BY_SERVICE: Final = ("data", "tls", "port")
+_ALL_ADDRESSES: Final = ("0.0.0.0", "::")  # noqa: S104
+
+
+class JoinedNode(msgspec.Struct, frozen=True, kw_only=True):
+    """How the node was last started."""
+
+    format: Literal[1] = 1
+    data: str  # its data folder, without links
+    url: str  # its URL on this computer
+    options: tuple[str, ...]  # its flags, apart from those that follow from `data` and `url`
+    # Whether these describe it fully. If not, it has settings from variables or files.
+    fits_service: bool
+
+    @property
+    def is_in_default_folder(self) -> bool:
+        """Whether its data is where the node service looks for it."""
+        return Path(self.data) == app_directory("XDG_DATA_HOME").resolve()
+
+
+def record_joined_node(settings: Settings, flags: Mapping[str, str | None]) -> None:
+    """Record a node that is ready, unless the user's own node is another one that has joined."""
+    kept = {
+        name: text
+        for name, text in flags.items()
+        if text is not None and name not in {*_JOIN_SETTINGS, "config"}
+    }
+    options = tuple(
+        f"{setting.flags[-1]}={kept[setting.name]}"
+        for setting in SETTINGS
+        if setting.name in kept and setting.name not in _SET_BY_SERVICE
+    )
+    with suppress(OSError, StartupError, UnicodeError):  # a system service has no home directory
+        node = JoinedNode(
+            data=str(settings.data.resolve()),
+            url=f"{settings.scheme}://localhost:{settings.port}",
+            options=options,
+            fits_service=_fits_service(settings, kept),
+        )
+        earlier = find_joined_node()
+        if earlier and earlier.is_in_default_folder and not node.is_in_default_folder:
+            return
+        if node != earlier:
+            durable.make_private_parent(_file())
+            durable.write_atomically(_file(), msgspec.json.encode(node), mode=0o600)
+
+
+def _fits_service(settings: Settings, flags: Mapping[str, str]) -> bool:
+    """Whether these flags alone, in any directory, run the same node on localhost."""
+    needs_files = settings.tls_cert or settings.cluster_ca or settings.shared
+    is_local = settings.host in _ALL_ADDRESSES or is_loopback(settings.host)
+    if needs_files or settings.auth != AuthMode.SELF or not (is_local and settings.port):
+        return False
+    given = {**flags, "port": str(settings.port), "tls": "auto" if settings.tls else None}
+    try:
+        repeated = load(given, {})
+    except StartupError:
+        return False
+    ignored = {name: getattr(settings, name) for name in (*_JOIN_SETTINGS, "data", "merge")}
+    return replace(repeated, **ignored) == settings
+
+
+def find_joined_node() -> JoinedNode | None:
+    """Return the recorded node, or None if there is none."""
+    with suppress(OSError, StartupError, msgspec.MsgspecError):
+        return msgspec.json.decode(_file().read_bytes(), type=JoinedNode)
+    return None
+
+
+def forget_joined_node() -> None:
+    """Delete the record, if there is one."""
+    with suppress(OSError, StartupError):
+        _file().unlink()
+
+
+def _file() -> Path:
+    return app_directory("XDG_STATE_HOME") / "joined-node.json"

@@ -1,0 +1,116 @@
+"""Signs the user in to the node whose data folder they own, and finds that login again.
+
+Whoever can read the folder has the signing key, and so needs no other key. Each server gets a root
+key of its own, which is kept in ``root.key`` as on the first server.
+"""
+
+import re
+import socket
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from aeorsync.cli.devices.joined_node import find_joined_node
+from aeorsync.cli.node_requests import send_request
+from aeorsync.cli.server_options import ServerOptions
+from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
+from aeorsync.config.settings import Exit, TargetNode, resolve_target
+from aeorsync.config.target import is_selected_by_variable, is_unconfigured, stored_key
+from aeorsync.config.values import CommandError
+from aeorsync.core.auth import tokens
+from aeorsync.core.auth.fingerprints import fingerprint
+from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.durable import write_atomically
+from aeorsync.storage.data_folder import DataFolder
+
+if TYPE_CHECKING:
+    from aeorsync.api.accounts.replies import KeyMade
+    from aeorsync.remote.admin import JsonOf
+
+_TOKEN_LIFETIME_S: Final = 300
+
+
+def sign_in_on_server(url: str, folder: DataFolder) -> None:
+    """Store a login to the running node of a folder, with a new root key if it has no valid one.
+
+    An interruption may leave a key that nobody has, which is listed like any other.
+    """
+    authority = _store_authority(url, folder)
+    if not _has_valid_root_key(url, folder, authority):
+        now = SystemClock().now_ms() // 1000
+        token = tokens.mint(
+            folder.read_signing_key(), tokens.ROOT, issued=now, expires=now + _TOKEN_LIFETIME_S
+        )
+        node = TargetNode(url, token, authority).at_exact_url()
+        body = {"label": f"root on {socket.gethostname()}", "never_expires": True}
+        made: JsonOf[KeyMade] = send_request(node, "POST", "/auth/keys", body)
+        try:
+            write_atomically(folder.root_key_path, f"{made['key']}\n".encode(), mode=0o600)
+        except OSError as error:
+            text = f"{folder.root_key_path} cannot be written: {error.strerror}"
+            raise CommandError(text, Exit.DATA_UNUSABLE) from error
+    store_login(url, folder)
+
+
+def _has_valid_root_key(url: str, folder: DataFolder, authority: Path | None) -> bool:
+    if not folder.root_key_path.exists():
+        return False
+    node = TargetNode(url, _read_root_key(url, folder), authority).at_exact_url()
+    try:
+        send_request(node, "GET", "/blobs/config")
+    except CommandError as error:
+        if error.exit_code == Exit.NODE_REFUSED:
+            return False
+        raise
+    return True
+
+
+def store_login(url: str, folder: DataFolder) -> None:
+    """Store a login with the root key in a data folder. It replaces a login for the same URL."""
+    profiles = Profiles.for_current_user()
+    authority, key = _store_authority(url, folder), _read_root_key(url, folder)
+    name = profiles.unused_name("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
+    name = next((login.name for login in profiles.all() if login.url == url), name)
+    profiles.save(Profile(name, url, key, authority))
+
+
+def _store_authority(url: str, folder: DataFolder) -> Path | None:
+    """Store the CA of a node with HTTPS for its login, and return that file."""
+    if not url.startswith("https:"):
+        return None
+    # The last certificate in the file is that of the authority, which made the others.
+    found = re.findall(
+        r"-+BEGIN CERT.*?END CERT\w+-+\n?", folder.certificate_path.read_text("ascii"), re.DOTALL
+    )
+    return Profiles.for_current_user().store_ca_certificate(fingerprint(found[-1]), found[-1])
+
+
+def _read_root_key(url: str, folder: DataFolder) -> str:
+    try:
+        return folder.root_key_path.read_text("ascii").strip()
+    except OSError as error:
+        text = f"the root key is not in {folder.root_key_path}; log in: aeorsync login {url}"
+        raise CommandError(text, Exit.CONFIG) from error
+
+
+def is_server_named(caller: ServerOptions) -> bool:
+    """Whether a flag or a variable selects the server or the key."""
+    return bool(caller.url or caller.profile or caller.key) or is_selected_by_variable()
+
+
+def own_server(caller: ServerOptions) -> TargetNode:
+    """Return the server on this computer, for a command that is meant to be typed there.
+
+    The default login may be older than that server, and lead to another node of its cluster. If
+    the user names a server, or the default login is for another cluster, return that instead.
+    """
+    joined = None if is_server_named(caller) else find_joined_node()
+    if joined is None:
+        return caller.node
+    folder = DataFolder(Path(joined.data))
+    if not (joined.fits_service and folder.has_key):
+        return caller.node
+    if not (is_unconfigured() or caller.node.cluster_ca == _store_authority(joined.url, folder)):
+        return caller.node
+    if stored_key(joined.url) is None:
+        sign_in_on_server(joined.url, folder)
+    return resolve_target(joined.url, None)
