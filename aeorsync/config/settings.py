@@ -79,6 +79,7 @@ __all__ = [
     "Setting",
     "Settings",
     "TargetNode",
+    "as_flags",
     "is_loopback",
     "is_service",
     "load",
@@ -213,6 +214,16 @@ def load(
     if settings.shared is None:
         return settings
     return replace(settings, shared=with_s3_environment(settings.shared, environment))
+
+
+def as_flags(flags: Mapping[str, str | None]) -> dict[str, str]:
+    """Return the text of each setting that a flag or a variable gives, if a flag can give it."""
+    given = _from_environment(os.environ) | _from_flags(flags)
+    return {
+        setting.name: given[setting.name].text
+        for setting in SETTINGS
+        if setting.name in given and setting.flags and setting.env not in SECRET_VARIABLES
+    }
 
 
 def read_secret(name: str) -> str:

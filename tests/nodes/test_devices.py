@@ -224,7 +224,7 @@ def test_the_printed_command_quotes_the_address(nas: NodeProcess) -> None:
     made = nas.post("/invitations", path="/notes", address=address)
     assert made["command"].startswith("aeorsync accept '[2001:db8::1]:7000' ")
     made = nas.post("/invitations", is_for_node=True, address=address)
-    assert f"--join '{address}' " in made["command"]
+    assert made["command"] == f"aeorsync accept '[2001:db8::1]:7000' {made['code']}"
 
 
 def test_accept_reports_mistakes_before_the_code_is_used_up(

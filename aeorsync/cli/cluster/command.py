@@ -171,8 +171,8 @@ def remove(name: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     orphans = _describe_orphaned_data(node, member["node_id"])
     text = (
         f"Remove {display_name} permanently? Data that exists only on that node stays there, "
-        "including deleted files and old versions. If it is running, let it leave first: "
-        "aeorsync cluster leave --url ITS_URL. It can only rejoin as a new node."
+        "including deleted files and old versions. If it is running, run this on it instead: "
+        "aeorsync cluster leave --remove. It can only rejoin as a new node."
     )
     _confirm_orphaned_data(orphans, text, is_agreed=yes)
     reply: JsonResponse = send_request(
@@ -203,25 +203,39 @@ def leave(
 ) -> None:
     """Hand over a running node's data to the others, so it can be shut down.
 
-    The handover includes version history. The exit code is 1 if no other node accepts the history.
-    While leaving, the node rejects changes from clients, and nothing on it is deleted. To detach a
-    stopped node and run it standalone, use aeorsync leave.
+    Run it on the server that is to leave. The handover includes version history. The exit code is
+    1 if no other node accepts the history. While leaving, the node rejects changes from clients,
+    and nothing on it is deleted. To detach a stopped node and run it standalone, use aeorsync
+    leave.
     """
-    node = caller.node
+    # Imported here: they load the storage, which help and usage errors do not need.
+    from aeorsync.cli.cluster.retirement import offer_to_remove_service  # noqa: PLC0415
+    from aeorsync.cli.devices.server_login import is_server_named, own_server  # noqa: PLC0415
+
+    node = own_server(caller)
     if stay:
         if remove:
             raise UsageError("--stay and --remove cannot be combined; nothing was changed")
         text = "this node stays in the cluster and accepts changes again"
-        caller.report(caller.request("DELETE", LEAVING_ROUTE), text)
+        reply: JsonResponse = send_request(node, "DELETE", LEAVING_ROUTE)
+        caller.report(reply, text)
         return
-    orphans = _describe_orphaned_data(node, overview.fetch_status(node)["node_id"])
+    status = overview.fetch_status(node)
+    orphans = _describe_orphaned_data(node, status["node_id"])
     if remove:
-        text = "Remove this node permanently when done? It can only rejoin as a new node."
+        name = escape_unprintable(status.get("name") or node.url)
+        text = (
+            f"Hand over the data of {name}, and then remove it permanently? It can only rejoin "
+            "as a new node."
+        )
         _confirm_orphaned_data(orphans, text, is_agreed=yes)
     elif orphans:
         # Scripts continue without confirmation, because leaving can be canceled.
         _confirm_orphaned_data(orphans, "Leave?", is_agreed=yes or not sys.stdin.isatty())
     _leave_and_wait(node, removes=remove, as_json=caller.as_json)
+    if remove and not is_server_named(caller):
+        may_ask = not (yes or caller.as_json) and sys.stdin.isatty()
+        offer_to_remove_service(node, status.get("cluster"), may_ask=may_ask)
 
 
 def _confirm_orphaned_data(orphans: str, question: str, *, is_agreed: bool) -> None:

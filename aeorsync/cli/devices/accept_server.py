@@ -76,7 +76,7 @@ def accept_server(address: str, code: InvitationCode, request: ServerRequest) ->
         total_bytes = _join(folder, settings, redeemed, request)
         url = f"{settings.scheme}://localhost:{settings.port}"
         advertised = settings.advertise_url
-        options = None if advertised is None else (f"--advertise-url={advertised}",)
+        options = () if advertised is None else (f"--advertise-url={advertised}",)
         with running_node(url, has_service=request.has_service, options=options) as is_service:
             sign_in_on_server(url, folder)
             node = resolve_target(url, None)
@@ -126,8 +126,9 @@ def _check_computer(folder: DataFolder, request: ServerRequest, *, is_repeated: 
 
 
 def _existing_server_error(folder: DataFolder, code_state: str) -> CommandError:
-    move = join(["mv", str(folder.path), f"{folder.path}.old"])
-    steps = f"aeorsync service remove node, then: {move}" if find_managers(node_service()) else move
+    steps = join(["mv", str(folder.path), f"{folder.path}.old"])
+    if find_managers(node_service()):
+        steps = f"aeorsync service remove node, and then: {steps}"
     return CommandError(
         f"this computer has a server already, with its data in {folder.path.resolve()}; nothing "
         f"was changed. {code_state}. To see its cluster: aeorsync cluster status. To set that "

@@ -12,8 +12,9 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.config.settings import SETTINGS, AuthMode, Settings, is_loopback, load
+from aeorsync.config.settings import SETTINGS, AuthMode, Settings, as_flags, is_loopback, load
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.dicts import without_keys
 from aeorsync.errors import StartupError
 from aeorsync.runtime import durable
 
@@ -28,8 +29,8 @@ class JoinedNode(msgspec.Struct, frozen=True, kw_only=True):
     format: Literal[1] = 1
     data: str  # its data folder, without links
     url: str  # its URL on this computer
-    options: tuple[str, ...]  # its flags, apart from those that follow from `data` and `url`
-    # Whether these describe it fully. If not, it has settings from variables or files.
+    options: tuple[str, ...]  # its other settings, as flags; empty unless `fits_service`
+    # Whether these describe it fully. If not, it has secrets, or settings in files.
     fits_service: bool
 
     @property
@@ -40,22 +41,19 @@ class JoinedNode(msgspec.Struct, frozen=True, kw_only=True):
 
 def record_joined_node(settings: Settings, flags: Mapping[str, str | None]) -> None:
     """Record a node that is ready, unless the user's own node is another one that has joined."""
-    kept = {
-        name: text
-        for name, text in flags.items()
-        if text is not None and name not in {*_JOIN_SETTINGS, "config"}
-    }
-    options = tuple(
-        f"{setting.flags[-1]}={kept[setting.name]}"
-        for setting in SETTINGS
-        if setting.name in kept and setting.name not in _SET_BY_SERVICE
-    )
     with suppress(OSError, StartupError, UnicodeError):  # a system service has no home directory
+        kept = without_keys(as_flags(flags), {*_JOIN_SETTINGS, "config"})
+        fits_service = _fits_service(settings, kept)
+        options = tuple(
+            f"{setting.flag}={kept[setting.name]}"
+            for setting in SETTINGS
+            if fits_service and setting.name in kept and setting.name not in _SET_BY_SERVICE
+        )
         node = JoinedNode(
             data=str(settings.data.resolve()),
             url=f"{settings.scheme}://localhost:{settings.port}",
             options=options,
-            fits_service=_fits_service(settings, kept),
+            fits_service=fits_service,
         )
         earlier = find_joined_node()
         if earlier and earlier.is_in_default_folder and not node.is_in_default_folder:

@@ -67,37 +67,38 @@ def ensure_node_running(
     Without a service, the block ends when the node is stopped. Yields whether the node is new,
     which it is until the caller removes the `setup_marker`.
     """
-    joined = None if is_named else _find_joined_node_for(node)
-    if joined is not None and is_unconfigured():
-        node = TargetNode(joined.url, None)
+    if joined := None if is_named else _find_joined_node_for(node):
+        if asyncio.run(_responds(joined.url)):
+            _reject_other_data_folder(data_folder, is_running=True)
+            if joined.fits_service and stored_key(joined.url) is None:
+                sign_in_on_server(joined.url, DataFolder(Path(joined.data)))
+            yield False
+            return
+        if may_start and _choose_joined_node(
+            joined, data_folder, may_ask=may_ask, has_service=has_service
+        ):
+            print_remark(f"Starting this computer's server, with its data in {joined.data}")
+            with running_node(joined.url, has_service=has_service):
+                yield False
+            return
     is_running = _is_running(node)
     _reject_other_data_folder(data_folder, is_running=is_running)
-    url = _DEFAULT_NODE_URL if is_unconfigured() and not (is_named or joined) else node.url
+    url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
     is_unfinished = may_start and is_setup_unfinished(url)
     needs_login = is_unfinished and node.key is None
     if is_running and not needs_login:
-        if joined is not None and joined.fits_service and node.key is None:
-            sign_in_on_server(joined.url, DataFolder(Path(joined.data)))
         yield is_unfinished
         return
-    if may_start and joined is not None and _choose_joined_node(joined, data_folder, may_ask=may_ask):
-        url = joined.url
-        print_remark(f"Starting this computer's server, with its data in {joined.data}")
-    else:
-        if is_unconfigured() and not (is_named or (joined and joined.is_in_default_folder)):
-            url = _DEFAULT_NODE_URL
-        _require_startable(node, may_start=may_start)
-        _prepare_data(url, data_folder, may_ask=may_ask, has_service=has_service)
-        _announce_start(app_directory("XDG_DATA_HOME"), is_unfinished=is_unfinished)
+    _require_startable(node, may_start=may_start)
+    _prepare_data(url, data_folder, may_ask=may_ask, has_service=has_service)
+    _announce_start(app_directory("XDG_DATA_HOME"), is_unfinished=is_unfinished)
     is_new = is_setup_unfinished(url)
     with running_node(url, has_service=has_service):
         yield is_new
 
 
 @contextmanager
-def running_node(
-    url: str, *, has_service: bool, options: tuple[str, ...] | None = None
-) -> Iterator[bool]:
+def running_node(url: str, *, has_service: bool, options: tuple[str, ...] = ()) -> Iterator[bool]:
     """Start the node in the default data folder, sign in, and yield whether it is a service.
 
     Without a service, the block ends when the node is stopped. ``options`` are its further flags;
@@ -133,21 +134,26 @@ def _find_joined_node_for(node: TargetNode) -> JoinedNode | None:
     joined = find_joined_node()
     if joined is None or _is_remote(node):
         return None
-    if not (joined.is_in_default_folder or DataFolder(app_directory("XDG_DATA_HOME")).is_new):
+    # The default folder decides: it has either this node, or none.
+    if joined.is_in_default_folder == DataFolder(app_directory("XDG_DATA_HOME")).is_new:
         return None
     has_same_port = urlsplit(node.url).port == urlsplit(joined.url).port
     return joined if is_unconfigured() or has_same_port else None
 
 
-def _choose_joined_node(joined: JoinedNode, data_folder: str | None, *, may_ask: bool) -> bool:
+def _choose_joined_node(
+    joined: JoinedNode, data_folder: str | None, *, may_ask: bool, has_service: bool
+) -> bool:
     """Make a joined node the user's own one, unless they want another. Return whether it is."""
     if joined.is_in_default_folder:
-        folder = DataFolder(app_directory("XDG_DATA_HOME"))
-        return not folder.is_new and bool(find_managers(node_service()))
-    if data_folder and other_data_folder(data_folder) != Path(joined.data):
+        _reject_other_data_folder(data_folder, is_running=False)
+        _prepare_data(joined.url, data_folder, may_ask=may_ask, has_service=has_service)
+        return True
+    named = other_data_folder(data_folder)
+    if named is not None and named.resolve() != Path(joined.data):
         return False
-    question = f"This computer has joined a cluster, with its data in {joined.data}. Use that server?"
-    if may_ask and not ask_yes_no(question, default=True):
+    text = f"This computer has joined a cluster, with its data in {joined.data}."
+    if may_ask and not ask_yes_no(f"{text} Use that server?", default=True):
         forget_joined_node()
         return False
     _link_joined_node(joined)
@@ -251,7 +257,7 @@ def _confirm_old_data(data: Path, *, may_ask: bool, has_service: bool) -> None:
         raise CommandError(text, Exit.DATA_UNUSABLE)
 
 
-def start_service(url: str, options: tuple[str, ...] | None = None) -> bool:
+def start_service(url: str, options: tuple[str, ...] = ()) -> bool:
     """Install the node's service, wait for it and log in. False if no service manager works."""
     service = _node_service(url, options)
     if manager := install(service):
@@ -260,15 +266,19 @@ def start_service(url: str, options: tuple[str, ...] | None = None) -> bool:
     return bool(manager)
 
 
-def _node_service(url: str, options: tuple[str, ...] | None = None) -> ServiceDefinition:
+def _node_service(url: str, options: tuple[str, ...] = ()) -> ServiceDefinition:
     parts = urlsplit(url)
     port = None if parts.port == DEFAULT_PORT else parts.port
     service = node_service(has_tls=parts.scheme == "https", port=port)
-    if options is None:
-        joined = find_joined_node()
-        is_joined = joined and joined.is_in_default_folder and joined.fits_service
-        options = joined.options if joined and is_joined else ()
-    return service._replace(arguments=(*service.arguments, *options))
+    return service._replace(arguments=(*service.arguments, *(options or _last_options())))
+
+
+def _last_options() -> tuple[str, ...]:
+    """Return the flags with which the user's own node was last started, if it has joined."""
+    joined = find_joined_node()
+    if not (joined and joined.is_in_default_folder):
+        return ()
+    return () if DataFolder(Path(joined.data)).is_new else joined.options
 
 
 @contextmanager

@@ -16,6 +16,7 @@ from aeorsync.config.profiles import DEFAULT_PROFILE, Profile, Profiles
 from aeorsync.config.settings import Exit, TargetNode, resolve_target
 from aeorsync.config.target import is_selected_by_variable, is_unconfigured, stored_key
 from aeorsync.config.values import CommandError
+from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime.clock import SystemClock
@@ -105,6 +106,9 @@ def own_server(caller: ServerOptions) -> TargetNode:
     """
     joined = None if is_server_named(caller) else find_joined_node()
     if joined is None:
+        return caller.node
+    has_local_login = is_loopback_url(caller.node.url) and not is_unconfigured()
+    if has_local_login and not joined.is_in_default_folder:  # two nodes run here
         return caller.node
     folder = DataFolder(Path(joined.data))
     if not (joined.fits_service and folder.has_key):

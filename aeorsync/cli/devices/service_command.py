@@ -143,7 +143,7 @@ def remove(name: NameArgument = ServiceName.SYNC, *, as_json: JsonOption = False
 
     Your files, logins, folder list and the node's data are kept.
     """
-    was_installed = _apply_to_installed("remove", name, lambda manager, one: manager.remove(one))
+    was_installed = remove_installed(name)
     if as_json or not was_installed:
         _print_state(name, as_json=as_json)
     else:
@@ -186,6 +186,11 @@ def _describe(name: ServiceName) -> dict[str, Any]:
 def stop_installed(name: ServiceName) -> bool:
     """Stop a service, and return whether it is installed."""
     return _apply_to_installed("stop", name, lambda manager, definition: manager.stop(definition))
+
+
+def remove_installed(name: ServiceName) -> bool:
+    """Stop and remove a service, and return whether it was installed."""
+    return _apply_to_installed("remove", name, lambda manager, one: manager.remove(one))
 
 
 def start_installed(name: ServiceName) -> None:

@@ -144,7 +144,7 @@ def test_restricted_key_cannot_invite_beyond_its_rules_or_a_user_or_node(
 def test_a_node_gets_a_root_token_that_leaves_no_key_behind(call: NodeClient) -> None:
     key, record = call.here.make_key()
     made = invite(call, key, is_for_node=True)
-    join = f"aeorsync start --join http://nas:6830 --join-token {made['code']}"
+    join = f"aeorsync accept nas {made['code']}"
     assert (made["command"], made["path"]) == (join, None)
     assert Guest(call, made["code"]).redeem().status_code == 409
     before = call.json("GET", "/auth/keys")
