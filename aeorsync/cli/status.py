@@ -260,7 +260,7 @@ def _render_exposed_keys(
         *(Text(line, "red") for line in lines),
         Text("  1. Upgrade aeorsync on all machines that sync that folder.", "yellow"),
         Text("  2. Replace the signing key and the root keys, on a server:", "yellow"),
-        Text("     aeorsync key rotate -D DATA", "cyan"),
+        Text("     aeorsync key rotate", "cyan"),
         Text("  3. Remove the files with all their versions:", "yellow"),
         *(Text(f"     {purge}", "cyan") for purge in purges),
     ]

@@ -142,7 +142,7 @@ def explain_key_refusal(node: TargetNode, error: Exception, message: str) -> str
             f"{KEY_VARIABLE} or --key"
         )
     if node.key is not None:
-        return f"{message}. Log in again with a valid key: {_login_command(node)}"
+        return f"{message}. Log in again: {_login_command(node)}"
     stored = [profile.url for profile in Profiles.for_current_user().all()]
     others = f"; you are logged in to {', '.join(stored)}" if stored else ""
     wants = f"{node.url} requires a key, and none is stored for it{others}"

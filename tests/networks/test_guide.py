@@ -718,6 +718,67 @@ def test_after_a_theft_one_command_shuts_the_thief_out_and_the_laptop_keeps_work
     assert download(laptop, "/plan.txt") == "the plan"
 
 
+def add_server(machine: Machine, *, invited_by: Machine) -> None:
+    invitation = invited_by.open_window("aeorsync invite --node", {})
+    invited_by.wait_until(lambda: "aeorsync accept" in invitation.output)
+    [accept] = re.findall(r"aeorsync accept \S+ \S+", invitation.output)
+    machine.run(accept)
+
+
+def test_any_server_can_replace_the_key_and_the_others_need_no_key_to_log_in_again(
+    internet: Internet, nas: Machine, laptop: Machine
+) -> None:
+    sign_in_as_ada(nas, laptop)
+    attic = internet.add_machine("attic", "home", "192.168.1.22")
+    stolen = internet.add_machine("stolen", "home", "192.168.1.23")
+    add_server(attic, invited_by=nas)
+    add_server(stolen, invited_by=nas)
+    attic.wait_until(lambda: "stolen" in attic.run("aeorsync cluster status", code=None).stdout)
+    stolen_key = root_key(stolen)
+    stolen.power_off()
+
+    for sender, other, choice in (
+        (attic, nas, "--keep nas --lost stolen"),
+        (nas, attic, "--keep attic"),
+    ):
+        sender.run(f"aeorsync key rotate {choice} --yes")
+        sender.run("aeorsync status")
+        refusal = other.run("aeorsync status", code=None).stderr
+        [login] = re.findall(r"aeorsync login \S+", " ".join(refusal.split()))
+        terminal = other.open_window(login, {})
+        other.wait_until(lambda shown=terminal: "logged in" in shown.output)
+        for server in (sender, other):
+            server.run("aeorsync status")
+            assert server.http_status("https://localhost:6830/files/", stolen_key) == 401
+    attic.run("aeorsync backup init ~/backup --same-disk")
+    add_server(internet.add_machine("office", "home", "192.168.1.24"), invited_by=attic)
+    attic.run("aeorsync cluster leave --remove --yes")
+
+
+def test_the_printed_steps_carry_the_key_from_a_restored_server(
+    internet: Internet, nas: Machine, laptop: Machine
+) -> None:
+    sign_in_as_ada(nas, laptop)
+    office = internet.add_machine("office", "home", "192.168.1.22")
+    add_server(office, invited_by=nas)
+    stolen_key = root_key(nas)
+    nas.run("aeorsync backup init ~/backup --same-disk")
+    nas.run("aeorsync service stop node")
+    nas.run("rm -r ~/.local/share/aeorsync")
+    nas.run("aeorsync backup restore ~/backup --yes")
+
+    said = nas.run("aeorsync key rotate --keep office --yes", code=31)
+    export, *steps = re.findall(r"(?m)^ +(aeorsync .*)$", said.stderr)
+    nas.run(export)
+    office.write("new.key", nas.read("new.key") or "")
+    for step in steps:
+        assert office.open_window(step, {"[y/N]": "y"}).wait() == 0
+    nas.wait_until(lambda: "may still open" not in nas.run("aeorsync status", code=None).stdout)
+    assert office.http_status("https://localhost:6830/files/", stolen_key) == 401
+    office.run("aeorsync login")
+    office.run("aeorsync status")
+
+
 def test_an_administrator_gets_all_files_out_of_a_node(
     internet: Internet, nas: Machine, laptop: Machine
 ) -> None:

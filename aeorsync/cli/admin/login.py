@@ -21,7 +21,7 @@ from aeorsync.cli.people.password import offer_password, sign_in
 from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.server_options import shell_server_options
 from aeorsync.config import values
-from aeorsync.config.profiles import check_name
+from aeorsync.config.profiles import Profile, check_name
 from aeorsync.config.settings import (
     DEFAULT_PROFILE,
     DEFAULT_URL,
@@ -35,11 +35,14 @@ from aeorsync.config.target import (
     ca_file_from_environment,
     expected_fingerprint,
     profile_name,
+    resolve_target,
 )
 from aeorsync.config.values import CommandError
+from aeorsync.config.xdg import app_directory
+from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.text import decode_text
-from aeorsync.errors import NotFoundError, UnauthorizedError
+from aeorsync.errors import NotFoundError, StartupError, UnauthorizedError
 from aeorsync.runtime.system import user
 
 if TYPE_CHECKING:
@@ -62,7 +65,8 @@ The command asks for your name and password, or a code from aeorsync invite. For
 an API key, leave the name empty. Without a terminal, it reads a code, a key or
 the password of --user from standard input. The login is stored in
 ~/.config/aeorsync, readable only by you. Folders that someone else syncs here
-keep their login.
+keep their login. On a server whose root key was revoked, it asks nothing, and
+makes a new one from the data folder.
 """
 LOGOUT_EPILOG: Final = """\
 Examples:
@@ -123,7 +127,13 @@ def login(
         values.parse_url(given)  # before the prompt
     reject_incompatible_flags("--user", {"--key": person and key})
     if person is None and key is None:
-        person, key = _ask_name_or_secret(mentions_keys=_is_url(given))
+        is_plain = cluster_ca is None and fingerprint is None
+        revoked = _find_revoked_server_login(url, profile) if is_plain else None
+        if revoked is None or not sys.stdin.isatty():  # a script may still send another key
+            person, key = _ask_name_or_secret(mentions_keys=_is_url(given))
+        if revoked is not None and not key:
+            _renew_server_login(revoked, as_json=as_json)
+            return
     secret = (key or "").strip()
     is_code = looks_like_code(secret)
     is_api_key = person is None and not is_code
@@ -137,6 +147,46 @@ def login(
             from aeorsync.cli.devices.add import offer_home  # noqa: PLC0415
 
             offer_home(node)
+
+
+def _find_revoked_server_login(url: str | None, profile: str | None) -> Profile | None:
+    """Return the login of this machine's server, if its root key no longer works.
+
+    That happens when another server replaces the signing key. ``url`` and ``profile`` are the
+    command's arguments; if they name another login, return None.
+    """
+    try:
+        own_key = (app_directory("XDG_DATA_HOME") / "root.key").read_text("ascii").strip()
+    except (OSError, ValueError, StartupError):
+        return None
+    profiles = Profiles.for_current_user()
+    login = next((one for one in profiles.all() if one.key == own_key), None)
+    if login is None or not is_loopback_url(login.url):
+        return None
+    if url not in {None, login.url} or profile not in {None, login.name}:
+        return None
+    try:
+        _verify_login(TargetNode(login.url, login.key, login.cluster_ca))
+    except CommandError as error:
+        return login if error.exit_code == Exit.NODE_REFUSED else None
+    return None
+
+
+def _renew_server_login(login: Profile, *, as_json: bool) -> None:
+    """Give the login of this machine's server a new root key, made from its data folder."""
+    # Imported here: they load the stores.
+    from aeorsync.cli.devices.server_login import sign_in_on_server  # noqa: PLC0415
+    from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415
+
+    folder = DataFolder(app_directory("XDG_DATA_HOME"))
+    sign_in_on_server(login.url, folder, name=login.name)
+    version = _verify_login(resolve_target(None, None, profile=login.name))
+    if as_json:
+        file = str(Profiles.for_current_user().file)
+        print_json({"profile": login.name, "url": login.url, "version": version, "file": file})
+    else:
+        print_text(f"logged in to {login.url} (aeorsync {version})")
+        print_text(f"the new root key is in {folder.root_key_path}", "dim")
 
 
 def _store_login(

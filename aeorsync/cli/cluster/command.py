@@ -189,7 +189,7 @@ def _advise_rotation(name: str, *, may_ask: bool) -> None:
         return
     print_warning(
         f"The data folder of {name} can still open the cluster. If someone else may have it, run "
-        "this on a remaining server: aeorsync key rotate -D DATA"
+        "this on a remaining server: aeorsync key rotate"
     )
 
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 _TOKEN_LIFETIME_S: Final = 300
 
 
-def sign_in_on_server(url: str, folder: DataFolder) -> None:
+def sign_in_on_server(url: str, folder: DataFolder, *, name: str | None = None) -> None:
     """Store a login to the running node of a folder, with a new root key if it has no valid one.
 
     An interruption may leave a key that nobody has, which is listed like any other.
@@ -49,7 +49,7 @@ def sign_in_on_server(url: str, folder: DataFolder) -> None:
         except OSError as error:
             text = f"{folder.root_key_path} cannot be written: {error.strerror}"
             raise CommandError(text, Exit.DATA_UNUSABLE) from error
-    store_login(url, folder)
+    store_login(url, folder, name=name)
 
 
 def _has_valid_root_key(url: str, folder: DataFolder, authority: Path | None) -> bool:
@@ -65,12 +65,16 @@ def _has_valid_root_key(url: str, folder: DataFolder, authority: Path | None) ->
     return True
 
 
-def store_login(url: str, folder: DataFolder) -> None:
-    """Store a login with the root key in a data folder. It replaces a login for the same URL."""
+def store_login(url: str, folder: DataFolder, *, name: str | None = None) -> None:
+    """Store a login with the root key in a data folder.
+
+    It replaces the login with this name, or else one for the same URL.
+    """
     profiles = Profiles.for_current_user()
     authority, key = _store_authority(url, folder), _read_root_key(url, folder)
-    name = profiles.unused_name("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
-    name = next((login.name for login in profiles.all() if login.url == url), name)
+    if name is None:
+        name = profiles.unused_name("node") if profiles.get(DEFAULT_PROFILE) else DEFAULT_PROFILE
+        name = next((login.name for login in profiles.all() if login.url == url), name)
     profiles.save(Profile(name, url, key, authority))
 
 
