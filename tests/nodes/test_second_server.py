@@ -186,3 +186,13 @@ def test_leave_removes_the_server_on_which_it_is_typed_and_offers_to_remove_its_
     assert nas.read("/last") == b"last"
     assert nas.members()[result["node_id"]]["removed_at"]
     assert json.loads(spare.run("status", "--json"))["shut_out"] is None
+
+
+def test_a_record_of_format_1_names_the_joined_node(spare: Machine) -> None:
+    record = spare.home / ".local/state/aeorsync/joined-node.json"
+    record.parent.mkdir(parents=True)
+    record.write_text(
+        '{"format":1,"data":"/mnt/attic/data","url":"https://localhost:1",'
+        '"options":["--name=attic"],"fits_service":true}'
+    )
+    assert "/mnt/attic/data" in spare.run("service", "start", "node", code=Exit.DATA_UNUSABLE)

@@ -70,6 +70,18 @@ def test_new_key_works_and_its_secret_is_returned_only_once(call: NodeClient) ->
         assert (made["key"][-64:] in text, "hash" in text) == (False, False)
 
 
+def test_only_a_holder_of_the_signing_key_creates_a_key_that_never_expires(
+    call: NodeClient,
+) -> None:
+    made = create_key(call, call.here.mint(), never_expires=True)
+    assert made["expires_at"] > made["created_at"] + 100 * 365 * DAY_MS
+    assert (
+        call.status("POST", "/auth/keys", json={"never_expires": True}, token=made["key"]) == 403
+    )
+    both = {"never_expires": True, "expires_in_days": 1}
+    assert call.status("POST", "/auth/keys", json=both, token=call.here.mint()) == 400
+
+
 def test_expiry_days_are_clamped_and_null_means_the_default(common: NodeClient) -> None:
     for days, lives in ((None, 730), (0, 1)):
         made = create_key(common, expires_in_days=days, label=None, rules=None, user_id=None)

@@ -21,8 +21,10 @@ from tests.support.api.apps import approve_app
 from tests.support.command_runner import CommandRunner
 from tests.support.commands.machines import accept
 from tests.support.idle import await_idle
+from tests.support.networks import NO_MULTICAST
 from tests.support.nodes import NodeProcess
 from tests.support.patches import patched
+from tests.support.ports import free_port
 from tests.tools.folders.trees import Seen, digest, look_at_server
 from tests.tools.product.scripts import DENIED, NEWEST, TOP, parent_of
 
@@ -161,12 +163,33 @@ class Deployment:
             first.start_peer(self.base / name, *self._flags, *pin, **self._environment)
         )
 
+    def _accept_server(self, name: str) -> NodeProcess:
+        """Set up a server with ``accept``, which ends its first sync, and then restart it."""
+        first, data, port = self.nodes[0], self.base / name, free_port()
+        owner = Account(self.base / f"{name}-owner", first, first.key, None)
+        owner.rely_on_login()
+        code = first.post("/invitations", is_for_node=True)["code"]
+        words = "accept", first.url, code, "-D", str(data), "--port", str(port)
+        local = {"XDG_DATA_HOME": str(owner.home), "AEORSYNC_HOST": "127.0.0.1", **NO_MULTICAST}
+        with subprocess.Popen(
+            [*owner.program, *words, "--no-service", "--json"],
+            env=owner.environment | self._environment | local,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.DEVNULL,
+        ) as command:
+            result = json.loads(command.stdout.readline())
+            command.terminate()
+        assert result.get("data") == str(data), result
+        node = self.enter(NodeProcess(data, *self._flags, port=port, **self._environment))
+        node.key = first.key
+        return node
+
     def other_node(self, node: NodeProcess) -> NodeProcess:
         return next(one for one in self.nodes if one is not node)
 
     def add_node(self) -> list[NodeProcess]:
         """Let a new node join; return all nodes, with the new one last."""
-        new = self._start_peer("new-node")
+        new = self._accept_server("new-node")
         self.nodes.append(new)
         self._observers.append(self.http(new, self.nodes[0].key))
         self._libraries.append(self._library(new))
