@@ -1,6 +1,5 @@
 """A new server's data folder is set up only where the cluster's data fits."""
 
-import os
 import shutil
 from pathlib import Path
 
@@ -20,6 +19,6 @@ def test_a_folder_that_would_be_almost_full_is_refused_and_not_created(
     with pytest.raises(CommandError, match="larger disk with -D") as refusal:
         choose_data_folder(requested, may_ask=False, needed_bytes=2 * free)
     assert refusal.value.exit_code == Exit.DATA_UNUSABLE
-    assert os.listdir(tmp_path) == []
+    assert not any(tmp_path.iterdir())
     choose_data_folder(requested, may_ask=False, needed_bytes=free // 4)
     assert (tmp_path / "aeorsync").exists() == bool(name)
