@@ -102,7 +102,8 @@ def to_command_error(node: TargetNode, error: AeorError) -> CommandError:
         return CommandError(hints.unknown_ca_hint(node), Exit.NODE_UNREACHABLE)
     if isinstance(error, UnavailableError):
         # A server that responded is running, so do not explain how to start one.
-        steps = "" if isinstance(error, _SERVER_SIDE_ERRORS) else hints.getting_started_hint(node)
+        has_responded = isinstance(error, _SERVER_SIDE_ERRORS)
+        steps = "" if has_responded else hints.getting_started_hint(node, error)
         steps += hints.other_address_hint(node, error)
         return CommandError(error.message + steps, Exit.NODE_UNREACHABLE)
     if isinstance(error, UnconfirmedError):

@@ -8,6 +8,7 @@ import typer
 from rich.console import RenderableType
 from rich.text import Text
 
+from aeorsync.cli.admin.peers import explain_no_peers
 from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
@@ -157,9 +158,9 @@ def _render_status(
     node: TargetNode,
 ) -> list[RenderableType]:
     head = Text.assemble(
-        ("aeorsync", "bold green"),
-        f" {reply['version']} at ",
-        (escape_unprintable(node.url), "bold"),
+        (reply.get("name") or "The node", "bold green"),
+        f" is running aeorsync {reply['version']} at ",
+        (escape_unprintable(node.request_url), "bold"),
     )
     problems = (
         reply.get("shut_out"),
@@ -169,9 +170,6 @@ def _render_status(
     )
     lines: list[RenderableType] = [
         head,
-        Text(
-            f"  {_format_node_name(reply)}, {reply['seq']} changes, hash {reply['root_hash'][:16]}"
-        ),
         _render_conflict_count(conflicts, node),
         *_render_backup(reply.get("backup")),
         *_render_long_absence_notice(reply.get("absence"), node),
@@ -184,13 +182,7 @@ def _render_status(
     ]
     if reply["peers"]:
         return [*lines, peers_table(reply["peers"])]
-    link = node_command(node, "peers", "add", "http://host:6830")
-    return [*lines, Text(f"No peers. To add one: {link}", "dim")]
-
-
-def _format_node_name(reply: "JsonOf[StatusReply]") -> str:
-    node = f"node {reply['node_id']}"
-    return f"{reply['name']} ({node})" if reply.get("name") else node
+    return [*lines, Text(explain_no_peers(node), "dim")]
 
 
 def _render_long_absence_notice(

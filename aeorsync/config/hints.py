@@ -5,9 +5,10 @@ from typing import Final
 from aeorsync.config.profiles import DEFAULT_PROFILE, Profiles
 from aeorsync.config.target import DEFAULT_URL, KEY_VARIABLE, TargetNode, is_own_server
 from aeorsync.config.xdg import app_directory
-from aeorsync.core.addresses import is_loopback_url
+from aeorsync.core.addresses import is_loopback_url, with_https
 from aeorsync.errors import (
     AeorError,
+    HttpsExpectedError,
     ReadOnlyError,
     ResponseTimeoutError,
     UnauthorizedError,
@@ -15,14 +16,25 @@ from aeorsync.errors import (
     UntrustedError,
 )
 
+FIRST_INVITE_COMMAND: Final = "aeorsync invite --person NAME --admin"
+ACCEPT_COMMAND: Final = "aeorsync accept ADDRESS CODE"
+ADD_SERVER_ADVICE: Final = "To add a server, run on an existing one: aeorsync invite --node"
 _TRY_ADVICE: Final = "If you know an address that works from here: aeorsync addresses try ADDRESS"
 
 
-def getting_started_hint(node: TargetNode) -> str:
-    """Return advice on how to begin, if the user has named no server and none runs here."""
+def getting_started_hint(node: TargetNode, error: Exception | None = None) -> str:
+    """Return advice on how to begin, if the user has named no server and has no login."""
     if node.url != DEFAULT_URL or Profiles.for_current_user().all():
         return ""
-    return ". Start a node here: aeorsync start; or use another server: aeorsync login URL"
+    if isinstance(error, HttpsExpectedError):
+        url = with_https(node.url)
+        return f". A server runs here, but you are not logged in to it: aeorsync login {url}"
+    if is_own_server(node) and not node.is_explicit:
+        return ""  # `other_address_hint` says how to start it
+    return (
+        f". To make this computer your server: {FIRST_INVITE_COMMAND}. To connect it to a "
+        f"server, use a code from there: {ACCEPT_COMMAND}"
+    )
 
 
 def is_connection_failure(error: Exception) -> bool:

@@ -120,10 +120,12 @@ class MemberTrust:
         self.check_not_revoked = check_not_revoked
 
 
-def tls_error(address: str, error: BaseException) -> UntrustedError | None:
+def tls_error(
+    address: str, error: BaseException, *, is_peer: bool = False
+) -> UntrustedError | None:
     """Return the error for a TLS failure, or None if a connection failed for another reason.
 
-    The causes of ``error`` are checked too.
+    The causes of ``error`` are checked too. With ``is_peer``, a node has connected to its peer.
     """
     for cause in _iter_causes(error):
         if isinstance(cause, OutdatedAuthorityError):
@@ -134,7 +136,13 @@ def tls_error(address: str, error: BaseException) -> UntrustedError | None:
                 "certificates authority"
             )
         if isinstance(cause, ssl.SSLCertVerificationError):
-            untrusted = UntrustedError(f"{address} {_explain_verification_error(cause)}")
+            reason = _explain_verification_error(cause)
+            if is_peer and cause.verify_code == UNKNOWN_ROOT_CODE:
+                reason = (
+                    "has a certificate from another signing key: it belongs to another cluster, "
+                    "or one of the two nodes has missed a key rotation; nothing is exchanged"
+                )
+            untrusted = UntrustedError(f"{address} {reason}")
             untrusted.is_unknown_ca = cause.verify_code in UNKNOWN_CA_CODES
             return untrusted
         if isinstance(cause, ssl.SSLError):

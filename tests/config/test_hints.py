@@ -6,7 +6,7 @@ import pytest
 
 from aeorsync.config import hints
 from aeorsync.config.settings import DEFAULT_URL, Profile, Profiles, TargetNode
-from aeorsync.errors import DeniedError, ReadOnlyError, UnauthorizedError
+from aeorsync.errors import DeniedError, HttpsExpectedError, ReadOnlyError, UnauthorizedError
 from tests.support.messages import assert_mentions
 
 
@@ -15,7 +15,15 @@ def test_the_suggested_next_step_depends_on_the_stored_logins(
 ) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     nobody, refused = TargetNode(DEFAULT_URL, None), UnauthorizedError("why")
-    assert "aeorsync start" in hints.getting_started_hint(nobody)
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "share"))
+    assert_mentions(
+        hints.getting_started_hint(nobody),
+        "aeorsync invite --person NAME --admin",
+        "aeorsync accept ADDRESS CODE",
+    )
+    on_a_server = hints.getting_started_hint(nobody, HttpsExpectedError("why"))
+    assert on_a_server.endswith("aeorsync login https://localhost:6830")
+    assert "invite" not in on_a_server
     assert "logged in" not in hints.explain_key_refusal(nobody, refused, "why")
     Profiles.for_current_user().save(Profile("default", "http://a:1", "aeor_k_some"))
     assert hints.getting_started_hint(nobody) == ""

@@ -7,6 +7,7 @@ import pytest
 
 from aeorsync.config.settings import Exit
 from tests.support.idle import await_idle
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, have_same_tree, pause, wait_until
 from tests.support.patches import FAST_KDF, patched
 from tests.support.relay import Relay
@@ -241,6 +242,28 @@ def test_status_on_a_server_fails_while_its_own_node_is_down(stack, tmp_path, ho
     done = server.aeorsync("status")
     assert done.returncode == Exit.NODE_UNREACHABLE
     assert "aeorsync service start node" in done.stderr
+
+
+def test_adding_a_peer_of_another_cluster_warns_and_names_the_way(stack, tmp_path, home):
+    server = logged_in(stack, tmp_path, "server", home)
+    for words in (("status",), ("cluster", "status"), ("cluster", "info"), ("peers", "list")):
+        shown = succeed(server, *words)
+        assert "aeorsync invite --node" in shown
+        assert "peers add" not in shown
+    with NodeProcess(tmp_path / "stranger", *AUTO) as stranger:
+        done = server.aeorsync("peers", "add", stranger.url)
+    assert done.returncode == 0
+    assert_mentions(done.stderr, "will not sync", "aeorsync invite --node")
+    assert "another signing key" in " ".join(done.stdout.split())
+    assert "--cluster-ca" not in done.stdout
+
+
+def test_status_opens_with_the_name_and_leaves_numbers_to_json(stack, tmp_path, home):
+    laptop = logged_in(stack, tmp_path, "laptop", home)
+    status, shown = home.get("/sync/status"), succeed(laptop, "status")
+    assert shown.startswith(f"{status['name']} is running")
+    assert str(home.node_id) not in shown
+    assert status["root_hash"][:8] not in shown
 
 
 def test_offline_sync_advises_addresses_try_which_needs_no_new_key(stack, tmp_path, home):

@@ -278,7 +278,8 @@ def test_invite_reports_the_device_that_accepted(machine: Make, nas: NodeProcess
     authority = next((laptop.home / ".config/aeorsync/authorities").iterdir())
     environment = {**first.environment, **login, "AEORSYNC_CLUSTER_CA": str(authority)}
     with Terminal([*COMMAND, "invite", "/notes"], environment) as terminal:
-        terminal.await_text("On the other computer:  aeorsync accept ")
+        terminal.await_text("On the other computer:")
+        terminal.await_text("aeorsync accept ")
         terminal.await_text("Or scan this with a phone:")
         code = re.search(r"accept \S+ (\d+-\w+-\w+)", terminal._seen)
         assert code

@@ -192,8 +192,7 @@ def test_recommended_leave_commands_target_the_named_node_not_the_default_server
     run: Run, node: NodeProcess, tmp_path: Path
 ) -> None:
     with NodeProcess(tmp_path / "peer") as peer:
-        join = advice(run("cluster", "info"), "cluster join")
-        run(*join, *peer.client_flags, AEORSYNC_JOIN_TOKEN=node.key or "")
+        run("cluster", "join", node.url, *peer.client_flags, AEORSYNC_JOIN_TOKEN=node.key or "")
         peer.key = node.key
         await_idle(node, peer)
         asked = run("cluster", "remove", str(peer.node_id), code=Exit.USAGE)

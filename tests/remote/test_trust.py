@@ -133,7 +133,7 @@ async def test_certificates_of_others_are_trusted_by_their_authority_and_name(
     await ask(server_context(*other.issue("127.0.0.1")[1::2]))
     with pytest.raises(UntrustedError, match="for another host"):
         await ask(server_context(*other.issue("elsewhere.example")[1::2]))
-    with pytest.raises(UntrustedError, match="untrusted certificate authority") as caught:
+    with pytest.raises(UntrustedError, match="another signing key") as caught:
         await ask(member_context(tmp_path, FOREIGN))
     assert caught.value.is_unknown_ca
     assert isinstance(caught.value, UnavailableError)

@@ -4,6 +4,8 @@ A peer is specified by node id, label, name or address. If that matches no peer 
 command fails and changes nothing.
 """
 
+import asyncio
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final, cast
 from urllib.parse import urlencode, urlsplit
@@ -11,13 +13,15 @@ from urllib.parse import urlencode, urlsplit
 from rich.console import RenderableType
 from rich.text import Text
 
-from aeorsync.cli.admin.node_names import complete_peer, find_node
+from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, complete_peer, find_node
 from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_globs
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
-from aeorsync.cli.node_requests import JsonResponse
+from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.tables import cycles_table, describe_failed_cycles, peers_table
+from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.hints import ADD_SERVER_ADVICE
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import expand_address
@@ -28,6 +32,7 @@ from aeorsync.errors import BadRequestError
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.absence import AbsenceReply
+    from aeorsync.api.cluster.members import MembersReply
     from aeorsync.api.cluster.peers import PeersReply, RemovedReply
     from aeorsync.cluster.on_demand import TriggerReport
     from aeorsync.cluster.peers.records import PeerState
@@ -45,6 +50,8 @@ aeorsync peers set b --direction push --bandwidth-limit 500
 aeorsync peers push b
 """
 _SYNC_CYCLE_TIMEOUT_S: Final = 90.0
+_ATTEMPT_POLL_INTERVAL_S: Final = 0.1
+_MAX_ATTEMPT_POLLS: Final = 30
 _FIELD_BY_FLAG: Final = {
     "--label": "label",
     "--path": "sync_paths",
@@ -129,12 +136,21 @@ def peers() -> None:
 @peers.command("list")
 def list_peers(*, caller: RequestOptions) -> None:
     """List the peers of a node, with their states."""
-    none = Text(f"No peers. To add one: {_example_add_command(caller.node)}", "dim")
     reply: JsonOf[PeersReply] = caller.request("GET", "/sync/peers")
-    caller.show(
-        reply,
-        lambda response: [peers_table(response["items"]) if response["items"] else none],
-    )
+    if reply["items"]:
+        caller.show(reply, lambda response: [peers_table(response["items"])])
+    else:
+        caller.show(reply, lambda _: [Text(explain_no_peers(caller.node), "dim")])
+
+
+def explain_no_peers(node: TargetNode) -> str:
+    """Return advice for a node without peers. ``peers add`` helps only within a cluster."""
+    with suppress(CommandError):  # an AeorDB node lists no members
+        members: JsonOf[MembersReply] = send_request(node, "GET", MEMBERS_ROUTE)
+        if sum(not one["removed_at"] for one in members["items"]) > 1:
+            command = node_command(node, "peers", "add", "http://host:6830")
+            return f"No peers. To connect to another node of this cluster: {command}"
+    return f"No peers. {ADD_SERVER_ADVICE}"
 
 
 @peers.command("add", epilog=EPILOG)
@@ -144,8 +160,11 @@ def add(
     terms: PeerOptions,
     caller: RequestOptions,
 ) -> None:
-    """Connect a node to another node in its cluster."""
-    caller.show(add_peer(caller, address, terms), lambda peer: [peers_table([peer])])
+    """Connect a node to another node in its cluster.
+
+    To add a server to the cluster, use aeorsync invite --node instead.
+    """
+    report_added_peer(caller, add_peer(caller, address, terms))
     warn_of_unmatched_globs(caller.node, "the exclusion", terms.exclude or ())
 
 
@@ -155,6 +174,34 @@ def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> "Jso
         address = expand_address(address, urlsplit(caller.node.url).scheme)
     body = {"address": address, **options.to_request_fields()}
     return caller.request("POST", "/sync/peers", body)
+
+
+def report_added_peer(caller: RequestOptions, added: "JsonOf[PeerState]") -> None:
+    """Show a new peer, and warn if it does not connect. That is no error: it may start later."""
+    peer = _await_first_attempt(caller, added)
+    caller.show(added, lambda _: [peers_table([peer])])
+    if peer["state"] != "disconnected" or not peer.get("enabled", True):
+        return
+    address = peer["address"]
+    if "another cluster" in (peer["reason"] or ""):
+        undo = node_command(caller.node, "peers", "remove", address)
+        text = (
+            f"{address} does not share this node's key, so the two will not sync. To undo: {undo}"
+        )
+    else:
+        text = f"{address} is not connected yet. It will sync only if it is in this cluster"
+    print_escaped_warning(f"warning: {text}. {ADD_SERVER_ADVICE}")
+
+
+def _await_first_attempt(caller: RequestOptions, peer: "JsonOf[PeerState]") -> "JsonOf[PeerState]":
+    """Return the state of a peer after the node's first attempt to connect, or a short wait."""
+    for _ in range(_MAX_ATTEMPT_POLLS):
+        if peer["reason"] != "not tried yet":
+            break
+        asyncio.run(asyncio.sleep(_ATTEMPT_POLL_INTERVAL_S))
+        reply: JsonOf[PeersReply] = caller.request("GET", "/sync/peers")
+        peer = next((one for one in reply["items"] if one["address"] == peer["address"]), peer)
+    return peer
 
 
 @peers.command("set", epilog=EPILOG)
@@ -233,14 +280,8 @@ def _trigger_sync_cycle(caller: RequestOptions, peer: str | None, direction: str
     if text := describe_failed_cycles(reply, direction):
         raise CommandError(text, is_reported=True)
     if not reply["peers_synced"]:
-        text = (
-            f"there are no peers to {direction} with; add one: {_example_add_command(caller.node)}"
-        )
+        text = f"nothing was {direction}ed. {explain_no_peers(caller.node)}"
         raise CommandError(text, is_reported=True)
-
-
-def _example_add_command(node: TargetNode) -> str:
-    return node_command(node, "peers", "add", "http://host:6830")
 
 
 def _read_bandwidth_limit(text: str | None) -> int | str | None:

@@ -22,12 +22,12 @@ from aeorsync.cli.file_client import run_with_client
 from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.node_requests import JsonResponse, escape_json, print_response, send_request
 from aeorsync.cli.output.confirm import YesOption, ask_yes_no, confirm
-from aeorsync.cli.output.tables import peers_table
 from aeorsync.cli.output.text import make_console, printable_text
 from aeorsync.cli.printing import print_warning
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config import values
+from aeorsync.config.hints import ADD_SERVER_ADVICE
 from aeorsync.config.settings import Exit, Profiles, TargetNode, resolve_target
 from aeorsync.config.target import FINGERPRINT_VARIABLE, expected_fingerprint, join_key
 from aeorsync.config.values import CommandError
@@ -263,7 +263,7 @@ def add(
             f"{MEMBERS_ROUTE}/{reply['node_id']}",
             {"replica_only": _REPLICA_ONLY_BY_ROLE[role]},
         )
-    caller.show(reply, lambda one: [peers_table([one])])
+    peers.report_added_peer(caller, reply)
 
 
 @peer.command("set-role")
@@ -332,11 +332,8 @@ def _render_node_info(status: "JsonOf[StatusReply]", address: str) -> list[Rende
     ]
     return [
         *lines,
-        Text(
-            "All nodes of a cluster show the same cluster id. To join it, run on the new node:",
-            "dim",
-        ),
-        Text(f"  aeorsync cluster join {address}", "cyan"),
+        Text("All nodes of a cluster show the same cluster id.", "dim"),
+        Text(ADD_SERVER_ADVICE, "dim"),
     ]
 
 

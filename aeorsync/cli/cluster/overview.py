@@ -10,6 +10,7 @@ from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.cli.output.tables import format_duration, peer_name
 from aeorsync.cli.output.text import format_size, join_printable, make_table
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.hints import ADD_SERVER_ADVICE
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.plurals import format_count, join_first
 from aeorsync.runtime.clock import SystemClock
@@ -474,10 +475,7 @@ def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[s
             yield f"{display_name(node)} has long been offline; if it is lost: {command}"
     yield from _describe_quorum_problems(reply)
     if len(reply["nodes"]) == 1:
-        yield (
-            "add a second node to keep your files safe if this one fails. On another "
-            "machine: aeorsync login URL, then aeorsync start --join URL"
-        )
+        yield f"A second node keeps your files safe if this one fails. {ADD_SERVER_ADVICE}"
 
 
 def _describe_quorum_problems(reply: Overview) -> Iterator[str]:

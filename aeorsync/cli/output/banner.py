@@ -27,6 +27,7 @@ from rich.console import Console
 from rich.text import Text
 
 from aeorsync.api.state.sign_in_links import LIFETIME_S
+from aeorsync.cli.output.wrapping import wrap_words
 from aeorsync.config.settings import Exit, is_loopback, is_stdout_journal
 from aeorsync.errors import StartupError
 from aeorsync.runtime import command_lines
@@ -88,7 +89,7 @@ def _format_banner(ready: ReadyInfo, key_file: Path | None) -> str:
     is_terminal = sys.stdout.isatty() or None
     console = Console(file=page, force_terminal=is_terminal, highlight=False, soft_wrap=True)
     for line in _banner_lines(ready, key_file):
-        console.print(line)
+        console.print(wrap_words(console, line))
     return page.getvalue()
 
 
@@ -199,11 +200,9 @@ def _getting_started_lines(ready: ReadyInfo, key_file: Path | None) -> Iterator[
     if not key_file and user.has_posix_shell():
         yield from _curl_example_lines(ready)
     if not (ready.joined or ready.is_open):  # joining needs a root key
-        yield Text("To add a second node, after logging in:")
-        tls = " --tls auto" if ready.fingerprint else ""
-        port = 6832 if ready.url.endswith(":6831") else 6831
-        data = "nodeC" if ready.data.name == "nodeB" else "nodeB"
-        yield Text(f"  {program} start -D {data} -p {port}{tls} --join {ready.url}")
+        yield Text("To add a computer or a second server, after logging in:")
+        yield Text(f"  {program} invite --person NAME --admin")
+        yield Text(f"  {program} invite --node")
 
 
 def _curl_example_lines(ready: ReadyInfo) -> Iterator[Text]:

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any, Final, Literal
 
 from rich.box import SIMPLE_HEAD
-from rich.console import Console, RenderableType
+from rich.console import Console, Group, RenderableType
 from rich.filesize import decimal
 from rich.table import Table
 from rich.text import Text
@@ -21,7 +21,7 @@ from aeorsync.runtime.redact import escape_unprintable
 _EARLIEST_LOCAL_TIME_MS: Final = 2 * 24 * 3600 * 1000
 KIND_COLOURS: Final = {"directory": "bold blue", "symlink": "cyan", "file": ""}
 _NO_WRAP_COLUMNS: Final = frozenset(
-    {"VERSION", "STORED", "MODIFIED", "DELETED", "SINCE", "MADE", "NODE"}
+    {"VERSION", "STORED", "MODIFIED", "DELETED", "SINCE", "MADE", "NODE", "ID"}
 )
 _RIGHT_ALIGNED_COLUMNS: Final = frozenset({"SIZE", "CHANGE", "FILES", "BYTES"})
 
@@ -39,8 +39,19 @@ def print_lines(*parts: RenderableType, err: bool = False) -> None:
         out.file.write("".join(f"{part}\n" for part in parts))
         return
     for part in parts:
-        shown = wrap_words(out, part) if isinstance(part, Text) else part
-        out.print(shown, soft_wrap=isinstance(part, str | Text))
+        _print_part(out, part)
+
+
+def _print_part(out: Console, part: RenderableType, *, is_note: bool = False) -> None:
+    """Print one part. Texts in a group are notes on a table, and are wrapped even in a pipe."""
+    if isinstance(part, Group):
+        # Rich would put line breaks into commands, and into words that are wider than a line.
+        for member in part.renderables:
+            _print_part(out, member, is_note=True)
+    elif isinstance(part, Text):
+        out.print(wrap_words(out, part, also_in_pipe=is_note), soft_wrap=True)
+    else:
+        out.print(part, soft_wrap=isinstance(part, str))
 
 
 def author_name(

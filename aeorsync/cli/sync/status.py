@@ -20,8 +20,9 @@ from aeorsync.cli.suggested_commands import attention_command
 from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.cli.sync.messages import prefix_with_path
 from aeorsync.config.folders import parse_local
+from aeorsync.config.hints import ACCEPT_COMMAND, FIRST_INVITE_COMMAND
 from aeorsync.config.settings import Exit, TargetNode
-from aeorsync.config.target import stored_ca_file
+from aeorsync.config.target import is_unconfigured, stored_ca_file
 from aeorsync.config.values import RawValue
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError
@@ -107,12 +108,19 @@ def show_status(local: str | None, *, as_json: bool, with_attention: bool = True
         for status, record in shown:
             print_status(console, status, record)
         if not shown:
-            console.print(
-                "No synced folders. To start: aeorsync sync LOCAL REMOTE_URL", style="dim"
-            )
+            console.print(wrap_words(console, Text(_explain_no_folders(), "dim")))
         if with_attention:
             print_attention(console, attention)
     return worst_exit_code(statuses)
+
+
+def _explain_no_folders() -> str:
+    if not is_unconfigured():
+        return "No synced folders. To sync one: aeorsync add FOLDER"
+    return (
+        f"No synced folders. To begin, run on your server: {FIRST_INVITE_COMMAND}. "
+        f"Then run on this computer: {ACCEPT_COMMAND}"
+    )
 
 
 def status_console() -> Console:

@@ -55,8 +55,8 @@ def test_a_second_node_is_recommended_only_in_a_way_that_can_start(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     where = "127.0.0.1", "http://localhost:6831"
-    assert "start -D nodeC -p 6832 --join" in render_banner(capsys, *where, data=Path("/nodeB"))
-    assert "--join" not in render_banner(capsys, *where, is_open=True, root_key=None)
+    assert "invite --node" in render_banner(capsys, *where)
+    assert "invite" not in render_banner(capsys, *where, is_open=True, root_key=None)
 
 
 @pytest.mark.parametrize("as_json", [False, True])

@@ -1,9 +1,10 @@
 """Text output is bounded and cannot send control sequences to the terminal."""
 
 import io
+import shlex
 
 import pytest
-from rich.console import Console
+from rich.console import Console, Group
 from rich.text import Text
 
 from aeorsync.cli import node_requests
@@ -52,7 +53,31 @@ def test_a_command_with_a_url_stays_in_one_piece_after_its_label(monkeypatch, ca
     monkeypatch.setattr("rich.console.Console.is_terminal", True)
     command = "aeorsync accept https://files.example 7-river-lamp ~/notes"
     print_lines(Text(f"On the other computer:  {command}"))
-    assert capsys.readouterr().out.splitlines() == ["On the other computer:", command]
+    label, shown = capsys.readouterr().out.splitlines()
+    assert (label, shown.split()) == ("On the other computer:", command.split())
+
+
+@pytest.mark.parametrize("columns", range(40, 100, 3))
+@pytest.mark.parametrize("is_note", [False, True])
+def test_the_edge_of_a_terminal_never_falls_inside_a_word_of_a_command(
+    monkeypatch, capsys, columns, is_note
+):
+    monkeypatch.setenv("COLUMNS", str(columns))
+    monkeypatch.setenv("TERM", "xterm")
+    monkeypatch.setattr("rich.console.Console.is_terminal", True)
+    parts = [
+        "aeorsync",
+        "accept",
+        "storage.home.example:6831",
+        "17-harbour-lantern",
+        "'My  old notes'",
+    ]
+    text = Text(f"On the other computer:  {' '.join(parts)}")
+    print_lines(Group(text) if is_note else text)
+    line = capsys.readouterr().out.splitlines()[-1]
+    assert shlex.split(line[line.index("aeorsync") :]) == shlex.split(" ".join(parts))
+    rows = [line[start : start + columns] for start in range(0, len(line), columns)]
+    assert [word for word in parts if not any(word in row for row in rows)] == []
 
 
 def test_ids_are_not_wrapped_in_tables() -> None:
@@ -69,7 +94,7 @@ def test_ids_are_not_wrapped_in_tables() -> None:
         ["The folder stays in", "sync after a reboot."],
         ["  An indented line", "  stays indented."],
         ["Open", "https://files.example/s/a-long-link", "today."],
-        ["To undo, run:", "aeorsync rm -r 'St. Ives in May'"],
+        ["To undo, run:", "aeorsync rm -r 'St. Ives in May and June'"],
         ["Run", "`aeorsync sync forget Photos`.", "Then wait."],
         ["Bo can edit it until", "4 February 2027."],
         ["It is open until", "4 May, 16:30."],
