@@ -49,14 +49,14 @@ def other_address_hint(node: TargetNode, error: Exception) -> str:
         return ""
     if is_own_server(node) and not node.is_explicit and not isinstance(error, UntrustedError):
         return ". To start this machine's server: aeorsync service start node"
-    if node.is_node_bound and (other := _address_of_other_node(node)):
+    if node.is_node_bound and (other := address_of_other_node(node)):
         return f". This command applies only to that node. For another one, add --url {other}"
     if not _may_be_on_other_network(node):
         return ""
     return f". No other known address responds either. {_TRY_ADVICE}"
 
 
-def _address_of_other_node(node: TargetNode) -> str | None:
+def address_of_other_node(node: TargetNode) -> str | None:
     """Return an address of another node of a login's cluster, preferably the one used last."""
     # Imported here because it is needed only after a failure.
     from aeorsync.remote.address_cache import Route, cluster_cache  # noqa: PLC0415

@@ -87,7 +87,7 @@ def test_status_shows_the_node_its_peers_and_its_conflicts(run: Run, nodes: Pair
     a, b = nodes
     done = run("status")
     assert done.stderr == b""
-    for word in (str(a.node_id), a.url, str(b.node_id), str(b.port), "active", "no conflicts"):
+    for word in ("is running", a.url, str(b.node_id), str(b.port), "active", "no conflicts"):
         assert word in done.stdout.decode()
     reply = told(run("status", "--json"))
     assert (reply["node_id"], reply["peer_count"], reply["conflict_count"]) == (a.node_id, 1, 0)

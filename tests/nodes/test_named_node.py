@@ -1,5 +1,6 @@
 """Commands that concern one node or one address never use another one, although they could."""
 
+import json
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -90,12 +91,21 @@ def test_invite_waits_on_the_node_that_issued_the_code(stack, tmp_path, home, fa
     assert "is connected" in invite.stdout.read()
 
 
+def test_invite_names_the_living_node_that_issued_the_code(stack, tmp_path, home, far, laptop):
+    home.kill()
+    made = json.loads(succeed(laptop, "invite", "--person", "Bo", "--json"))
+    assert made["url"].endswith(f":{far.port}")
+    guest = stack.enter_context(FolderProcess(tmp_path, "guest", f"{far.url}/docs", far.key))
+    succeed(guest, "login", far.url, "--key", made["code"])
+
+
 @pytest.mark.usefixtures("far")
-def test_trigger_and_events_do_not_use_another_node(home, laptop):
+def test_trigger_and_resumed_events_do_not_use_another_node(home, laptop):
     home.kill()
     succeed(laptop, "ls", "/")
     assert laptop.aeorsync("trigger").returncode == Exit.NODE_UNREACHABLE
-    assert laptop.aeorsync("events", timeout=30).returncode == Exit.NODE_UNREACHABLE
+    resumed = laptop.aeorsync("events", "--since", "1", timeout=30)
+    assert resumed.returncode == Exit.NODE_UNREACHABLE
 
 
 def test_login_and_console_name_only_an_address_that_responded(home, laptop):
@@ -108,7 +118,9 @@ def test_login_and_console_name_only_an_address_that_responded(home, laptop):
     succeed(laptop, "ls", "/")
     assert laptop.aeorsync(*login).returncode == Exit.NODE_UNREACHABLE
     # A browser would take the sign-in token to whatever machine has that address here.
-    assert laptop.aeorsync("console", "--no-open").returncode == Exit.NODE_UNREACHABLE
+    link = succeed(laptop, "console", "--no-open")
+    assert f":{home.port}/console/#" in link
+    assert url not in link
 
 
 def test_ca_from_the_environment_does_not_lead_a_key_to_its_cluster(stack, tmp_path, laptop):

@@ -27,8 +27,9 @@ from aeorsync.cli.devices.service import find_managers, install, node_service, p
 from aeorsync.cli.devices.setup_marker import is_setup_unfinished, mark_setup_unfinished
 from aeorsync.cli.output.confirm import ask_yes_no
 from aeorsync.cli.printing import print_remark
+from aeorsync.config.hints import address_of_other_node
 from aeorsync.config.settings import Exit, TargetNode, is_loopback
-from aeorsync.config.target import is_unconfigured, stored_key
+from aeorsync.config.target import is_own_server, is_unconfigured, stored_key
 from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.addresses import DEFAULT_PORT
@@ -81,7 +82,7 @@ def ensure_node_running(
             with running_node(joined.url, has_service=has_service):
                 yield False
             return
-    is_running = _is_running(node)
+    is_running = _is_running(node) or _has_substitute(node, data_folder)
     _reject_other_data_folder(data_folder, is_running=is_running)
     url = _DEFAULT_NODE_URL if is_unconfigured() and not is_named else node.url
     is_unfinished = may_start and is_setup_unfinished(url)
@@ -191,6 +192,13 @@ def _is_running(node: TargetNode) -> bool:
     if _is_remote(node) and node.cluster_ca is not None:
         return True  # a cluster has other addresses too, which the command's own requests try
     return asyncio.run(_responds(node.url, ca_file=node.cluster_ca))
+
+
+def _has_substitute(node: TargetNode, data_folder: str | None) -> bool:
+    """Whether another node may take the place of one whose data is not on this machine."""
+    if is_own_server(node) or other_data_folder(data_folder):
+        return False
+    return address_of_other_node(node) is not None
 
 
 def _reject_other_data_folder(data_folder: str | None, *, is_running: bool) -> None:
