@@ -116,10 +116,9 @@ def test_a_laptop_moves_to_a_rented_second_node_when_the_home_node_is_off(
     nas, url = home.nas, f"https://{RENTED_NAME}:6830"
     allow_ssh_login(nas, rented)
     recipe = Recipe(internet, "Second node on a rented machine", words={"USER": "root"})
-    recipe.follow(until="--join")
+    recipe.follow(until="accept")
     nas.wait_until(lambda: rented.reaches("https://localhost:6831"))
     recipe.follow()
-    rented.wait_until(lambda: "is ready" in rented.log("terminal"))
     nas.kill(recipe.jobs["nas"])
 
     # A synced folder on the rented machine shows which files its node has.
