@@ -16,10 +16,6 @@ from aeorsync.wire.bodies import RequestBody
 MAX_DEVICE_KEYS: Final = 8
 NODE_CODE_PREFIX: Final = "this code is for a node"
 """In all releases, a node's code is refused to a device with an error that begins like this."""
-NODE_CODE_TEXT: Final = (
-    f"{NODE_CODE_PREFIX}. On the new server, run: aeorsync accept ADDRESS CODE. That needs "
-    "aeorsync 0.6.0; older versions use: aeorsync start --join URL --join-token CODE"
-)
 
 
 class HelloRequest(RequestBody):

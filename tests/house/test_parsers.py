@@ -40,6 +40,7 @@ OWN = {
     "folder.ledger.private_key:read_key": "a file beside our own ledger",
     "folder.local_checks.last_synced:read_last_synced": "our own file; ignored if it is invalid",
     "cli.devices.redeemed_code:_read_unexpired": "a file that we wrote in a private directory",
+    "cli.devices.joined_node:find_joined_node": "a file that we wrote in a private directory",
     "desktop.page.links:redeem_link": "a file that we wrote in a private directory",
     "desktop.alerts:AlertHistory.__init__": "a file that we wrote in a private directory",
     "folder.ledger.user_pauses:Pauses._read": "a file beside our own ledger",

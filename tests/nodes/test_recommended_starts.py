@@ -17,13 +17,14 @@ from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError
 from aeorsync.storage.transfer.moving import StoreMove
 from tests.support.advice import find_recommended_command
+from tests.support.commands.machines import SYSTEMCTL, Make, machine
 from tests.support.commands.processes import COMMAND, Run, refused_start, told
 from tests.support.commands.recommended import advice, refusal
 from tests.support.commands.shared_sites import KEYS, Site, database, site
 from tests.support.nodes import NodeProcess, wait_until
 from tests.support.ports import free_port
 
-__all__ = ["database", "site"]
+__all__ = ["database", "machine", "site"]
 
 
 @dataclass
@@ -69,6 +70,12 @@ def start(run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
         yield launch
 
 
+def accept_server(machine: Make, words: list[str]) -> str:
+    """Run an ``accept`` command on a new machine, and return the URL of its server."""
+    spare = machine("spare", systemctl=SYSTEMCTL, loginctl="#!/bin/bash\n")
+    return str(spare.ask(*words, "--port", str(free_port()))["url"])
+
+
 def has_file(url: str, key: str | None, path: str) -> bool:
     with Client(url, key) as client:
         return client.exists(path)
@@ -100,13 +107,13 @@ def test_the_overview_of_a_single_node_shows_how_to_add_a_second_one(
 
 
 def test_node_invitation_misused_for_login_still_joins_by_the_recommended_command(
-    run: Run, start: Start, node: NodeProcess
+    run: Run, machine: Make, node: NodeProcess
 ) -> None:
     node.put("/plan")
     code = told(run("invite", "--node", "--json", *node.client_flags))["code"]
     refused = run("login", node.url, "--key", code, code=Exit.FAILED)
-    second = start(advice(refused, "start", ADDRESS=node.url, CODE=code))
-    wait_until(lambda: has_file(second.url, node.key, "/plan"))
+    url = accept_server(machine, advice(refused, "accept", ADDRESS=node.url, CODE=code))
+    assert has_file(url, node.key, "/plan")
 
 
 def test_recommended_commands_finish_an_interrupted_move_and_start_the_node(
@@ -160,11 +167,11 @@ def test_a_root_key_that_could_not_be_saved_is_shown_when_the_start_is_repeated(
 
 
 def test_node_given_a_folder_invitation_joins_by_the_recommended_commands(
-    run: Run, start: Start, node: NodeProcess, tmp_path: Path
+    run: Run, machine: Make, node: NodeProcess, tmp_path: Path
 ) -> None:
     node.put("/shared/plan")
     code = told(run("invite", "/shared", "--json", *node.client_flags))["code"]
     refused = refused_start(Exit.JOIN_REFUSED, tmp_path / "b", *node.join_flags[:3], code)
     invited = told(run(*find_recommended_command(refused, "invite"), "--json", *node.client_flags))
-    second = start(find_recommended_command(invited["command"], "start"))
-    wait_until(lambda: has_file(second.url, node.key, "/shared/plan"))
+    url = accept_server(machine, find_recommended_command(invited["command"], "accept"))
+    assert has_file(url, node.key, "/shared/plan")

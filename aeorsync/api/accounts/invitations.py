@@ -74,7 +74,7 @@ from aeorsync.storage.tree import items
 from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.invitations import (
-    NODE_CODE_TEXT,
+    NODE_CODE_PREFIX,
     HelloReply,
     HelloRequest,
     InvitationGrant,
@@ -403,7 +403,11 @@ async def admit_guest(
         text = "this code is for a folder and cannot be used to join a node; on a server:"
         raise ConflictError(f"{text} aeorsync invite --node")
     if terms.is_for_node and not guest.is_node:
-        raise ConflictError(NODE_CODE_TEXT)
+        # Only browsers and older commands show this.
+        raise ConflictError(
+            f"{NODE_CODE_PREFIX}. Install aeorsync 0.6.0 or newer on the new server, and run "
+            "there: aeorsync accept ADDRESS CODE"
+        )
 
     async def create_credential() -> Admission:
         keys = await blocking.run(_keys_visible_to_inviter, node, terms)

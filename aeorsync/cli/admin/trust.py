@@ -48,7 +48,6 @@ from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.invitations import (
     MAX_DEVICE_KEYS,
     NODE_CODE_PREFIX,
-    NODE_CODE_TEXT,
     InvitationGrant,
     Invitee,
 )
@@ -166,7 +165,8 @@ class NodeCodeError(CommandError):
     """A code that was meant to give a login is for a node. It remains usable."""
 
     def __init__(self) -> None:
-        super().__init__(NODE_CODE_TEXT)
+        command = "aeorsync accept ADDRESS CODE"
+        super().__init__(f"{NODE_CODE_PREFIX}. On the new server, run: {command}")
 
 
 def parse_code(text: str) -> InvitationCode:
