@@ -10,6 +10,7 @@ from typing import Final
 
 import pytest
 
+from aeorsync.config.settings import Exit
 from tests.support.messages import assert_mentions
 from tests.support.mounted import skip_without_fuse
 from tests.support.networks import programs
@@ -743,14 +744,15 @@ def test_any_server_can_replace_the_key_and_the_others_need_no_key_to_log_in_aga
     ):
         sender.run(f"aeorsync key rotate {choice} --yes")
         sender.run("aeorsync status")
-        refusal = other.run("aeorsync status", code=None).stderr
-        [login] = re.findall(r"aeorsync login \S+", " ".join(refusal.split()))
+        other.run(f"aeorsync backup init ~/backup-{sender.name} --same-disk")
+        login = "aeorsync login https://localhost:6830"
+        for command in ("status", "invite --node", "invite --person Bo", "cluster leave --remove"):
+            assert_mentions(other.run(f"aeorsync {command}", code=Exit.NODE_REFUSED).stderr, login)
         terminal = other.open_window(login, {})
         other.wait_until(lambda shown=terminal: "logged in" in shown.output)
         for server in (sender, other):
             server.run("aeorsync status")
             assert server.http_status("https://localhost:6830/files/", stolen_key) == 401
-    attic.run("aeorsync backup init ~/backup --same-disk")
     add_server(internet.add_machine("office", "home", "192.168.1.24"), invited_by=attic)
     attic.run("aeorsync cluster leave --remove --yes")
 
@@ -767,7 +769,7 @@ def test_the_printed_steps_carry_the_key_from_a_restored_server(
     nas.run("rm -r ~/.local/share/aeorsync")
     nas.run("aeorsync backup restore ~/backup --yes")
 
-    said = nas.run("aeorsync key rotate --keep office --yes", code=31)
+    said = nas.run("aeorsync key rotate --keep office --yes", code=Exit.PROBLEMS)
     export, *steps = re.findall(r"(?m)^ +(aeorsync .*)$", said.stderr)
     nas.run(export)
     office.write("new.key", nas.read("new.key") or "")
