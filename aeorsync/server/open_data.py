@@ -32,6 +32,7 @@ from aeorsync.cluster.members.join import (
     redeem_code,
     require_merge_consent,
 )
+from aeorsync.cluster.peers.records import LOST_ADDRESSES
 from aeorsync.cluster.rotation.completion import complete_rotation
 from aeorsync.cluster.rotation.follower import fetch_cluster_name, follow_missed_rotations
 from aeorsync.config.settings import AuthMode, Exit, Settings
@@ -351,6 +352,7 @@ async def is_join_needed(
         this node's              no join
         unknown (no response)    no join; the node must start while the other one is down
         has a former key of ours no join, which would restore a key that was replaced
+        on a lost node           no join and no request, because a thief may have that machine
         another one              join only with ``may_rejoin``, which a user has asked for
     """
     granted = folder.read_granted_join()
@@ -359,6 +361,13 @@ async def is_join_needed(
     key = folder.read_signing_key() if folder.has_key else None
     if key is None or not has_joined_at(repository, address, key):
         return True
+    if address in (LOST_ADDRESSES.read(repository) or ()):
+        if may_rejoin:
+            get_logger(__name__).warning(
+                f"this node stays in its cluster, and did not join {address} again: a key "
+                "rotation has shut that address out. To join it anyway, first run aeorsync leave"
+            )
+        return False
 
     name = await fetch_cluster_name(address, key)
     if name == key.fingerprint or (name is None and not may_rejoin):
