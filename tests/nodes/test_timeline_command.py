@@ -166,7 +166,7 @@ def test_details_list_who_did_what_to_which_files(node: NodeProcess, home: Synce
     home.sync()
     done = aeorsync("history", home.remote, "--details", *node.client_flags)
     lines = [line.strip() for line in done.stdout.splitlines()]
-    assert f"1 file in {home.remote} renamed by administrator" in lines
+    assert f"1 file in {home.remote} renamed by root" in lines
     assert "f00.txt -> first.txt" in lines
 
 

@@ -39,6 +39,7 @@ from aeorsync.client.model import (
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.core.globs import Glob
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.core.plurals import format_count
@@ -457,9 +458,11 @@ def format_version_line(version: ConflictVersion) -> Text:
     node = escape_unprintable(version.node_name or f"node {version.node_id}")
     author = version.author
     who = "" if author is None else f" by {author_name(*astuple(author))}"
+    is_server_named = who.startswith(f" by {ROOT_NAME} on ")
+    where = "" if is_server_named else f" on {node}"
     shown = "  shown" if version.is_winner else ""
     return Text.assemble(
-        f"{what}, {format_time(version.updated_at)},{who} on {node}", (shown, "green")
+        f"{what}, {format_time(version.updated_at)},{who}{where}", (shown, "green")
     )
 
 

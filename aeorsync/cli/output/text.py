@@ -15,8 +15,10 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.output.wrapping import wrap_words
+from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.core.times import utc_datetime
 from aeorsync.runtime.redact import escape_unprintable
+from aeorsync.wire.authors import is_root_key_name
 
 _EARLIEST_LOCAL_TIME_MS: Final = 2 * 24 * 3600 * 1000
 KIND_COLOURS: Final = {"directory": "bold blue", "symlink": "cyan", "file": ""}
@@ -62,8 +64,9 @@ def author_name(
     The owner of a public link did not write what its visitors upload, and is not named.
     """
     who = "public link" if is_link else username or f"key {key_id[:8]}"
-    name = "administrator" if who == "root" else who
-    return escape_unprintable(f"{name} ({label})" if label and label != who else name)
+    if who == ROOT_NAME and label and is_root_key_name(label):
+        return escape_unprintable(label)
+    return escape_unprintable(f"{who} ({label})" if label and label != who else who)
 
 
 def print_json(value: Any) -> None:  # noqa: ANN401  # any JSON

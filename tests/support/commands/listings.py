@@ -16,7 +16,7 @@ EXPECTED = {
     "conflicts list": PLAN,
     "conflicts show": PLAN,
     "hash": "cat.jpg",
-    "history": "administrator",
+    "history": "root",
     "login": "work",
     "mount": "mount",
     "private list": "recovery",
