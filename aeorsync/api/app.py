@@ -69,7 +69,15 @@ from aeorsync.api.cluster import (
     sources,
     status,
 )
-from aeorsync.api.console import archives, markdown, qr_codes, sessions, sign_in_links, sso
+from aeorsync.api.console import (
+    actions,
+    archives,
+    markdown,
+    qr_codes,
+    sessions,
+    sign_in_links,
+    sso,
+)
 from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.dav import changes as dav_changes
 from aeorsync.api.dav import locking, moving, proppatch, reading
@@ -174,6 +182,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
             sign_in_links,
             sso,
             qr_codes,
+            actions,
             markdown,
             archives,
         ),

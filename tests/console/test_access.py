@@ -3,7 +3,6 @@
 import re
 
 import httpx
-import pytest
 from playwright.sync_api import Page, Route, expect
 
 from tests.support.browser import (
@@ -57,11 +56,8 @@ def test_new_key_dialog_shows_permissions_and_usage_instructions(
     expect(ready.get_by_role("button", name="Photos")).to_be_visible()
     expect(ready.get_by_text(containing("notes"))).to_have_count(0)
     audit_accessibility(page, "access-key-ready")
-    ready.get_by_role("radio", name="Sync a folder").check()
-    commands = ready.get_by_label("Sync commands")
-    expect(commands).to_contain_text(f"aeorsync sync ~/Photos {node.url}/Photos --watch")
-    expect_text(page, containing("Existing files in ~/Photos will be uploaded."))
-    audit_accessibility(page, "access-key-folder")
+    ready.get_by_role("radio", name="From a program").check()
+    expect(ready.get_by_label("Example request")).to_contain_text(f"{node.url}/files/Photos/")
     press(ready, "I have saved the key")
     expect(page.get_by_role("row", name=containing("Drone"))).to_contain_text(
         "Read and add to Photos"
@@ -178,7 +174,7 @@ def test_key_can_be_copied_without_the_clipboard_api(page: Page) -> None:
 def test_device_is_added_with_an_invitation_code(
     page: Page, signed_out: Page, node: NodeProcess
 ) -> None:
-    navigate(page, "access")
+    navigate(page, "devices")
     press(page, "Add device")
     dialog = page.get_by_role("dialog", name="Add device")
     press(dialog, "Photos")
@@ -195,7 +191,8 @@ def test_device_is_added_with_an_invitation_code(
     expect(signed_out.get_by_text("Photos").first).to_be_visible()
     expect(signed_out.get_by_text("notes")).to_have_count(0)
     expect(dialog).to_be_hidden()
-    expect(page.get_by_role("cell", name="Read Photos").first).to_be_visible()
+    device = page.get_by_role("listitem", name="Chrome on Linux")
+    expect(device).to_contain_text(re.compile("/Photos.*read only"))
 
 
 def test_invitation_code_is_accepted_in_the_sign_in_key_field(
@@ -230,20 +227,13 @@ def test_custom_rules_are_preserved_when_permissions_are_saved_unchanged(
     assert rules == [{"glob": "/notes/*.md", "permitted": "-r------"}]
 
 
-@pytest.mark.parametrize(
-    ("place", "opens", "button"),
-    [("access", "Add device", "Create code"), ("cluster", "Add node", "Show command")],
-)
-def test_double_click_creates_one_invitation_and_closed_dialog_does_not_poll(
-    page: Page, place: str, opens: str, button: str
-) -> None:
+def test_double_click_creates_one_invitation_and_closed_dialog_does_not_poll(page: Page) -> None:
     held: list[Route] = []
     page.route("**/invitations", lambda route: held.append(route))  # noqa: PLW0108
-    navigate(page, place)
-    press(page, opens)
-    if place == "access":
-        page.get_by_role("checkbox", name="Give access to all files, in every folder").check()
-    page.get_by_role("button", name=button).dblclick()
+    navigate(page, "devices")
+    press(page, "Add device")
+    page.get_by_role("checkbox", name="Give access to all files, in every folder").check()
+    page.get_by_role("button", name="Create code").dblclick()
     wait_until(lambda: page.title() and held)
     page.keyboard.press("Escape")
     expect(page.get_by_role("dialog")).to_have_count(0)

@@ -1,6 +1,5 @@
 """The Cluster page: nodes, peer connections, sync runs and folder policies."""
 
-import os
 import re
 import subprocess
 import sys
@@ -22,6 +21,7 @@ from tests.support.browser import (
     check_layout,
     containing,
     navigate,
+    sign_in,
 )
 from tests.support.console import (
     choose_row_action,
@@ -133,6 +133,19 @@ def test_resuming_a_peer_that_a_rotation_did_not_keep_needs_a_confirmation(page:
     assert "PATCH" not in methods
 
 
+@pytest.mark.usefixtures("second")
+def test_an_administrator_is_not_offered_to_resume_a_peer_that_a_rotation_did_not_keep(
+    signed_out: Page, node: NodeProcess, client: httpx.Client
+) -> None:
+    invitation = {"person": "Ann", "sign_in": True, "is_admin": True}
+    sign_in(signed_out, node, client.post("/invitations", json=invitation).json()["code"], "files")
+    expect(signed_out.get_by_role("button", name="Upload")).to_be_visible()
+    paused = {"enabled": False, "may_be_lost": True}
+    open_with_modified_status(signed_out, lambda body: body["peers"][0].update(paused))
+    expect_text(signed_out, containing("That needs the root key"))
+    expect(signed_out.get_by_role("button", name=containing("Resume"))).to_have_count(0)
+
+
 def test_a_peer_that_has_not_confirmed_a_rotation_is_named_on_the_overview(page: Page) -> None:
     open_with_modified_status(page, lambda body: body["peers"][0].update(may_have_old_key=True))
     expect_text(page, containing("The replaced key may still open that node."))
@@ -194,20 +207,16 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     navigate(page, "")
     page.get_by_role("link", name="Add node").click()
     dialog = page.get_by_role("dialog", name="Add node")
-    expect_text(dialog, containing("This address works only on this machine."))
-    check_layout(page, "join-address")
-    press(dialog, "Show command")
     command = dialog.get_by_label("Command to run").inner_text()
     audit_accessibility(page, "join-command")
-    # The page cannot know which ports other tests have.
-    command, named = re.subn(r"--port (\d+)", f"--port {free_port()}", command)
-    assert named == 1
-    path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
-    environment = {**os.environ, "PATH": path}
+    found = re.fullmatch(r"aeorsync accept \S+ (\d+-\w+-\w+)", command)
+    assert found, command
+    # `accept` would install a service on this machine, so the code is used in the manual way.
+    join = ["start", "--join", str(client.base_url), "--join-token", found[1]]
+    options = ["-D", "new", "--host", "127.0.0.1", "--port", str(free_port())]
+    program = Path(sys.executable).with_name("aeorsync")
     with (tmp_path / "log").open("wb") as log:
-        joined = subprocess.Popen(
-            ["bash", "-c", command], cwd=tmp_path, env=environment, stdout=log, stderr=log
-        )
+        joined = subprocess.Popen([program, *join, *options], cwd=tmp_path, stdout=log, stderr=log)
     try:
         expect_text(page, containing("The new node has joined"))
     finally:

@@ -308,21 +308,21 @@ def test_revoking_one_folder_keeps_the_others_and_their_links(
     assert (can_read(node, laptop, "/photos"), is_open(node, ended)) == (False, False)
 
 
-def test_access_page_lists_a_device_once_without_its_grants(page: Page, node: NodeProcess) -> None:
+def test_a_device_and_its_grants_are_no_api_keys_and_it_is_renamed_on_its_card(
+    page: Page, node: NodeProcess
+) -> None:
     laptop = add_device(node, "laptop", "/notes", "/photos")
     navigate(page, "access")
-    expect(page.get_by_role("region", name="Keys").locator("tbody tr")).to_have_count(2)
-    expect(page.get_by_role("row", name=containing("laptop device"))).to_contain_text(
-        "notes and photos"
-    )
-    choose_row_action(page, "laptop", "Edit")
-    page.get_by_label("Key name").fill("old laptop")
+    expect(page.get_by_role("region", name="Keys").locator("tbody tr")).to_have_count(1)
+    navigate(page, "devices")
+    press(page, "Rename laptop")
+    page.get_by_role("textbox", name="Name").fill("old laptop")
     press(page, "Save")
-    choose_row_action(page, "old laptop", "Revoke")
+    press(page, "Revoke old laptop")
     dialog = page.get_by_role("dialog", name="Revoke “old laptop”?")
     expect(dialog.get_by_role("listitem")).to_have_text(["/notes", "/photos"])
     press(dialog, "Revoke")
-    expect(page.get_by_role("row", name=containing("old laptop"))).to_have_count(0)
+    expect(device_card(page, "old laptop")).to_have_count(0)
     assert not can_read(node, laptop, "/notes")
 
 

@@ -25,7 +25,7 @@ def test_a_denial_keeps_shares_and_a_grant_names_those_it_takes(
 ) -> None:
     user = client.post("/system/users", json={"username": "kimi"}).json()
     client.post("/auth/shares", json={"path": "/notes", "person": "kimi"}).raise_for_status()
-    navigate(page, "access")
+    navigate(page, "sharing")
     set_photos(page, "none")
     expect_text(page, containing("The change applies to all keys of kimi"))
     set_photos(page, "read")

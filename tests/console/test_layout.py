@@ -67,7 +67,7 @@ def test_pages_fit_a_long_name(page: Page, client: httpx.Client, folder: str) ->
         "preview": (f"files{inner}?show={name}", "Present: all"),
         "history": (f"history{inner}/{name}", "Current"),
         "activity": (f"activity{inner}", name),
-        "access": ("access", "Public link to"),
+        "sharing": ("sharing", LONG_NAME),
         "overview": ("", LONG_NAME),
     }
     for screen, (place, text) in places.items():

@@ -110,10 +110,9 @@ def test_limited_key_sees_history_only_of_readable_files(
     expect(page.get_by_role("button", name=containing("Restore plan.md"))).to_have_count(0)
     check_layout(page, "history-limited")
     page.get_by_role("link", name="plan.md").click()
-    press(page.get_by_role("article", name="Differences"), "Restore")
-    expect(page.get_by_role("alert")).to_contain_text(
-        "You do not have permission to write to that location."
-    )
+    differences = page.get_by_role("article", name="Differences")
+    expect(differences).to_contain_text("Hedge")
+    expect(differences.get_by_role("button", name="Restore")).to_have_count(0)
 
 
 def test_dates_and_numbers_are_in_the_language_of_the_browser(

@@ -166,8 +166,8 @@ def test_link_that_was_viewed_is_listed_as_used(
     put(client, f"{folder}/passport.txt", b"a")
     url = share(f"{folder}/passport.txt", title="Passport")
     client.get(f"{url}?preview=1").raise_for_status()
-    navigate(page, "access")
-    expect(page.get_by_role("row", name=containing("Passport"))).to_contain_text(
+    navigate(page, "sharing")
+    expect(page.get_by_role("listitem").filter(has_text="Passport")).to_contain_text(
         "no downloads, last used"
     )
 

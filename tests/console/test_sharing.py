@@ -59,7 +59,7 @@ def test_no_dialog_grants_all_files_by_default(page: Page, client: httpx.Client)
         expect_text(page, containing("Add at least one folder"))
         press(page, "Cancel")
         expect(page.get_by_role("dialog")).to_have_count(0)
-    for place, opener in (("keys", "Add device"), ("sharing", "Share a folder")):
+    for place, opener in (("devices", "Add device"), ("sharing", "Share a folder")):
         navigate(page, place)
         press(page, opener)
         expect(page.locator("input[type=checkbox]:invalid")).to_be_visible()

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-from playwright.sync_api import Page, expect
+from playwright.sync_api import Locator, Page, expect
 
 from tests.support.browser import (
     PHONE,
@@ -164,8 +164,8 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
     signed_out.get_by_role("link", name="Nodes").click()
     killable_node.start()
     expect_text(signed_out, "Root hash")
-    navigate(signed_out, "cluster?add")
-    address = signed_out.get_by_label("Address the new node uses to reach this node")
+    navigate(signed_out, "devices")
+    address = open_address_form(signed_out)
     address.fill("https://files.example")
     expect(away).to_be_hidden()
     killable_node.kill()
@@ -176,8 +176,14 @@ def test_node_restart_loads_the_pending_page_and_keeps_form_input(
     with killable_node.client() as client:
         put(client, "/after.txt", b"x")
     signed_out.keyboard.press("Escape")
-    signed_out.get_by_role("link", name="Overview").click()
+    signed_out.get_by_role("link", name="Server").click()
     expect(signed_out.get_by_role("link", name=containing("after.txt"))).to_be_visible()
+
+
+def open_address_form(page: Page) -> Locator:
+    """Open a dialog on the Devices page, and return its text field."""
+    press(page, "Add address")
+    return page.get_by_role("dialog", name="Add address").get_by_role("textbox")
 
 
 def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
@@ -185,9 +191,8 @@ def test_revoked_key_prompts_for_sign_in_and_keeps_form_input(
 ) -> None:
     browser_errors.expect("401")
     made = client.post("/auth/keys/admin", json={"label": "Short"}).raise_for_status().json()
-    sign_in(signed_out, node, made["api_key"])
-    signed_out.get_by_role("link", name="Add node").click()
-    address = signed_out.get_by_label("Address the new node uses to reach this node")
+    sign_in(signed_out, node, made["api_key"], "devices")
+    address = open_address_form(signed_out)
     address.fill("https://files.example")
     client.delete(f"/auth/keys/admin/{made['key_id']}").raise_for_status()
     again = signed_out.get_by_role("dialog", name="Sign in again")
@@ -207,8 +212,8 @@ def test_signing_in_again_applies_to_all_windows(
     browser_errors.expect("401")
     sign_in(signed_out, node)
     other = signed_out.context.new_page()
-    other.goto(f"{node.url}/console/#/cluster?add")
-    address = other.get_by_label("Address the new node uses to reach this node")
+    other.goto(f"{node.url}/console/#/devices")
+    address = open_address_form(other)
     address.fill("https://files.example")
     press(signed_out, "Sign out")
     again = other.get_by_role("dialog", name="Sign in again")

@@ -28,7 +28,7 @@ _EVENTS_PATH: Final = "/system/events"
 _READ_ROUTES: Final = (
     r"/(files|links|blobs|versions|search|activity|sync/conflicts)(/.*)?"
     r"|/system/events|/sync/policies|/auth/(access|keys|keys/users|shares)"
-    r"|/console/archives/[^/]+"
+    r"|/console/(actions|archives/[^/]+)"
 )
 _FORWARDED_ROUTES: Final = {
     "GET": _READ_ROUTES,

@@ -1,6 +1,6 @@
 /** Adds a computer or phone with an invitation code, which grants access to one folder. */
 import { getJson } from "../parts/api.js";
-import { copyableText, formField, openDialog } from "../parts/dialogs.js";
+import { formField, openDialog } from "../parts/dialogs.js";
 import { footerRow, h, inlineCode, insteadOfDefault, paragraph, replaceContent, selectOption, stack, twoColumns } from "../parts/dom.js";
 import { createInvitation, invitationInstructions, pollInvitation, waitingIndicator } from "../parts/invitation.js";
 import { showNotice, withBusyButton } from "../parts/notices.js";
@@ -27,7 +27,6 @@ export async function openAddDeviceDialog(onFinished) {
     replaceContent(
       container,
       invitationInstructions(invitation, t`Install aeorsync on the other computer, then run this command there to keep the folder in sync:`),
-      invitation.outside_command && [paragraph(t`If the computer is on another network, run this command instead:`), copyableText(invitation.outside_command, t`Command for another network`)],
       await qrCode(
         invitation.link,
         t`QR code for a phone`,

@@ -1,4 +1,5 @@
 /** Lists who has access to a folder, and removes that access. */
+import { isRootKeyName } from "../conflicts/version-names.js";
 import { openRevokeDeviceDialog } from "../devices/revoke-dialog.js";
 import { displayName } from "../files/names.js";
 import { folderTitle } from "../files/places.js";
@@ -10,7 +11,7 @@ import { isWithin } from "../parts/formatting.js";
 import { icon } from "../parts/icons.js";
 import { busyButton, showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { currentSession, isAdministrator, userLabel } from "../session.js";
+import { currentSession, isAdministrator } from "../session.js";
 import { EVERYONE, ROLE_LABELS, describeExpiry, endShare, roleChanger } from "../sharing/shares.js";
 
 /**
@@ -64,7 +65,7 @@ function withoutFirstRootKey(items) {
   const administrators = items.filter((item) => item.through === "administrator");
   if (!administrators.some(isOfPerson)) return items;
   const [oldest] = administrators;
-  const isFirstRootKey = oldest.username === "root" && oldest.label === "root";
+  const isFirstRootKey = oldest.username === "root" && isRootKeyName(oldest.label);
   return isFirstRootKey && !oldest.is_current ? items.filter((item) => item !== oldest) : items;
 }
 
@@ -104,7 +105,7 @@ function accessRow(routes, path, refresh) {
   const item = routes.find((route) => isRemovable(route, path)) ?? routes[0];
   const descriptions = new Set([item, ...routes].map((route) => describeAccess(route, path)));
   const { key_id: id, username, folder } = item;
-  const label = userLabel(item.label) || t`Key ${id.slice(0, 8)}`;
+  const label = item.label || t`Key ${id.slice(0, 8)}`;
   // Guests of a limited key belong to its user, and their labels name them.
   const isOtherUser = !!username && username !== "root" && username !== currentSession().username;
   const isLink = item.through === "link";

@@ -6,7 +6,7 @@ import { checkboxField, checkboxInput, h, selectOption, selectOptions, twoColumn
 import { formatDate } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { isAdministrator } from "../session.js";
+import { currentSession, isAdministrator } from "../session.js";
 import { showNewKey } from "./new-key.js";
 import { ruleBuilder, ruleEditor } from "./rule-builder.js";
 
@@ -73,12 +73,13 @@ export async function openNewKeyDialog(onCreated, userId) {
     const owner = user.selectedOptions[0]?.textContent ?? "";
     const isNew = user.value === NEW_USER_OPTION;
     usernameField.hidden = name.disabled = !isNew;
-    if (isNew) fullAccess.checked = false;
+    const needsRules = isNew || (owner === "root" && !!currentSession().person?.login); // only a root key can create another
+    if (needsRules) fullAccess.checked = false;
     fullAccessLabel.textContent =
       owner === "root"
         ? t`Full access, including key and cluster management`
         : t`Same permissions as ${owner}, including future changes`;
-    fullAccessRow.hidden = isNew;
+    fullAccessRow.hidden = needsRules;
     builder.element.hidden = fullAccess.checked;
   };
   user.onchange = draw;
@@ -115,17 +116,16 @@ export async function openNewKeyDialog(onCreated, userId) {
   );
 }
 
-/** Opens the edit dialog. Only root can change anything but the name, and not for a device. @param {ApiKey} key @param {() => unknown} onChanged */
-export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, rules, public_link: link, is_device: isDevice }, onChanged) {
+/** Opens the edit dialog of a key or link. Only root can change anything but the name. @param {ApiKey} key @param {() => unknown} onChanged */
+export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, rules, public_link: link }, onChanged) {
   const isRoot = isAdministrator();
-  const canEditAccess = isRoot && !isDevice;
-  const editor = canEditAccess && !link ? ruleEditor(rules) : null; // a public link's permissions derive from its path
+  const editor = isRoot && !link ? ruleEditor(rules) : null; // a public link's permissions derive from its path
   const lifetime = h("select", null, selectOption("", expiresAt >= NEVER_MS ? t`Until you remove it` : t`Until ${formatDate(expiresAt)} (unchanged)`), lifetimeOptions());
   openFormDialog(
-    t`Edit key`,
+    link ? t`Edit link` : t`Edit key`,
     [
-      formField(t`Key name`, labelInput(label ?? "")),
-      canEditAccess && formField(t`Valid for`, lifetime, t`Starting now.`),
+      formField(link ? t`Name` : t`Key name`, labelInput(label ?? "")),
+      isRoot && formField(t`Valid for`, lifetime, t`Starting now.`),
       ...(editor?.parts ?? []),
     ],
     t`Save`,
@@ -141,8 +141,16 @@ export function openEditKeyDialog({ key_id: id, label, expires_at: expiresAt, ru
       showNotice(t`Saved.`);
       await onChanged();
     },
-    { wide: canEditAccess },
+    { wide: isRoot },
   );
+}
+
+/** @param {import("../api-types.js").Device} device @param {() => unknown} onChanged */
+export function openRenameDeviceDialog({ id, name }, onChanged) {
+  openFormDialog(t`Rename device`, [formField(t`Name`, labelInput(name))], t`Save`, async (formData) => {
+    await patchJson(`/auth/keys/${id}`, { label: trimmedField(formData, "label") });
+    await onChanged();
+  });
 }
 
 /** @param {number} [selected] */

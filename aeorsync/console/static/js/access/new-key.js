@@ -1,9 +1,9 @@
-/** Shows a new key once, with its visible files and setup instructions for a browser, folder or program. */
+/** Shows a new key once, with its visible files and setup instructions for a browser or a program. */
 import { encodePath, postJson, requestJson } from "../parts/api.js";
 import { loopbackWarning } from "../parts/components.js";
 import { copyableText, openDialog } from "../parts/dialogs.js";
 import { choiceGroup, footerRow, h, primaryButton, radioField, replaceContent, softParagraph, stack } from "../parts/dom.js";
-import { baseName, formatDate, shellQuote } from "../parts/formatting.js";
+import { formatDate, shellQuote } from "../parts/formatting.js";
 import { warningHint } from "../parts/icons.js";
 import { isLoopbackUrl } from "../parts/nodes.js";
 import { showError } from "../parts/notices.js";
@@ -26,7 +26,6 @@ export function showNewKey(key, label, rules) {
   /** @type {[string, () => Promise<Child[]>][]} */
   const usageOptions = [
     [t`In a browser`, async () => browserInstructions(await authHeaders)],
-    [t`Sync a folder`, async () => syncInstructions(url, path)],
     [t`From a program`, async () => apiInstructions(url, path, key)],
   ];
   const choose = async (/** @type {number} */ optionIndex) => replaceContent(container, ...(await usageOptions[optionIndex][1]()), isLoopbackUrl(url) && loopbackWarning());
@@ -65,19 +64,6 @@ async function browserInstructions(headers) {
   return [
     copyableText(url, t`Sign-in link`),
     softParagraph(t`Send this link. It can be used once and expires ${formatDate(expiresAt)}. After that, sign in with the key.`),
-  ];
-}
-
-/** @param {string} url @param {string} path */
-async function syncInstructions(url, path) {
-  const local = path === "/" ? "~/Files" : `~/${shellQuote(baseName(path))}`;
-  return [
-    copyableText(
-      `aeorsync login ${shellQuote(url)}\naeorsync sync ${local} ${shellQuote(`${url}${encodePath(path)}`)} --watch`,
-      t`Sync commands`,
-    ),
-    softParagraph(t`The first command prompts for the key. The second keeps the folder in sync with the server.`),
-    warningHint(t`Existing files in ${local} will be uploaded. To avoid uploading them, specify an empty folder.`),
   ];
 }
 

@@ -2,6 +2,7 @@
 import { fileName } from "../files/names.js";
 import { findPrivateRoots } from "../files/private.js";
 import { linkForm } from "../files/public-links.js";
+import { fetchAllowedActions } from "../parts/allowed-actions.js";
 import { getJson } from "../parts/api.js";
 import { formField, openDialog } from "../parts/dialogs.js";
 import { choiceGroup, errorAlert, footerRow, h, hiddenLegend, inlineCode, paragraph, plainButton, radioField, replaceContent, selectOption, stack, twoColumns } from "../parts/dom.js";
@@ -61,8 +62,7 @@ export async function openShareDialog(entry) {
  */
 function personForm(entry, people) {
   const accessList = folderAccessList(announceChange);
-  const choice = entry ? null : folderChoice((path) => (accessList.show(path), explain()));
-  if (entry) accessList.show(entry.path);
+  const choice = entry ? null : folderChoice((path) => (showPath(path), explain()));
   const chosenPath = () => entry?.path ?? choice?.path() ?? "/";
   const name = usernameInput();
   name.setAttribute("list", "known-people");
@@ -76,6 +76,16 @@ function personForm(entry, people) {
   const container = stack();
   let stopPolling = () => {};
 
+  /** Nobody can grant more than they have. @param {string} path */
+  const showPath = async (path) => {
+    accessList.show(path);
+    const allowed = await fetchAllowedActions(path);
+    if (path !== chosenPath()) return;
+    const editOption = level.options[1];
+    editOption.disabled = editOption.hidden = !allowed.may_update && !allowed.may_change_contents;
+    if (editOption.disabled) level.value = "view";
+  };
+  if (entry) showPath(entry.path);
   const knownNames = [...people.map((person) => person.name), EVERYONE];
   const isKnown = () => knownNames.some((known) => known.toLowerCase() === typedName(name).toLowerCase());
   const isGuest = () => (entry?.entry_type ?? 3) === 3 && !(isOwned(chosenPath()) && (isKnown() || (people.length > 0 && !name.value)));

@@ -11,15 +11,15 @@ import { keepBothVersions } from "./resolve.js";
 
 const MAX_LISTED_ITEMS = 4;
 
-/** @param {Conflict} conflict @param {AbortSignal} signal @returns {Promise<HTMLElement[]>} */
-export async function fileAndFolderConflictView(conflict, signal) {
+/** @param {Conflict} conflict @param {boolean} canResolve @param {AbortSignal} signal @returns {Promise<(HTMLElement | false)[]>} */
+export async function fileAndFolderConflictView(conflict, canResolve, signal) {
   const { path, versions } = conflict;
   /** @type {import("../api-types.js").ListingPage} */
   const { items, total } = await getJson(`${fileUrl(path)}/?limit=${MAX_LISTED_ITEMS}`, signal);
   const file = versions.find(({ kind }) => kind !== "directory");
   const inside = t`Contains ${formatCount(total, "item")}: ${items.map(({ name }) => name).join(", ")}`;
   return [
-    h(
+    canResolve && h(
       "div",
       { class: "combine" },
       icon("conflicts"),

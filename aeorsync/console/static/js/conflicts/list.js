@@ -20,15 +20,15 @@ let savedScrollTop = 0;
 /**
  * @param {string} folder the folder whose conflicts are shown, or "" for all folders
  * @param {(path: string, folder?: string) => string} link @param {() => unknown} onChanged
- * @param {(path: string) => boolean} isPrivate conflicts in private folders cannot be selected
+ * @param {(path: string) => boolean} isLocked whether a conflict cannot be resolved here, and therefore not be selected
  */
-export function conflictList(folder, link, onChanged, isPrivate) {
+export function conflictList(folder, link, onChanged, isLocked) {
   /** @type {Conflict[]} */
   let all = [];
   /** @type {Set<string>} */
   const selected = new Set();
   const conflictsInFolder = () => all.filter((item) => isInFolder(item.path, folder));
-  const selectableConflicts = () => conflictsInFolder().filter(({ path }) => !isPrivate(path));
+  const selectableConflicts = () => conflictsInFolder().filter(({ path }) => !isLocked(path));
   const rows = lineList();
   const box = checkboxInput();
   const label = h("span");
@@ -102,7 +102,7 @@ export function conflictList(folder, link, onChanged, isPrivate) {
       );
       replaceContent(
         rows,
-        shownItems.map((item) => conflictRow(item, item.path === shown, selected.has(item.path), link, isPrivate(item.path) ? null : choose)),
+        shownItems.map((item) => conflictRow(item, item.path === shown, selected.has(item.path), link, isLocked(item.path) ? null : choose)),
         !shownItems.length && items.length > 0 && listNote(t`No conflicts remain in this folder.`),
       );
       replaceContent(

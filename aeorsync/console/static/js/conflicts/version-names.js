@@ -14,15 +14,20 @@ const recordProperName = (name) => (name ? (properNames.add(name), name) : null)
 /** Whether a text starts with a user or node name rather than a description. @param {string} text */
 export const startsWithProperName = (text) => [...properNames].some((name) => text === name || text.startsWith(`${name} `) || text.startsWith(`${name},`));
 
+/** Whether a name is that of a server's root key. @param {string | null} name */
+export const isRootKeyName = (name) => /^root( on .+)?$/.test(name ?? "");
+
 /**
- * Returns a version's author. A key without a specific user is identified by its label.
+ * Returns a version's author. A key without a specific user is identified by its label, and the root key is "root on NODE", as in
+ * `wire/authors.py`.
  *
- * @param {Pick<Version, "author">} version
+ * @param {Pick<Version, "author"> & {node_name?: string | null}} version
  */
-export function authorName({ author }) {
+export function authorName({ author, node_name: nodeName }) {
   if (!author) return null;
   if (author.is_link) return t`a visitor`;
-  return recordProperName(author.username && author.username !== "root" ? author.username : author.label || author.username);
+  const name = author.username && author.username !== "root" ? author.username : author.label || author.username;
+  return recordProperName(name === "root" && nodeName ? t`${name} on ${nodeName}` : name);
 }
 
 /** Returns where a version was written. A member knows devices, but no nodes. @param {Version} version */
@@ -32,11 +37,8 @@ export function versionNodeName(version) {
   return recordProperName(version.node_name) ?? t`node ${String(version.node_id).slice(-4)}`;
 }
 
-/** "root" does not identify a person, since anyone may hold the root key. @param {Version} version */
-const person = (version) => (authorName(version) === "root" ? null : authorName(version));
-
-/** Returns the person or device that wrote a version. The root key is mostly used on the node's own machine. @param {Version} version */
-export const writerName = (version) => person(version) ?? versionNodeName(version);
+/** Returns the person or device that wrote a version, or else where it was written. @param {Version} version */
+export const writerName = (version) => authorName(version) ?? versionNodeName(version);
 
 /** @param {Version} version */
 export const versionTime = (version) => (version.deleted ? version.updated_at : version.mtime || version.updated_at);
@@ -46,8 +48,10 @@ export const capitalizeVersionName = (name) => (startsWithProperName(name) ? nam
 
 /** @param {Version[]} versions @returns {string[]} one name for each version */
 export function distinctVersionNames(versions) {
-  const on = (/** @type {Version} */ version, /** @type {string | null | undefined} */ origin) =>
-    person(version) && origin && origin !== person(version) ? t`${person(version)} on ${origin}` : (person(version) ?? origin);
+  const on = (/** @type {Version} */ version, /** @type {string | null | undefined} */ origin) => {
+    const author = authorName(version);
+    return author && origin && origin !== author && !isRootKeyName(author) ? t`${author} on ${origin}` : (author ?? origin);
+  };
   const namingStrategies = [
     writerName,
     (/** @type {Version} */ version) => on(version, version.author?.label),

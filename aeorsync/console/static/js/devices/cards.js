@@ -1,12 +1,14 @@
 /** The cards of devices and sync clients, with the state of each folder. */
+import { openRenameDeviceDialog } from "../access/key-dialogs.js";
 import { displayName } from "../files/names.js";
 import { statusBadge } from "../parts/components.js";
-import { h, isolatedText, lineList, listItem, listNote, neutralTag, smallText, statusTag, strongText } from "../parts/dom.js";
+import { flexRow, h, isolatedText, lineList, listItem, listNote, neutralTag, smallText, statusTag, strongText } from "../parts/dom.js";
 import { formatDay } from "../parts/formatting.js";
+import { iconButton } from "../parts/icons.js";
 import { dangerMenuItem, menuButton } from "../parts/menus.js";
 import { busyButton } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
-import { isMember, userLabel } from "../session.js";
+import { isMember } from "../session.js";
 import { openRevokeDeviceDialog } from "./revoke-dialog.js";
 import { pastTime, summarizeFolder } from "./states.js";
 
@@ -15,11 +17,11 @@ import { pastTime, summarizeFolder } from "./states.js";
 const EXPIRY_WARNING_MS = 30 * 86_400_000;
 const KIND_LABELS = { computer: /** @type {const} */ (false), browser: t`browser`, app: t`app password` };
 
-/** @param {import("../api-types.js").Device} device @param {() => unknown} onRevoked */
-export function deviceCard(device, onRevoked) {
+/** @param {import("../api-types.js").Device} device @param {() => unknown} onChanged */
+export function deviceCard(device, onChanged) {
   const name = displayName(device.name);
   /** @param {string} [path] */
-  const revoke = (path) => openRevokeDeviceDialog(device.id, onRevoked, path);
+  const revoke = (path) => openRevokeDeviceDialog(device.id, onChanged, path);
   const folders = device.folders.map((folder) =>
     folderRow(
       folder,
@@ -39,9 +41,12 @@ export function deviceCard(device, onRevoked) {
   );
   return card(
     device,
-    [device.is_current && t`this device`, userLabel(device.username) ?? t`removed user`, KIND_LABELS[device.kind]],
+    [device.is_current && t`this device`, device.username ?? t`removed user`, KIND_LABELS[device.kind]],
     device.may_revoke &&
-      busyButton(revoke, { class: "danger", "aria-label": t`Revoke ${name}`, "data-key": device.id }, t`Revoke`),
+      flexRow(
+        iconButton("edit", t`Rename ${name}`, () => openRenameDeviceDialog(device, onChanged)),
+        busyButton(revoke, { class: "danger", "aria-label": t`Revoke ${name}`, "data-key": device.id }, t`Revoke`),
+      ),
     folders.length || !device.is_login ? folders : [listNote(t`Opens all folders of ${device.username}.`)],
   );
 }

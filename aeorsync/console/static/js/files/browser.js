@@ -1,5 +1,6 @@
 /** Shows a folder or search results, and handles selection and actions. */
 import { fileHistoryLink, timelineLink } from "../history/links.js";
+import { canWriteSomewhere, isNodeWritable } from "../parts/allowed-actions.js";
 import { emptyState } from "../parts/components.js";
 import { checkboxInput, h, linkButton, repeatWhileVisible, replaceContent, smallText } from "../parts/dom.js";
 import { subscribeToEvents } from "../parts/events.js";
@@ -33,6 +34,7 @@ import { virtualList } from "./virtual-list.js";
  * @property {string} path
  * @property {string | null} snapshot
  * @property {string} searchQuery empty when browsing a folder
+ * @property {boolean} canAdd whether the user can add files to the folder
  * @property {MenuItem} hiddenFilesItem
  * @property {string | null} shown the path of the file in the details panel
  * @property {(to: string, more?: Record<string, string | null>) => string} link
@@ -56,7 +58,7 @@ let shouldRestoreFocus = false;
 
 /** @param {HTMLElement} bar @param {HTMLElement} container @param {BrowserLocation} current @param {AbortSignal} signal */
 export function showFileBrowser(bar, container, current, signal) {
-  const { path, snapshot, searchQuery, link } = current;
+  const { path, snapshot, searchQuery, canAdd, link } = current;
   const { listing, spot } = getOrCreateListing(current, () => onLoaded(), signal);
   const hrefOf = (/** @type {Entry} */ entry) =>
     entry.entry_type === 3 ? link(entry.path) : link(path, { show: searchQuery ? entry.path : entry.name, find: searchQuery });
@@ -158,7 +160,6 @@ export function showFileBrowser(bar, container, current, signal) {
     rows.view.classList.toggle("large-thumbnails", 2 * files.filter(isViewableImage).length > files.length);
     rows.view.classList.toggle("albums", 2 * files.length < known.length);
     if (isGrid === undefined && known.length) setLayout(prefersGrid(path, known, listing.hasAlbums));
-    const canAdd = !known.length || known.some((entry) => hasPermission(entry, "c"));
     renderToolbar(bar, { path, snapshot, searchQuery, selection, listing, canAdd, link, viewMenuItems });
     selectAllBox.checked = selection.size > 0 && selection.size >= listing.length;
     selectAllBox.indeterminate = selection.size > 0 && !selectAllBox.checked;
@@ -273,7 +274,7 @@ const folderNotFoundView = ({ path, snapshot, link }) =>
   );
 
 /** @param {BrowserLocation} here @param {Listing} listing */
-const emptyListingView = ({ path, searchQuery, snapshot }, { isSearchingContents, indexedFraction: indexed }) =>
+const emptyListingView = ({ path, searchQuery, snapshot, canAdd }, { isSearchingContents, indexedFraction: indexed }) =>
   searchQuery
     ? emptyState(
         "search",
@@ -284,7 +285,7 @@ const emptyListingView = ({ path, searchQuery, snapshot }, { isSearchingContents
         !snapshot &&
           linkButton(`#/history?${new URLSearchParams({ name: searchQuery })}`, t`Search deleted files`),
       )
-    : emptyFolderView(path, snapshot);
+    : emptyFolderView(path, snapshot, canAdd);
 
 /** Builds a link that appears if photos are shared with the person. @param {AbortSignal} signal */
 function sharedPhotosLink(signal) {
@@ -293,10 +294,11 @@ function sharedPhotosLink(signal) {
   return container;
 }
 
-/** @param {string} path @param {string | null} snapshot */
-function emptyFolderView(path, snapshot) {
+/** @param {string} path @param {string | null} snapshot @param {boolean} canAdd */
+function emptyFolderView(path, snapshot, canAdd) {
   const hiddenNote = !showsHiddenFiles && smallText(t`Hidden files are not shown.`);
   if (snapshot) return emptyState("files", t`This folder is empty`, t`This folder was empty at that time.`, hiddenNote);
+  if (!canAdd) return emptyState("files", t`This folder is empty`, t`You cannot add files to this folder.`, hiddenNote);
   const canDrop = matchMedia("(hover: hover)").matches;
   const hasShares = path === ownFolder() && !!currentSession().person?.shared?.length;
   return emptyState(
@@ -320,13 +322,13 @@ function entryMenuItems(entry, snapshot, open, link) {
     isFolder && menuItem("file", t`Details`, details),
     menuItem("download", t`Download`, () => downloadEntries([entry], snapshot)),
     !!snapshot &&
-      isAdministrator() && menuItem("undo", t`Restore`, () => restoreFromSnapshot([entry], snapshot)),
+      isAdministrator() && isNodeWritable() && menuItem("undo", t`Restore`, () => restoreFromSnapshot([entry], snapshot)),
     isPlain && menuItem("history", t`History`, () => (location.hash = isFolder ? timelineLink(entry.path) : fileHistoryLink(entry.path))),
     isPlain && shareMenuItem(entry),
     !snapshot && menuItem("link", t`Copy link`, () => copyConsoleLink(entry)),
     isPlain && hasPermission(entry, "u") && menuItem("file", t`Rename`, () => openRenameDialog(entry)),
     isPlain && hasPermission(entry, "u") && menuItem("files", t`Move`, () => openMoveDialog([entry])),
-    isPlain && hasPermission(entry, "r") && menuItem("copy", t`Copy`, () => openCopyDialog([entry])),
+    isPlain && hasPermission(entry, "r") && canWriteSomewhere() && menuItem("copy", t`Copy`, () => openCopyDialog([entry])),
     !snapshot &&
       hasPermission(entry, "d") && dangerMenuItem("trash", t`Delete`, () => deleteEntries([entry])),
   ];

@@ -1,15 +1,16 @@
 /** Creates, lists and revokes public links, which share a file or folder with people who do not sign in. */
 import { limitAccess } from "../parts/access-changes.js";
+import { fetchAllowedActions } from "../parts/allowed-actions.js";
 import { getJson, postJson } from "../parts/api.js";
 import { copyToClipboard } from "../parts/clipboard.js";
 import { confirmDanger, copyableText, dialogForm, doneFooter, formField, openDialog } from "../parts/dialogs.js";
 import { h, hiddenLegend, isolatedText, lineList, listItem, paragraph, radioField, replaceContent, selectOption, smallText, strongText, subheading, twoColumns } from "../parts/dom.js";
 import { formatCount, formatDay, formatRelativeTime, formatSize } from "../parts/formatting.js";
-import { warningHint } from "../parts/icons.js";
-import { busyButton, showNotice } from "../parts/notices.js";
+import { iconButton, warningHint } from "../parts/icons.js";
+import { busyButton, showNotice, withBusyButton } from "../parts/notices.js";
 import { qrCode } from "../parts/qr.js";
 import { t } from "../parts/translation.js";
-import { currentSession, isAdministrator, userLabel } from "../session.js";
+import { currentSession, isAdministrator } from "../session.js";
 
 /** @typedef {import("../api-types.js").Entry} Entry @typedef {import("../api-types.js").ApiKey} ApiKey @typedef {import("../api-types.js").PublicLink} PublicLink */
 
@@ -21,7 +22,8 @@ const PRIVATE_NETWORK_HOST = /^(10\.|192\.168\.|172\.(1[6-9]|2\d|3[01])\.|169\.2
 
 /** Builds the part of the Share dialog that creates links. @param {Pick<Entry, "path" | "name" | "entry_type">} entry */
 export async function linkForm({ path, name, entry_type: kind }) {
-  const links = await fetchActiveLinks(path);
+  const [links, allowed] = await Promise.all([fetchActiveLinks(path), fetchAllowedActions(path)]);
+  if (!allowed.has_public_links) return paragraph(t`Public links are turned off on this server.`);
   const isFolder = kind === 3;
   const senderName = currentSession().person?.name;
   const title = h("input", { name: "title", maxlength: 128, value: name, autocomplete: "off", dir: "auto" });
@@ -53,6 +55,8 @@ export async function linkForm({ path, name, entry_type: kind }) {
   return dialogForm(
     [
       isFolder &&
+        allowed.may_add &&
+        !allowed.is_read_only &&
         h(
           "fieldset",
           { class: "purpose" },
@@ -142,10 +146,12 @@ export function linkRow(key, onRevoked, place) {
     await copyToClipboard(link.url ?? "");
     showNotice(t`Copied.`);
   };
+  const edit = async () => (await import("../access/key-dialogs.js")).openEditKeyDialog(key, () => dispatchEvent(new Event(SHARING_CHANGED_EVENT)));
   const revoke = async () => (await revokeLink(key)) && onRevoked();
   return listItem(
     h("span", { class: "grow" }, h("strong", { dir: "auto" }, link.title), smallText(place && [isolatedText(place), " · "], describeLinkUsage(key, link))),
     link.url && busyButton(copyUrl, { type: "button", class: "quiet", "aria-label": t`Copy ${link.title}` }, t`Copy`),
+    !!place && isAdministrator() && iconButton("edit", t`Edit ${link.title}`, withBusyButton(edit)),
     busyButton(revoke, { type: "button", class: "quiet", "aria-label": t`Revoke ${link.title}` }, t`Revoke`),
   );
 }
@@ -155,10 +161,10 @@ export function linkRow(key, onRevoked, place) {
  *
  * @param {ApiKey} key @param {PublicLink} link
  */
-export function describeLinkUsage(key, link) {
+function describeLinkUsage(key, link) {
   const times = link.hand_in ? link.handed_in && t`${formatCount(link.handed_in, "file")} uploaded` : link.downloads && formatCount(link.downloads, "download");
   return [
-    !link.url && key.username && t`by ${userLabel(key.username)}`,
+    !link.url && key.username && t`by ${key.username}`,
     link.hand_in ? t`accepts uploads up to ${formatSize(link.space)}` : "",
     link.has_password && t`password`,
     t`expires ${formatDay(key.expires_at)}`,

@@ -25,9 +25,20 @@ const windowsInstructions = (url) =>
     ? t`Run this in a command prompt. Windows must trust the certificate, and limits files to 50 MB.`
     : t`Windows does not send passwords without HTTPS. Start the server with --tls auto first.`;
 
+/** @param {() => void} close */
+function passwordInstructions(close) {
+  const { person } = currentSession();
+  if (person?.is_sso) return paragraph(t`When prompted, enter your name and an app password. A browser that used single sign-on cannot create one, so first sign in with a code from Devices.`);
+  return paragraph(
+    person?.name ? t`When prompted, enter your name and an app password. You can ` : t`When prompted, enter any username and use an API key as the password. You can `,
+    h("a", { href: person?.name ? "#/settings" : "#/keys", onclick: close }, person?.name ? t`create an app password` : t`create a key`),
+    ".",
+  );
+}
+
 /** @param {string} path */
 export function openWebDavDialog(path) {
-  const { public_url: publicUrl, node_url: nodeUrl, person } = currentSession();
+  const { public_url: publicUrl, node_url: nodeUrl } = currentSession();
   const base = publicUrl || nodeUrl || location.origin;
   const url = `${base}/dav${path === "/" ? "" : encodePath(path)}/`;
   const container = stack();
@@ -46,11 +57,7 @@ export function openWebDavDialog(path) {
         ),
       ),
       container,
-      paragraph(
-        person?.name ? t`When prompted, enter your name and an app password. You can ` : t`When prompted, enter any username and use an API key as the password. You can `,
-        h("a", { href: person?.name ? "#/settings" : "#/keys", onclick: close }, person?.name ? t`create an app password` : t`create a key`),
-        ".",
-      ),
+      passwordInstructions(close),
       isLoopbackUrl(url) && loopbackWarning(),
       doneFooter(close),
     ],

@@ -13,7 +13,7 @@ import { baseName, formatCount, formatDay, formatNumber, parentPath } from "../p
 import { icon } from "../parts/icons.js";
 import { t } from "../parts/translation.js";
 import { watchConflicts } from "../parts/unresolved-conflicts.js";
-import { isMember, userLabel } from "../session.js";
+import { isMember } from "../session.js";
 import { activityLink, fileHistoryLink, timelineLink } from "./links.js";
 import { followTimeline } from "./timeline-pages.js";
 
@@ -126,7 +126,7 @@ function describeAuthor({ author }) {
   const { username, label, key_id: id, is_link: isLink } = author;
   if (isLink) return { person: t`A visitor`, device: label ? t`through the link “${label}”` : t`through a public link` };
   if (!username) return { person: label ?? t`Someone`, device: t`removed device ${id.slice(0, 8)}` };
-  return username === "root" ? { person: userLabel(label || username), device: null } : { person: username, device: label };
+  return username === "root" ? { person: label || username, device: null } : { person: username, device: label };
 }
 
 /** @param {string} who @param {Detail} detail @param {TimelineFile | null} file the only file, if its name is shown */

@@ -12,7 +12,7 @@ import { busyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { compareWithCurrent, versionContentUrl } from "./comparison.js";
 import { fileHistoryLink } from "./links.js";
-import { canRestoreVersion, restoreVersion } from "./restore-version.js";
+import { canRestoreTo, canRestoreVersion, restoreVersion } from "./restore-version.js";
 import { fetchFileHistory } from "./versions.js";
 
 /** @typedef {import("./versions.js").FileVersion} FileVersion @typedef {import("../parts/dom.js").Child} Child */
@@ -29,7 +29,8 @@ export async function showFileHistory(main, path, selected, signal) {
     const { current, previousVersions, isTruncated } = fileHistory;
     const all = current ? [current, ...previousVersions] : previousVersions;
     const shown = all.find(({ version }) => version === selected) ?? previousVersions[0] ?? current;
-    const body = await comparisonView(path, shown, current === shown ? null : current, signal);
+    const canWrite = await canRestoreTo(path, !!current, signal);
+    const body = await comparisonView(path, shown, current === shown ? null : current, canWrite, signal);
     const versions = h(
       "section",
       { class: "card list", "aria-label": t`Versions` },
@@ -105,8 +106,8 @@ function versionRow(path, fileVersion, older, isShown) {
   );
 }
 
-/** @param {string} path @param {FileVersion | null} shown @param {FileVersion | null} current the version to compare with @param {AbortSignal} signal */
-async function comparisonView(path, shown, current, signal) {
+/** @param {string} path @param {FileVersion | null} shown @param {FileVersion | null} current the version to compare with @param {boolean} canWrite @param {AbortSignal} signal */
+async function comparisonView(path, shown, current, canWrite, signal) {
   if (!shown) return h("article", { class: "card comparison" }, softParagraph(t`This version's content is no longer stored.`));
   const contents = await compareWithCurrent(path, shown, current, signal).catch((error) => {
     if (error instanceof ApiError) return [h("p", { class: "refused" }, error.message)];
@@ -136,14 +137,14 @@ async function comparisonView(path, shown, current, signal) {
       ),
     ),
     stack(
-      h("div", { class: current ? "beside" : null }, versionCard(path, shown, current ? "left" : ""), current && versionCard(path, current, "right")),
+      h("div", { class: current ? "beside" : null }, versionCard(path, shown, current ? "left" : "", canWrite), current && versionCard(path, current, "right", canWrite)),
       contents,
     ),
   );
 }
 
-/** @param {string} path @param {FileVersion} fileVersion @param {"left" | "right" | ""} side */
-function versionCard(path, fileVersion, side) {
+/** @param {string} path @param {FileVersion} fileVersion @param {"left" | "right" | ""} side @param {boolean} canWrite */
+function versionCard(path, fileVersion, side, canWrite) {
   const title = fileVersion.end === "now" ? t`Current` : capitalize(formatDate(fileVersion.writtenAt));
   const by = fileVersion.end === "deleted" ? "" : fileVersion.author;
   return h(
@@ -159,7 +160,8 @@ function versionCard(path, fileVersion, side) {
         },
         icon("download"),
       ),
-      canRestoreVersion(fileVersion) &&
+      canWrite &&
+        canRestoreVersion(fileVersion) &&
         busyButton(() => restoreVersion(path, fileVersion), { class: "primary", "data-key": "back" }, icon("undo"), t`Restore`),
     ),
   );

@@ -3,6 +3,7 @@ import { explainForbiddenWrite } from "../files/actions.js";
 import { fileName } from "../files/names.js";
 import { shortFolderTitle } from "../files/places.js";
 import { describeSkippedPrivateFolders, privateStorePath } from "../files/private.js";
+import { fetchAllowedActions } from "../parts/allowed-actions.js";
 import { encodePath, postJson } from "../parts/api.js";
 import { cardSection, emptyState, pageHeading } from "../parts/components.js";
 import { formField } from "../parts/dialogs.js";
@@ -42,7 +43,10 @@ export async function showPointInTime(main, path, requestedTime, signal) {
     location.hash = pointInTimeLink(path, when.value === toDateTimeInputValue(at) ? at : new Date(when.value).getTime());
   };
   const preview = () => postRestore(path, { at, dry_run: true, check_content: true });
-  const draw = async () => replaceContent(container, restorePreview(path, at, await preview()));
+  const draw = async () => {
+    const [result, allowed] = await Promise.all([preview(), fetchAllowedActions(path, signal)]);
+    replaceContent(container, restorePreview(path, at, (allowed.may_update || allowed.may_change_contents) && !allowed.is_read_only, result));
+  };
   replaceContent(
     main,
     pageHeading(
@@ -71,8 +75,8 @@ function listFirstNames(paths, total) {
   return formatList(total > first.length ? [...first, t`${formatNumber(total - first.length)} more`] : first);
 }
 
-/** @param {string} path @param {number} at @param {RestoreResult} then */
-function restorePreview(path, at, { changed, changes, unknown, stays: unrestoredCount, earliest, may_omit_deleted: mayOmitDeleted, private: skippedPrivate = [] }) {
+/** @param {string} path @param {number} at @param {boolean} canWrite @param {RestoreResult} then */
+function restorePreview(path, at, canWrite, { changed, changes, unknown, stays: unrestoredCount, earliest, may_omit_deleted: mayOmitDeleted, private: skippedPrivate = [] }) {
   const root = skippedPrivate.find((one) => path === one || `${path}/`.startsWith(`${privateStorePath(one)}/`));
   if (root) return [emptyState("lock", t`In a private folder`, t`${root} is private. Use the aeorsync client to restore its files.`)];
   if (earliest) {
@@ -93,7 +97,7 @@ function restorePreview(path, at, { changed, changes, unknown, stays: unrestored
     warningElement,
     cardSection(
       t`Changes to apply`,
-      [primaryButton(act, icon("undo"), t`Restore this state`)],
+      [canWrite && primaryButton(act, icon("undo"), t`Restore this state`)],
       lineList(rows),
       changed > changes.length && softParagraph(t`Showing the first of ${formatCount(changed, "change")}.`),
     ),

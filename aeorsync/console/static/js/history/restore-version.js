@@ -1,7 +1,8 @@
 /** Restores file versions and undoes changes. An undo reverts exactly one change or does nothing. */
 import { explainForbiddenWrite } from "../files/actions.js";
+import { canAddTo, canUpdate } from "../parts/allowed-actions.js";
 import { encodePath, fileUrl, nullIfNotFound, postJson, requestJson, sendRequest } from "../parts/api.js";
-import { baseName, formatTimeInSentence } from "../parts/formatting.js";
+import { baseName, formatTimeInSentence, parentPath } from "../parts/formatting.js";
 import { showNotice } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { offerUndo } from "../parts/undo.js";
@@ -35,6 +36,9 @@ export async function revertChange({ path, version, before, hasResolved }) {
   else if (before) await postRestore(path, before);
   else await requestJson("DELETE", fileUrl(path), { headers: { "If-Match": current.etag } });
 }
+
+/** Whether the user can write an earlier version to a path. @param {string} path @param {boolean} exists @param {AbortSignal} signal */
+export const canRestoreTo = (path, exists, signal) => (exists ? canUpdate(path, signal) : canAddTo(parentPath(path), signal));
 
 /**
  * Whether the user can restore a version. Only root can restore a version that exists only in a snapshot.

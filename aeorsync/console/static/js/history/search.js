@@ -1,5 +1,4 @@
 /** Searches existing and deleted files by part of their name, and lists their versions near a date. */
-import { hasPermission } from "../files/actions.js";
 import { folderPicker } from "../files/folder-picker.js";
 import { fileName } from "../files/names.js";
 import { folderTitle } from "../files/places.js";
@@ -14,7 +13,7 @@ import { busyButton, showError } from "../parts/notices.js";
 import { t } from "../parts/translation.js";
 import { describeVersionStatus } from "./file.js";
 import { fileHistoryLink, pointInTimeLink, timelineLink } from "./links.js";
-import { canRestoreVersion, restoreVersion } from "./restore-version.js";
+import { canRestoreTo, canRestoreVersion, restoreVersion } from "./restore-version.js";
 import { fetchFileHistory } from "./versions.js";
 
 /** @typedef {import("../api-types.js").Entry} Entry @typedef {import("./versions.js").FileVersion} FileVersion */
@@ -129,7 +128,7 @@ async function versionsNearDay(entry, day, signal) {
   const all = now ? [now, ...previousVersions] : previousVersions;
   const distance = (/** @type {FileVersion} */ { writtenAt, until }) => (day ? Math.max(0, writtenAt - (day + DAY_MS), day - until) : 0);
   const near = [...all].sort((a, b) => distance(a) - distance(b)).slice(0, MAX_VERSIONS_PER_FILE);
-  const canWrite = "deleted_at" in entry || hasPermission(entry, "u");
+  const canWrite = previousVersions.length > 0 && (await canRestoreTo(path, !!now, signal));
   const rows = all.filter((old) => near.includes(old)).map((old) => versionRow(path, old, canWrite));
   const rest = all.length - rows.length;
   return h(

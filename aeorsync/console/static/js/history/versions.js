@@ -3,7 +3,7 @@ import { authorName } from "../conflicts/version-names.js";
 import { encodePath, getJson } from "../parts/api.js";
 import { snapshotDisplayName } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
-import { isMember, userLabel } from "../session.js";
+import { isMember } from "../session.js";
 
 /**
  * @typedef {object} FileVersion a version of a file
@@ -45,17 +45,12 @@ export async function fetchFileHistory(path, signal) {
   return { current, previousVersions, isTruncated: kept.length === MAX_VERSIONS, isInConflict: exists && history[0].conflict };
 }
 
-/**
- * Names who wrote a version, and on which device. The node stands in for a key that identifies nobody.
- *
- * @param {HistoryEntry["author"]} author @param {string | null} [nodeName]
- */
+/** Names who wrote a version, and on which device. @param {HistoryEntry["author"]} author @param {string | null} [nodeName] */
 function describeAuthor(author, nodeName) {
-  const name = authorName({ author });
-  const isAnonymous = !name || name === "root";
-  const node = isMember() ? null : nodeName;
-  const device = author?.is_link ? null : author?.label;
-  return [...new Set([name, isAnonymous ? node : device].map(userLabel))].filter(Boolean).join(t` on `);
+  const name = authorName({ author, node_name: nodeName });
+  if (!name) return isMember() ? "" : (nodeName ?? "");
+  const device = author?.is_link || author?.username === "root" ? null : author?.label;
+  return device && device !== name ? t`${name} on ${device}` : name;
 }
 
 /** @param {HistoryEntry} step @returns {FileVersion} */

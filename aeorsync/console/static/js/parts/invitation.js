@@ -15,10 +15,12 @@ const POLL_INTERVAL_MS = 2000;
 /** @param {object} request @returns {Promise<Invitation>} */
 export const createInvitation = (request) => postJson("/invitations", request);
 
-/** @param {Invitation} made @param {string} introduction @param {string} [command] */
-export const invitationInstructions = ({ expires_at: expiresAt, command: defaultCommand }, introduction, command = defaultCommand) => [
+/** @param {Invitation} made @param {string} introduction */
+export const invitationInstructions = ({ expires_at: expiresAt, command, outside_command: outsideCommand }, introduction) => [
   paragraph(introduction),
   copyableText(command, t`Command to run`),
+  outsideCommand && softParagraph(t`From another network:`),
+  outsideCommand && copyableText(outsideCommand, t`Command for another network`),
   softParagraph(t`The code can be used once and expires at ${new Date(expiresAt).toLocaleTimeString([], { timeStyle: "short" })}.`),
 ];
 

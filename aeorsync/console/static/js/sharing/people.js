@@ -1,5 +1,6 @@
 /** The list in which administrators add, suspend and remove people. */
 import { USERNAME_HINT, typedName, usernameInput } from "../access/key-dialogs.js";
+import { openPermissionsDialog } from "../access/users.js";
 import { openRemoveUserDialog } from "../devices/revoke-dialog.js";
 import { displayName } from "../files/names.js";
 import { limitAccess } from "../parts/access-changes.js";
@@ -66,13 +67,14 @@ function personRow({ user_id: id, name, is_admin: isAdmin, is_active: isActive, 
   const switchActive = () => (isActive ? limitAccess("PATCH", `/system/users/${id}`, { is_active: false }) : patchJson(`/system/users/${id}`, { is_active: true })).then(onChanged);
   const createFolder = () => postJson("/auth/shares", { person: name, role: "own" }).then(() => (isSelf ? location.reload() : onChanged()));
   const remove = () => openRemoveUserDialog(id, name, onChanged);
-  /** @type {import("../parts/menus.js").MenuItem[]} */
+  const editPermissions = async () => openPermissionsDialog(await getJson(`/system/users/${id}`), onChanged);
   const menuItems = [
-    menuItem("access", t`New sign-in code`, () => openSignInCodeDialog(name, onChanged)),
-    menuItem("person", isAdmin ? t`Make ordinary member` : t`Make administrator`, switchAdministrator),
+    isActive && menuItem("access", t`New sign-in code`, () => openSignInCodeDialog(name, onChanged)),
+    (isActive || isAdmin) && menuItem("person", isAdmin ? t`Make ordinary member` : t`Make administrator`, switchAdministrator),
+    menuItem("lock", t`Edit permissions`, editPermissions),
     menuItem(isActive ? "pause" : "play", isActive ? t`Suspend` : t`Reactivate`, switchActive),
     dangerMenuItem("trash", t`Remove`, remove),
-  ];
+  ].filter((item) => item !== false);
   const facts = [isAdmin && t`Administrator`, folder ? `${displayName(folder)}, ${formatSize(bytes ?? 0)}` : t`No folder of their own`];
   if (historyBytes) facts.push(t`${formatSize(historyBytes)} in earlier versions and deleted files`);
   return listItem(

@@ -1,4 +1,5 @@
 /** Lists the changes since a snapshot, with a restore action for each. */
+import { isNodeWritable } from "../parts/allowed-actions.js";
 import { encodePath, getJson } from "../parts/api.js";
 import { emptyState, pageHeading, cardSection } from "../parts/components.js";
 import { clippedTitle, h, linkButton, listItem, replaceContent, softParagraph } from "../parts/dom.js";
@@ -37,7 +38,7 @@ export async function showChangesSinceSnapshot(main, idOrName, signal) {
       t`Changes since “${name}”`,
       [
         linkButton(`#/files?at=${id}`, icon("files"), t`Browse`),
-        busyButton(() => restoreWholeSnapshot(snapshot), { class: "primary" }, icon("undo"), t`Restore all files`),
+        isNodeWritable() && busyButton(() => restoreWholeSnapshot(snapshot), { class: "primary" }, icon("undo"), t`Restore all files`),
       ],
       h("span", null, h("a", { href: "#/snapshots" }, t`Snapshots`), ` · ${formatDate(snapshot.created_at)} · `, summaryLine),
     ),
@@ -99,7 +100,7 @@ function changesSection(snapshot, title, changes, isRestorable) {
 
 /** @param {Snapshot} snapshot @param {string} path @param {string} label */
 const restoreButton = (snapshot, path, label) =>
-  busyButton(() => restorePath(snapshot, path), { class: "quiet strong", "aria-label": `${label}: ${baseName(path)}` }, label);
+  isNodeWritable() && busyButton(() => restorePath(snapshot, path), { class: "quiet strong", "aria-label": `${label}: ${baseName(path)}` }, label);
 
 /** @param {Snapshot} snapshot @param {Change} change */
 function changeRow(snapshot, { path, entry_type, content_type, change_type: type }) {
