@@ -76,6 +76,25 @@ def test_signing_in_returns_to_the_approval_of_an_app(
     check_layout(page, "settings-sso")
 
 
+def test_the_webdav_dialog_leads_a_single_sign_on_browser_to_an_app_password(
+    signed_out: Page, node: NodeProcess
+) -> None:
+    page = signed_out
+    page.goto(f"{node.url}/console/?sso")
+    allow(page, "Wes")
+    expect(page.locator("#account")).to_contain_text("Wes")
+    navigate(page, "files/Family")
+    press(page, "Connect")
+    expect_text(page, containing("first sign in with a code from Devices"))
+    expect(page.get_by_role("link", name="create an app password")).to_have_count(0)
+    navigate(page, "devices")
+    press(page, "Add device")
+    code = page.get_by_label("Invitation link").inner_text().partition("#sign-in=")[2]
+    with httpx.Client(base_url=node.url, headers={"Origin": node.url}) as other_browser:
+        other_browser.post("/console/session", json={"key": code}).raise_for_status()
+        assert other_browser.post("/auth/keys", json={"label": "Scanner"}).status_code == 201
+
+
 def test_a_person_without_folders_is_told_so_and_sees_the_first_share(
     signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: PageErrors
 ) -> None:
