@@ -196,7 +196,7 @@ def test_recommended_leave_commands_target_the_named_node_not_the_default_server
         peer.key = node.key
         await_idle(node, peer)
         asked = run("cluster", "remove", str(peer.node_id), code=Exit.USAGE)
-        assert "run this on it instead: aeorsync cluster leave --remove" in asked.err.decode()
+        assert "run this on it instead: aeorsync cluster leave --remove" in asked.stderr.decode()
         leave = "cluster", "leave", "--url", peer.url
         run(*leave)
         refused = peer.request("PUT", "/files/refused", content=b"1").json()["error"]

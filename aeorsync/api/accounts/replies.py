@@ -29,7 +29,7 @@ class KeyRequest(RequestBody, kw_only=True):
             text, and can be used only through its URL.
         follow: Paths whose rules follow the file or folder when it is renamed or moved. Other
             rules apply to whatever has their path.
-        never_expires: Whether the key lasts until it is revoked. This needs a root token that
+        is_permanent: Whether the key lasts until it is revoked. This needs a root token that
             belongs to no API key, which only a holder of the signing key can make.
     """
 
@@ -40,7 +40,7 @@ class KeyRequest(RequestBody, kw_only=True):
     user_id: UUID | None = None
     public_link: PublicLinkRequest | None = None
     follow: tuple[str, ...] = ()
-    never_expires: bool = False
+    is_permanent: bool = False
 
 
 class KeyPatch(RequestBody, kw_only=True):

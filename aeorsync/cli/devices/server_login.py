@@ -5,7 +5,6 @@ key of its own, which is kept in ``root.key`` as on the first server.
 """
 
 import re
-import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -22,9 +21,11 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.storage.data_folder import DataFolder
+from aeorsync.wire.authors import root_key_name
 
 if TYPE_CHECKING:
     from aeorsync.api.accounts.replies import KeyMade
+    from aeorsync.api.cluster.status import StatusReply
     from aeorsync.remote.admin import JsonOf
 
 _TOKEN_LIFETIME_S: Final = 300
@@ -42,7 +43,8 @@ def sign_in_on_server(url: str, folder: DataFolder, *, name: str | None = None) 
             folder.read_signing_key(), tokens.ROOT, issued=now, expires=now + _TOKEN_LIFETIME_S
         )
         node = TargetNode(url, token, authority).at_exact_url()
-        body = {"label": f"root on {socket.gethostname()}", "never_expires": True}
+        status: JsonOf[StatusReply] = send_request(node, "GET", "/sync/status")
+        body = {"label": root_key_name(status["name"]), "is_permanent": True}
         made: JsonOf[KeyMade] = send_request(node, "POST", "/auth/keys", body)
         try:
             write_atomically(folder.root_key_path, f"{made['key']}\n".encode(), mode=0o600)

@@ -73,12 +73,10 @@ def test_new_key_works_and_its_secret_is_returned_only_once(call: NodeClient) ->
 def test_only_a_holder_of_the_signing_key_creates_a_key_that_never_expires(
     call: NodeClient,
 ) -> None:
-    made = create_key(call, call.here.mint(), never_expires=True)
+    made = create_key(call, call.here.mint(), is_permanent=True)
     assert made["expires_at"] > made["created_at"] + 100 * 365 * DAY_MS
-    assert (
-        call.status("POST", "/auth/keys", json={"never_expires": True}, token=made["key"]) == 403
-    )
-    both = {"never_expires": True, "expires_in_days": 1}
+    assert call.status("POST", "/auth/keys", json={"is_permanent": True}, token=made["key"]) == 403
+    both = {"is_permanent": True, "expires_in_days": 1}
     assert call.status("POST", "/auth/keys", json=both, token=call.here.mint()) == 400
 
 
