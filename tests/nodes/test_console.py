@@ -158,7 +158,7 @@ def test_start_on_a_terminal_shows_a_sign_in_link_but_not_the_root_key(tmp_path:
     os.close(terminal)
     try:
         shown = ""
-        while "--join http" not in shown:
+        while "invite --node" not in shown:
             shown += os.read(screen, 4096).decode()
         code = code_of(shown)
         reply = httpx.post(f"http://127.0.0.1:{port}/console/session", json={"link": code})
