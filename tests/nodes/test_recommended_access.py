@@ -129,10 +129,12 @@ def test_the_first_user_and_a_limited_key_are_created_by_the_recommended_command
 
 
 def test_the_first_folder_is_synced_by_the_command_in_the_empty_status(
-    run: Run, node: NodeProcess, plain: str
+    run: Run, node: NodeProcess
 ) -> None:
-    run(*advice(run("sync", "status"), "sync", LOCAL="taxes", REMOTE_URL=node.url + quote(plain)))
-    assert Path("taxes/return").read_text() == plain
+    Path("receipts").mkdir()
+    Path("receipts/may").write_text("paid")
+    run(*advice(run("sync", "status"), "add", FOLDER="receipts"), "--no-service")
+    assert node.read("/receipts/may") == b"paid"
 
 
 def test_a_restore_reaches_an_upload_only_folder_by_the_recommended_command(

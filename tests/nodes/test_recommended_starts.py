@@ -12,7 +12,6 @@ from pathlib import Path
 import pytest
 
 from aeorsync import Client
-from aeorsync.config import hints
 from aeorsync.config.settings import Exit
 from aeorsync.errors import CorruptError
 from aeorsync.storage.transfer.moving import StoreMove
@@ -81,29 +80,39 @@ def has_file(url: str, key: str | None, path: str) -> bool:
         return client.exists(path)
 
 
-def test_following_the_hint_and_the_banner_starts_two_nodes(
-    run: Run, start: Start, monkeypatch: pytest.MonkeyPatch
+def test_following_the_hint_starts_a_server_and_connects_a_computer(
+    machine: Make,
 ) -> None:
-    port = free_port()
-    monkeypatch.setattr(hints, "DEFAULT_URL", f"http://localhost:{port}")
-    monkeypatch.setenv("AEORSYNC_URL", f"http://localhost:{port}")
-    first = start(advice(run("ls", "/", code=Exit.NODE_UNREACHABLE), "start"), port)
+    nas, laptop = (
+        machine(name, systemctl=SYSTEMCTL, loginctl="#!/bin/bash\n") for name in ("nas", "laptop")
+    )
+    hint = nas.run("sync", "status")
+    nas.environment["AEORSYNC_URL"] = url = f"https://127.0.0.1:{free_port()}"
+    code = nas.ask(*find_recommended_command(hint, "invite", NAME="Ada"))["code"]
+    laptop.run(*find_recommended_command(hint, "accept", ADDRESS=url, CODE=code))
+    assert "Ada" in laptop.run("ls", "/")
+
+
+def test_following_the_banner_adds_a_second_node(run: Run, start: Start, machine: Make) -> None:
+    first = start(["start"])
     [key] = set(re.findall(r"aeor_k_\w+", first.banner))
     run(*find_recommended_command(first.banner, "login"), give=f"{key}\n".encode())
     run("put", "-", "/plan", give=b"1")
-    second = start(find_recommended_command(first.banner, "start", **{"6831": free_port()}))
-    wait_until(lambda: has_file(second.url, key, "/plan"))
+    invite = find_recommended_command(first.banner, "invite --node")
+    code = told(run(*invite, "--json"))["code"]
+    second = accept_server(machine, ["accept", first.url, code])
+    wait_until(lambda: has_file(second, key, "/plan"))
 
 
 def test_the_overview_of_a_single_node_shows_how_to_add_a_second_one(
-    run: Run, start: Start, tmp_path: Path
+    run: Run, machine: Make, tmp_path: Path
 ) -> None:
     with NodeProcess(tmp_path / "single") as node:
         node.put("/plan")
-        overview = run("cluster", "status", *node.client_flags)
-        run(*advice(overview, "login", URL=node.url), give=f"{node.key}\n".encode())
-        second = start(advice(overview, "start", URL=node.url))
-        wait_until(lambda: has_file(second.url, node.key, "/plan"))
+        invite = advice(run("cluster", "status", *node.client_flags), "invite")
+        code = told(run(*invite, *node.client_flags, "--json"))["code"]
+        second = accept_server(machine, ["accept", node.url, code])
+        wait_until(lambda: has_file(second, node.key, "/plan"))
 
 
 def test_node_invitation_misused_for_login_still_joins_by_the_recommended_command(

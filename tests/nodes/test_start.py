@@ -65,11 +65,11 @@ def test_start_banner_shows_the_next_steps(tmp_path: Path) -> None:
         shown = ""
         for line in process.stdout:
             shown += line
-            if "--join http" in line:
+            if "invite --node" in line:
                 process.terminate()
 
     assert process.returncode == Exit.OK
-    for word in ("is ready on http://localhost:", "aeor_k_", "curl", "--join http://localhost:"):
+    for word in ("is ready on http://localhost:", "aeor_k_", "curl", "invite --node"):
         assert word in shown
 
 
