@@ -228,3 +228,6 @@ def retire_a_server(home: Home, page: Recipe) -> None:
     home.check_healthy()
     assert home.advice() == set()
     assert [home.read(name, "/Ada/0.txt") for name in home.servers] == ["0.txt"] * 2
+    assert home.advice("spare") == set()
+    home.add_server("spare", through="nas")
+    home.check_healthy()

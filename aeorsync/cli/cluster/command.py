@@ -235,7 +235,7 @@ def leave(
     _leave_and_wait(node, removes=remove, as_json=caller.as_json)
     if remove and not is_server_named(caller):
         may_ask = not (yes or caller.as_json) and sys.stdin.isatty()
-        offer_to_remove_service(node, status.get("cluster"), may_ask=may_ask)
+        offer_to_remove_service(node, status, may_ask=may_ask)
 
 
 def _confirm_orphaned_data(orphans: str, question: str, *, is_agreed: bool) -> None:

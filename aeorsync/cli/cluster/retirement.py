@@ -1,8 +1,9 @@
 """Ends the service of a server that has removed itself from its cluster."""
 
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
-from aeorsync.cli.devices.joined_node import find_joined_node
+from aeorsync.cli.devices.joined_node import find_joined_node, forget_joined_node
 from aeorsync.cli.devices.service import find_managers
 from aeorsync.cli.devices.service_command import ServiceName, remove_installed
 from aeorsync.cli.output.confirm import ask_yes_no
@@ -11,27 +12,46 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.config.target import is_own_server
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
+from aeorsync.runtime.system import files
 from aeorsync.storage.data_folder import DataFolder
 
+if TYPE_CHECKING:
+    from aeorsync.api.cluster.status import StatusReply
+    from aeorsync.remote.admin import JsonOf
 
-def offer_to_remove_service(node: TargetNode, cluster: str | None, *, may_ask: bool) -> None:
+
+def offer_to_remove_service(
+    node: TargetNode, status: "JsonOf[StatusReply]", *, may_ask: bool
+) -> None:
     """If the removed node is this computer's service, remove that or say how to."""
     if not (is_own_server(node) and find_managers(ServiceName.NODE.definition())):
         return
     folder = DataFolder(app_directory("XDG_DATA_HOME"))
     joined = find_joined_node()
     is_other_node = joined and joined.is_in_default_folder and joined.url != node.url
-    if is_other_node or _cluster_of(folder) != cluster:
+    if is_other_node or _cluster_of(folder) != status.get("cluster"):
         return
     if may_ask and ask_yes_no("Stop this server, and remove its service?", default=True):
         remove_installed(ServiceName.NODE)
         print_notice("Removed the node service.")
+        folder = _set_aside(folder, status["node_id"])
     else:
         print_notice("To stop this server and remove its service: aeorsync service remove node")
     print_notice(
         f"Its data is kept in {folder.path.resolve()}, with all files and the cluster's keys. "
         "Erase it before you give the disk away."
     )
+
+
+def _set_aside(folder: DataFolder, node_id: int) -> DataFolder:
+    """Rename the default data folder, so that commands no longer take this for a server."""
+    aside = folder.path.with_name(f"{folder.path.name}.removed-{node_id}")
+    try:
+        files.rename_no_replace(folder.path, aside)
+    except OSError:
+        return folder
+    forget_joined_node()
+    return DataFolder(aside)
 
 
 def _cluster_of(folder: DataFolder) -> str:
