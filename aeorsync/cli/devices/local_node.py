@@ -325,26 +325,33 @@ async def _wait_until_ready(
     url: str, folder: DataFolder, process: "subprocess.Popen[bytes] | None", log: str | None
 ) -> None:
     """Wait until a node is ready, and a new one has written its root key."""
+    error = None
     for _ in range(int(_READY_TIMEOUT_S / _POLL_INTERVAL_S)):
         if process is not None and process.poll() is not None:
             raise CommandError("the node did not start; see above", _exit_code_of(process))
-        if await _responds(url, "/system/ready") and not folder.unshown_key():
+        error = await _probe(url, "/system/ready")
+        if error is None and not folder.unshown_key():
             return
         await asyncio.sleep(_POLL_INTERVAL_S)
     text = f"the node was started but does not respond at {url}"
+    if error is not None and error.remote_message:
+        text = f"the node was started, but says: {error.remote_message}"
     raise CommandError(f"{text}. To see its log: {log}" if log else text, Exit.NODE_UNREACHABLE)
 
 
-async def _responds(
-    url: str, path: str = "/system/health", *, ca_file: Path | None = None
-) -> bool:
+async def _responds(url: str, *, ca_file: Path | None = None) -> bool:
     """Whether a server responds, even with an error status or an untrusted certificate."""
+    return await _probe(url, "/system/health", ca_file=ca_file) is None
+
+
+async def _probe(url: str, path: str, *, ca_file: Path | None = None) -> AeorError | None:
+    """Return the error that shows that a server is unavailable, or None if it is not."""
     trust = trust_any_certificate() if ca_file is None else load_client_trust(ca_file)
     connection = Connection(url, trust=trust)
     try:
         await connection.look(path, deadline_s=_PROBE_TIMEOUT_S)
     except AeorError as error:
-        return type(error) not in _NO_RESPONSE_ERRORS
+        return error if type(error) in _NO_RESPONSE_ERRORS else None
     finally:
         await connection.close()
-    return True
+    return None
