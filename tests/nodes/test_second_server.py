@@ -193,6 +193,26 @@ def test_a_record_of_format_1_names_the_joined_node(spare: Machine) -> None:
     record.parent.mkdir(parents=True)
     record.write_text(
         '{"format":1,"data":"/mnt/attic/data","url":"https://localhost:1",'
-        '"options":["--name=attic"],"fits_service":true}'
+        '"options":["--name=attic"],"can_run_as_service":true}'
     )
     assert "/mnt/attic/data" in spare.run("service", "start", "node", code=Exit.DATA_UNUSABLE)
+
+
+def test_leave_on_a_server_without_a_login_never_removes_another_one(
+    spare: Machine, nas: NodeProcess
+) -> None:
+    (settings := spare.home / "settings.toml").write_text("[server]\nconsole = false\n")
+    with start_by_hand(spare, nas, "--config", str(settings)):
+        said = spare.run("cluster", "leave", "--remove", "--yes", code=Exit.CONFIG)
+    assert "--profile" in said
+    assert count_members(nas) == 2
+
+
+def test_a_code_that_ended_before_the_join_is_explained(spare: Machine, nas: NodeProcess) -> None:
+    key = nas.post("/auth/keys", label="inviter")
+    invitation = nas.request("POST", "/invitations", key["key"], json={"is_for_node": True})
+    words = "accept", nas.url, invitation.json()["code"], "--port", str(free_port())
+    spare.run(*words, "-D", str(spare.with_notes()), code=Exit.DATA_UNUSABLE)
+    nas.request_json("DELETE", f"/auth/keys/{key['key_id']}")
+    assert "aeorsync invite --node" in spare.run(*words, code=Exit.NODE_REFUSED)
+    assert "is ready" in spare.run(*accept_words(nas))

@@ -33,7 +33,7 @@ def find_access_tasks(repository: Repository, lost_ids: Collection[int]) -> list
         for name in sorted(lost_names)
         if name in devices
     ]
-    if devices and not tasks:
+    if devices and len(tasks) < max(1, len(lost_ids)):
         tasks.append(UNNAMED_DEVICE_TASK)
     if AddedAddresses(repository).all():
         tasks.append(

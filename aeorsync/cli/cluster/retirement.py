@@ -1,7 +1,8 @@
-"""Ends the service of a server that has removed itself from its cluster."""
+"""Removes the background service after a server has left its cluster."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from aeorsync.cli.devices.joined_node import find_joined_node, forget_joined_node
 from aeorsync.cli.devices.service import find_managers
@@ -27,9 +28,7 @@ def offer_to_remove_service(
     if not (is_own_server(node) and find_managers(ServiceName.NODE.definition())):
         return
     folder = DataFolder(app_directory("XDG_DATA_HOME"))
-    joined = find_joined_node()
-    is_other_node = joined and joined.is_in_default_folder and joined.url != node.url
-    if is_other_node or _cluster_of(folder) != status.get("cluster"):
+    if _is_second_local_node(node) or _cluster_of(folder) != status.get("cluster"):
         return
     if may_ask and ask_yes_no("Stop this server, and remove its service?", default=True):
         remove_installed(ServiceName.NODE)
@@ -41,6 +40,15 @@ def offer_to_remove_service(
         f"Its data is kept in {folder.path.resolve()}, with all files and the cluster's keys. "
         "Erase it before you give the disk away."
     )
+
+
+def _is_second_local_node(node: TargetNode) -> bool:
+    """Whether the record of the joined node shows that the service runs another node than this."""
+    joined = find_joined_node()
+    if joined is None:
+        return False
+    is_joined_node = urlsplit(joined.url).port == urlsplit(node.url).port
+    return is_joined_node != joined.is_in_default_folder
 
 
 def _set_aside(folder: DataFolder, node_id: int) -> DataFolder:

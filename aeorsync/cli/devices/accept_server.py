@@ -140,7 +140,7 @@ def _existing_server_error(folder: DataFolder, code_state: str) -> CommandError:
 def _join(
     folder: DataFolder, settings: Settings, redeemed: RedeemedCode, request: ServerRequest
 ) -> int | None:
-    """Join unless that is done. Return the size of the cluster's data, if it was needed."""
+    """Join unless that is done. Return the size of the cluster's data; None if it was done."""
     if (key := _cluster_key(folder)) is not None or not folder.is_new:
         if key is None or key.fingerprint != redeemed.grant.cluster:
             raise _existing_server_error(folder, "The command can be repeated for 15 minutes")
@@ -158,7 +158,7 @@ def _join(
             choose_data_folder(request.data, may_ask=request.may_ask, needed_bytes=total_bytes)
         folder.check_usable()
         asyncio.run(join_before_first_start(settings))
-    except StartupError as error:
+    except (CommandError, StartupError) as error:
         if isinstance(error.__cause__, UnauthorizedError):
             text = f"This code has expired. {_NEW_CODE_ADVICE}"
             raise CommandError(text, Exit.NODE_REFUSED) from error

@@ -29,9 +29,9 @@ class JoinedNode(msgspec.Struct, frozen=True, kw_only=True):
     format: Literal[1] = 1
     data: str  # its data folder, without links
     url: str  # its URL on this computer
-    options: tuple[str, ...]  # its other settings, as flags; empty unless `fits_service`
+    options: tuple[str, ...]  # its other settings, as flags; empty unless `can_run_as_service`
     # Whether these describe it fully. If not, it has secrets, or settings in files.
-    fits_service: bool
+    can_run_as_service: bool
 
     @property
     def is_in_default_folder(self) -> bool:
@@ -43,17 +43,17 @@ def record_joined_node(settings: Settings, flags: Mapping[str, str | None]) -> N
     """Record a node that is ready, unless the user's own node is another one that has joined."""
     with suppress(OSError, StartupError, UnicodeError):  # a system service has no home directory
         kept = without_keys(as_flags(flags), {*_JOIN_SETTINGS, "config"})
-        fits_service = _fits_service(settings, kept)
+        can_run_as_service = _can_run_as_service(settings, kept)
         options = tuple(
             f"{setting.flag}={kept[setting.name]}"
             for setting in SETTINGS
-            if fits_service and setting.name in kept and setting.name not in _SET_BY_SERVICE
+            if can_run_as_service and setting.name in kept and setting.name not in _SET_BY_SERVICE
         )
         node = JoinedNode(
             data=str(settings.data.resolve()),
             url=f"{settings.scheme}://localhost:{settings.port}",
             options=options,
-            fits_service=fits_service,
+            can_run_as_service=can_run_as_service,
         )
         earlier = find_joined_node()
         if earlier and earlier.is_in_default_folder and not node.is_in_default_folder:
@@ -63,7 +63,7 @@ def record_joined_node(settings: Settings, flags: Mapping[str, str | None]) -> N
             durable.write_atomically(_file(), msgspec.json.encode(node), mode=0o600)
 
 
-def _fits_service(settings: Settings, flags: Mapping[str, str]) -> bool:
+def _can_run_as_service(settings: Settings, flags: Mapping[str, str]) -> bool:
     """Whether these flags alone, in any directory, run the same node on localhost."""
     needs_files = settings.tls_cert or settings.cluster_ca or settings.shared
     is_local = settings.host in _ALL_ADDRESSES or is_loopback(settings.host)

@@ -65,13 +65,13 @@ def ensure_node_running(
 
     With ``may_start``, an unresponsive local node is started. A new node never replaces one for
     which the user has a key. ``is_named`` tells whether the command specified the node's URL.
-    Without a service, the block ends when the node is stopped. Yields whether the node is new,
-    which it is until the caller removes the `setup_marker`.
+    Without a service, the block ends when the node is stopped. Yields True until the first setup
+    is finished, which the caller records by removing the `setup_marker`.
     """
     if joined := None if is_named else _find_joined_node_for(node):
         if asyncio.run(_responds(joined.url)):
             _reject_other_data_folder(data_folder, is_running=True)
-            if joined.fits_service and stored_key(joined.url) is None:
+            if joined.can_run_as_service and stored_key(joined.url) is None:
                 sign_in_on_server(joined.url, DataFolder(Path(joined.data)))
             yield False
             return
@@ -130,13 +130,19 @@ def install_joined_node(joined: JoinedNode) -> None:
         raise CommandError(f"no service can be set up on this system. Instead, run: {start}")
 
 
+def find_own_joined_node() -> JoinedNode | None:
+    """Return the joined node if the default data folder has it, or has no node and can get it."""
+    joined = find_joined_node()
+    is_default_empty = DataFolder(app_directory("XDG_DATA_HOME")).is_new
+    if joined is not None and joined.is_in_default_folder:
+        return None if is_default_empty else joined
+    return joined if is_default_empty else None
+
+
 def _find_joined_node_for(node: TargetNode) -> JoinedNode | None:
     """Return the node that has joined a cluster here, if it is what a command should use."""
-    joined = find_joined_node()
+    joined = find_own_joined_node()
     if joined is None or _is_remote(node):
-        return None
-    # The default folder decides: it has either this node, or none.
-    if joined.is_in_default_folder == DataFolder(app_directory("XDG_DATA_HOME")).is_new:
         return None
     has_same_port = urlsplit(node.url).port == urlsplit(joined.url).port
     return joined if is_unconfigured() or has_same_port else None
@@ -148,6 +154,8 @@ def _choose_joined_node(
     """Make a joined node the user's own one, unless they want another. Return whether it is."""
     if joined.is_in_default_folder:
         _reject_other_data_folder(data_folder, is_running=False)
+        if not find_managers(node_service()):
+            _require_service_can_run(joined)
         _prepare_data(joined.url, data_folder, may_ask=may_ask, has_service=has_service)
         return True
     named = other_data_folder(data_folder)
@@ -171,17 +179,20 @@ def _link_joined_node(joined: JoinedNode) -> None:
             "folder: aeorsync invite -D FOLDER",
             Exit.DATA_UNUSABLE,
         )
-    if joined.is_in_default_folder:
-        return
-    if not joined.fits_service:
+    _require_service_can_run(joined)
+    if not joined.is_in_default_folder:
+        folder.check_usable()
+        durable.make_private_parent(app_directory("XDG_DATA_HOME"))
+        switch_data_link(folder.path)
+
+
+def _require_service_can_run(joined: JoinedNode) -> None:
+    if not joined.can_run_as_service:
         raise CommandError(
-            f"this computer's server, with its data in {folder.path}, has settings that the "
+            f"this computer's server, with its data in {joined.data}, has settings that the "
             "service would lack; nothing was started. Start it as you did before",
             Exit.CONFIG,
         )
-    folder.check_usable()
-    durable.make_private_parent(app_directory("XDG_DATA_HOME"))
-    switch_data_link(folder.path)
 
 
 def _is_remote(node: TargetNode) -> bool:

@@ -17,6 +17,7 @@ from aeorsync.config.target import is_selected_by_variable, is_unconfigured, sto
 from aeorsync.config.values import CommandError
 from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth import tokens
+from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import write_atomically
@@ -108,19 +109,31 @@ def own_server(caller: ServerOptions) -> TargetNode:
     """Return the server on this computer, for a command that is meant to be typed there.
 
     The default login may be older than that server, and lead to another node of its cluster. If
-    the user names a server, or the default login is for another cluster, return that instead.
+    the user names a server, or the default login is known to be for another cluster, return that.
+
+    Raises:
+        CommandError: This computer has a server, but no way to sign in to it.
     """
     joined = None if is_server_named(caller) else find_joined_node()
     if joined is None:
         return caller.node
-    has_local_login = is_loopback_url(caller.node.url) and not is_unconfigured()
-    if has_local_login and not joined.is_in_default_folder:  # two nodes run here
-        return caller.node
     folder = DataFolder(Path(joined.data))
-    if not (joined.fits_service and folder.has_key):
-        return caller.node
-    if not (is_unconfigured() or caller.node.cluster_ca == _store_authority(joined.url, folder)):
+    has_local_login = is_loopback_url(caller.node.url) and not is_unconfigured()
+    has_two_nodes = has_local_login and not joined.is_in_default_folder
+    if has_two_nodes or not folder.has_key or _is_other_cluster(caller.node, folder):
         return caller.node
     if stored_key(joined.url) is None:
+        if not joined.can_run_as_service:
+            raise CommandError(
+                f"there is no login for this computer's server, whose data is in {folder.path}; "
+                "nothing was changed. Name the server that you mean with --url or --profile",
+                Exit.CONFIG,
+            )
         sign_in_on_server(joined.url, folder)
     return resolve_target(joined.url, None)
+
+
+def _is_other_cluster(node: TargetNode, folder: DataFolder) -> bool:
+    """Whether the login for a node trusts the CA of another cluster than the folder's."""
+    trusted = Profiles.for_current_user().ca_fingerprint_of(node.url)
+    return trusted not in {None, get_cluster_ca(folder.read_signing_key()).fingerprint}

@@ -8,7 +8,6 @@ from typing import Annotated, Any, Final
 from rich.text import Text
 
 from aeorsync.cli.commands import Commands, argument
-from aeorsync.cli.devices.joined_node import find_joined_node
 from aeorsync.cli.devices.service import (
     find_managers,
     install,
@@ -152,13 +151,13 @@ def remove(name: NameArgument = ServiceName.SYNC, *, as_json: JsonOption = False
 
 def _install_node() -> None:
     """Install the service for a node that has joined a cluster. Others are set up by invite."""
-    from aeorsync.cli.devices.local_node import install_joined_node  # noqa: PLC0415  # loads HTTP
+    from aeorsync.cli.devices import local_node  # noqa: PLC0415  # loads HTTP
 
-    joined = find_joined_node()
+    joined = local_node.find_own_joined_node()
     if joined is None:
         text = "the node service is not installed. aeorsync invite installs it"
         raise CommandError(text, Exit.NOT_FOUND)
-    install_joined_node(joined)
+    local_node.install_joined_node(joined)
 
 
 def _print_state(name: ServiceName, *, as_json: bool) -> None:

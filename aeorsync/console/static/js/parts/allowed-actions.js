@@ -17,7 +17,7 @@ export async function fetchAllowedActions(path, signal) {
     return (latest = await getJson(`/console/actions?${new URLSearchParams({ path })}`, signal));
   } catch {
     signal?.throwIfAborted();
-    return EVERYTHING;
+    return (latest = EVERYTHING);
   }
 }
 
