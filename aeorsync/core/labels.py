@@ -6,6 +6,8 @@ from typing import Final
 
 MAX_LABEL: Final = 255
 """Maximum length in characters."""
+ROOT_NAME: Final = "root"
+"""The name of the root user, and the label of the first root key."""
 _DIGITS: Final = 4
 _EMOJI: Final = r"\u2190-\u21ff\u2600-\u27bf\u2b00-\u2bff\U0001f300-\U0001faff"
 # The unprintable characters that are part of an emoji: a joiner between two emoji, the tags that

@@ -1,6 +1,6 @@
 """Names who wrote a version, in the same way on nodes and in clients."""
 
-from aeorsync.core.auth.users import ROOT_NAME
+from aeorsync.core.labels import ROOT_NAME
 from aeorsync.wire.conflicts import Author
 
 

@@ -129,7 +129,7 @@ def test_mistakes_leave_the_code_usable_and_add_no_member(
     assert nas.get("/sync/peers")["items"] == []
     spare.run(*command, "--port", port)
     said = spare.run(*accept_words(nas), code=Exit.DATA_UNUSABLE)
-    assert_mentions(said, "has a server already", "still works")
+    assert_mentions(said, "has a server already", "was not sent")
     assert count_members(nas) == 2
 
 
@@ -216,3 +216,25 @@ def test_a_code_that_ended_before_the_join_is_explained(spare: Machine, nas: Nod
     nas.request_json("DELETE", f"/auth/keys/{key['key_id']}")
     assert "aeorsync invite --node" in spare.run(*words, code=Exit.NODE_REFUSED)
     assert "is ready" in spare.run(*accept_words(nas))
+
+
+def test_accept_ends_only_when_the_content_of_limited_copies_has_arrived(
+    spare: Machine, nas: NodeProcess
+) -> None:
+    nas.put("/films/big", film := seeded_bytes(6 << 20))
+    nas.request_json("PUT", "/sync/policies", json={"path": "/films", "copies": 2})
+    spare.run(*accept_words(nas))
+    nas.kill()
+    spare.run("get", "/films/big")
+    assert (spare.home / "big").read_bytes() == film
+
+
+def test_the_folder_of_an_earlier_server_is_refused_before_joining(
+    spare: Machine, nas: NodeProcess
+) -> None:
+    with NodeProcess(spare.home / "earlier") as earlier:
+        earlier.stop()
+    said = spare.run(*accept_words(nas), "-D", str(earlier.data), code=Exit.DATA_UNUSABLE)
+    assert "earlier server" in said
+    assert nas.get("/sync/peers")["items"] == []
+    assert not os.path.lexists(spare.home / DATA)

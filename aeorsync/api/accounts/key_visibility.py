@@ -11,7 +11,7 @@ from aeorsync.core.auth.api_keys import KeyRecord, access_of
 from aeorsync.core.auth.coverage import allowed_parts
 from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.auth.users import ROOT_NAME
+from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError
 from aeorsync.storage.records.accounts import Accounts

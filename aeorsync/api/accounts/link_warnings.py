@@ -10,7 +10,7 @@ from typing import Final
 from aeorsync.api.accounts.folder_access import FolderAccessItem, describe_access
 from aeorsync.api.accounts.key_visibility import manager_of
 from aeorsync.api.state.node import Caller, Node
-from aeorsync.core.auth.users import ROOT_NAME
+from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.core.plurals import join_first
 

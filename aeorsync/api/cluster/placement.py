@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from typing import Final
 
 import msgspec
+from msgspec.structs import replace
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
@@ -190,12 +191,15 @@ def _placement_reply(
         folders, partitions = {rule: folders[rule]}, range(partition, partition + 1)
     complete = (member_ids | {node.member.node_id}) - placement.nodes
     failed = sorted(placement.failed)  # read before the moves, which must not be older
+    moves = node.member.rebalancer.moves
+    if placement.digest != placement.complete_digest or placement.has_missing_content:
+        moves = replace(moves, is_complete=False)  # the rebalancer may not have noticed yet
     return PlacementReply(
         [
             _folder_placement(placement, rule, some, names, partitions)
             for rule, some in folders.items()
         ],
-        node.member.rebalancer.moves,
+        moves,
         failed=failed,
         leaving=sorted(placement.leaving),
         complete=sorted(complete),

@@ -31,7 +31,7 @@ from aeorsync.api.web.endpoint import (
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.core.auth.users import ROOT_NAME
+from aeorsync.core.labels import ROOT_NAME
 from aeorsync.errors import BadRequestError, UnauthorizedError
 from aeorsync.runtime import blocking
 from aeorsync.storage.records.accounts import Accounts

@@ -197,6 +197,7 @@ async def _redeem_at_first_url(
     name = socket.gethostname().partition(".")[0]
     clusters = _logins_by_cluster()
     for url in urls:
+        logins: list[Profile] = []
         try:
             logins = await _logins_verified_at(url, clusters)
             keys = tuple(dict.fromkeys(one.key for one in logins if one.key))[:MAX_DEVICE_KEYS]
@@ -206,7 +207,8 @@ async def _redeem_at_first_url(
             ca_file = logins[0].cluster_ca if logins else None
             grant = await redeem_invitation(url, code, invitee, ca_file)
         except UnauthorizedError as error:
-            raise CommandError(_describe_refusal(url, error), Exit.NODE_REFUSED) from error
+            text = _describe_refusal(url, error, is_known_cluster=bool(logins))
+            raise CommandError(text, Exit.NODE_REFUSED) from error
         except UnavailableError as error:
             if url == urls[-1]:
                 raise _unreachable_error(url, error) from error
@@ -219,10 +221,10 @@ async def _redeem_at_first_url(
     raise AssertionError(urls)
 
 
-def _describe_refusal(url: str, error: UnauthorizedError) -> str:
+def _describe_refusal(url: str, error: UnauthorizedError, *, is_known_cluster: bool) -> str:
     """Explain a refused code, which this computer may have used itself."""
     has_login = any(login.url == url for login in Profiles.for_current_user().all())
-    if has_login and error.message.startswith(CODE_INVALID_TEXT):
+    if (has_login or is_known_cluster) and error.message.startswith(CODE_INVALID_TEXT):
         return (
             f"{CODE_INVALID_TEXT} This computer is already signed in to that server. "
             "If you still need a code, ask for a new one. "

@@ -222,8 +222,10 @@ def leave(
         return
     status = overview.fetch_status(node)
     orphans = _describe_orphaned_data(node, status["node_id"])
+    name = escape_unprintable(status.get("name") or node.url)
+    if (backup := status.get("backup")) and backup["last_success_at"]:
+        print_warning(f"{name} makes a backup. To keep having one, set it up on another server.")
     if remove:
-        name = escape_unprintable(status.get("name") or node.url)
         text = (
             f"Hand over the data of {name}, and then remove it permanently? It can only rejoin "
             "as a new node."
@@ -231,8 +233,10 @@ def leave(
         _confirm_orphaned_data(orphans, text, is_agreed=yes)
     elif orphans:
         # Scripts continue without confirmation, because leaving can be canceled.
-        _confirm_orphaned_data(orphans, "Leave?", is_agreed=yes or not sys.stdin.isatty())
-    _leave_and_wait(node, removes=remove, as_json=caller.as_json)
+        _confirm_orphaned_data(
+            orphans, f"Let {name} leave?", is_agreed=yes or not sys.stdin.isatty()
+        )
+    _leave_and_wait(node, name, removes=remove, as_json=caller.as_json)
     if remove and not is_server_named(caller):
         may_ask = not (yes or caller.as_json) and sys.stdin.isatty()
         offer_to_remove_service(node, status, may_ask=may_ask)
@@ -446,7 +450,7 @@ def _describe_orphaned_data(node: TargetNode, node_id: int) -> str:
     return "\n".join(map(escape_unprintable, reply["lines"]))
 
 
-def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
+def _leave_and_wait(node: TargetNode, name: str, *, removes: bool, as_json: bool) -> None:
     """Make a node leave, and wait until it has handed over its data."""
 
     def request_state(method: str) -> "JsonOf[LeavingState]":
@@ -471,7 +475,9 @@ def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
         send_request(node, "DELETE", f"{MEMBERS_ROUTE}/{node_id}")
         state = request_state("GET")
     print_response(
-        {"node_id": node_id, **state}, lambda _: _render_leave_result(node, state), as_json=as_json
+        {"node_id": node_id, **state},
+        lambda _: _render_leave_result(node, name, state),
+        as_json=as_json,
     )
     if state["deleted"] and not state["removed"]:
         raise CommandError(
@@ -482,10 +488,10 @@ def _leave_and_wait(node: TargetNode, *, removes: bool, as_json: bool) -> None:
         )
 
 
-def _render_leave_result(node: TargetNode, state: "JsonOf[LeavingState]") -> list[Text]:
+def _render_leave_result(node: TargetNode, name: str, state: "JsonOf[LeavingState]") -> list[Text]:
     if state["deleted"]:
         return [printable_text(describe_leaving(state), "yellow")]
-    lines = [Text("the other nodes have all of its data: this node can be shut down")]
+    lines = [Text(f"{name} can be shut down: the other nodes have all of its data")]
     if state["removed"]:
         lines.append(Text("it is removed from the cluster and can only rejoin as a new node"))
     else:

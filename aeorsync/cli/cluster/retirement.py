@@ -8,6 +8,7 @@ from aeorsync.cli.devices.joined_node import find_joined_node, forget_joined_nod
 from aeorsync.cli.devices.service import find_managers
 from aeorsync.cli.devices.service_command import ServiceName, remove_installed
 from aeorsync.cli.output.confirm import ask_yes_no
+from aeorsync.cli.output.text import make_console
 from aeorsync.cli.printing import print_notice
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.target import is_own_server
@@ -31,7 +32,8 @@ def offer_to_remove_service(
     if _is_second_local_node(node) or _cluster_of(folder) != status.get("cluster"):
         return
     if may_ask and ask_yes_no("Stop this server, and remove its service?", default=True):
-        remove_installed(ServiceName.NODE)
+        with make_console(err=True).status("Stopping the server"):
+            remove_installed(ServiceName.NODE)
         print_notice("Removed the node service.")
         folder = _set_aside(folder, status["node_id"])
     else:

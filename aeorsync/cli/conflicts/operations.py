@@ -39,8 +39,8 @@ from aeorsync.client.model import (
 from aeorsync.client.private.roots import PrivateRootFinder
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
-from aeorsync.core.auth.users import ROOT_NAME
 from aeorsync.core.globs import Glob
+from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.paths import TreePath, is_inside
 from aeorsync.core.plurals import format_count
 from aeorsync.core.private.layout import SUFFIX

@@ -44,6 +44,7 @@ from aeorsync.server.web_server import listen
 from aeorsync.storage.data_folder import DataFolder
 
 if TYPE_CHECKING:
+    from aeorsync.api.cluster.placement import PlacementReply
     from aeorsync.api.cluster.status import StatusReply
     from aeorsync.api.operations.stats import StatsReply
     from aeorsync.remote.admin import JsonOf
@@ -106,7 +107,7 @@ def _check_computer(folder: DataFolder, request: ServerRequest, *, is_repeated: 
     settings = _node_settings(request)
     is_finished = folder.root_key_path.exists() and not is_repeated
     if is_finished and not folder.is_new:
-        raise _existing_server_error(folder, "The code still works")
+        raise _existing_server_error(folder, "The code was not sent")
     has_begun = not folder.is_new or folder.reserved_node_id() is not None
     if has_begun and other_data_folder(request.data):
         text = f"the setup of a server has begun in {folder.path.resolve()}"
@@ -117,7 +118,7 @@ def _check_computer(folder: DataFolder, request: ServerRequest, *, is_repeated: 
     if joined and not request.data and (other := DataFolder(Path(joined.data))).has_key:
         raise CommandError(
             f"this computer has joined a cluster already, with its data in {other.path}. The code "
-            "still works. To run that server: aeorsync service start node. To set up a new one, "
+            "was not sent. To run that server: aeorsync service start node. To set up a new one, "
             "name its folder with -D",
             Exit.DATA_UNUSABLE,
         )
@@ -155,7 +156,7 @@ def _join(
                 "This computer becomes a server, with a copy of all files and keys: "
                 f"{format_size(total_bytes)} so far."
             )
-            choose_data_folder(request.data, may_ask=request.may_ask, needed_bytes=total_bytes)
+            choose_data_folder(request.data, may_ask=request.may_ask, joining_bytes=total_bytes)
         folder.check_usable()
         asyncio.run(join_before_first_start(settings))
     except (CommandError, StartupError) as error:
@@ -186,10 +187,16 @@ def _wait_for_first_sync(
         with make_console(err=True).status("First sync") as shown:
             while True:
                 status: JsonOf[StatusReply] = send_request(node, "GET", "/sync/status")
-                peers = status["peers"]
-                if not status["is_joining"] and any(peer["last_sync_at"] for peer in peers):
-                    return status
                 obstacle = _describe_obstacle(status)
+                has_synced = any(peer["last_sync_at"] for peer in status["peers"])
+                if has_synced and not status["is_joining"]:
+                    # The content of folders with limited copies arrives after their entries.
+                    placement: JsonOf[PlacementReply] = send_request(
+                        node, "GET", "/sync/placement"
+                    )
+                    if placement["moves"]["is_complete"]:
+                        return status
+                    obstacle = placement["moves"]["problem"]
                 stalled_polls = stalled_polls + 1 if obstacle else 0
                 if stalled_polls > _MAX_STALLED_POLLS or status["shut_out"]:
                     text = f"the first sync is not finished: {obstacle}. {afterwards}"

@@ -24,8 +24,15 @@ _USABLE_FRACTION: Final = 0.9
 """The part of a disk's free space that the data of a new server may take."""
 
 
-def choose_data_folder(requested: str | None, *, may_ask: bool, needed_bytes: int = 0) -> None:
-    """Set up the data folder of a new node from ``-D``, ``AEORSYNC_DATA`` or a question."""
+def choose_data_folder(
+    requested: str | None, *, may_ask: bool, joining_bytes: int | None = None
+) -> None:
+    """Set up the data folder of a new node from ``-D``, ``AEORSYNC_DATA`` or a question.
+
+    ``joining_bytes`` is the size of the cluster that the node will join. The folder must then have
+    room for that, and no other node.
+    """
+    needed_bytes = joining_bytes or 0
     default = app_directory("XDG_DATA_HOME")
     durable.make_private_parent(default)
     text = requested or data_variable()
@@ -37,6 +44,12 @@ def choose_data_folder(requested: str | None, *, may_ask: bool, needed_bytes: in
         reject_whole_disk(target)
         folder = DataFolder(target)
         folder.check_usable()
+        if joining_bytes is not None and not folder.is_new:
+            raise CommandError(
+                f"{target} has the data of an earlier server; nothing was set up. Repeat the "
+                "command, and name a new or an empty folder with -D",
+                Exit.DATA_UNUSABLE,
+            )
         _require_space(target, needed_bytes, may_ask=may_ask)
         folder.create()
         switch_data_link(target)

@@ -15,7 +15,7 @@ from rich.table import Table
 from rich.text import Text
 
 from aeorsync.cli.output.wrapping import wrap_words
-from aeorsync.core.auth.users import ROOT_NAME
+from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.times import utc_datetime
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.authors import is_root_key_name

@@ -152,7 +152,9 @@ class Departure:
         if not await self._reachable_remaining_nodes():
             raise ConflictError(
                 "no other node that replicates all files can be reached, so this node cannot "
-                "leave; nothing was changed"
+                "leave; nothing was changed. Start another node. If all others are behind NAT, "
+                "wait until they are in sync, and run this on one of them: "
+                "aeorsync cluster remove NAME"
             )
         await blocking.run(self._require_enough_remaining_nodes)
         await self._set_leaving(by, leaving=True)

@@ -19,10 +19,10 @@ from aeorsync.core.auth.api_keys import (
     RuleList,
     merge_rule_lists,
 )
+from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.unicode import normalize
 from aeorsync.errors import BadRequestError
 
-ROOT_NAME = "root"
 _PLAIN_LETTERS = str.maketrans("øłđ", "old")  # Unicode does not decompose these
 MAX_NAME = 64  # characters
 MAX_EMAIL = 254  # characters

@@ -52,6 +52,7 @@ class FakeMember:
     asked: list[Any] = field(default_factory=list)
     absence: MissedDeletionGuard = StandaloneMember.absence
     rejection = StandaloneMember.rejection
+    is_joining = False
     connections = StandaloneMember.connections
     addresses: list[str | None] = field(default_factory=list)
 
