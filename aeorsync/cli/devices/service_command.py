@@ -1,7 +1,6 @@
 """``aeorsync service``: shows, starts, stops and removes the background services."""
 
 import asyncio
-import os
 from collections.abc import Callable
 from enum import Enum
 from typing import Annotated, Any, Final
@@ -212,8 +211,6 @@ def _start_node(managers: list[ServiceManager], definition: ServiceDefinition) -
     from aeorsync.storage.data_folder import DataFolder  # noqa: PLC0415  # loads the storage
 
     folder = DataFolder(app_directory("XDG_DATA_HOME"))
-    if os.path.lexists(folder.path):
-        folder.check_usable()  # its disk may not be mounted
     before, started_at = folder.last_ready_at(), SystemClock().now_ms()
     manager = _start_with_any(managers, definition)
     with make_console(err=True).status("Waiting for the node"):
