@@ -70,6 +70,7 @@ class Moves(msgspec.Struct, frozen=True):
         spare: The number of local files that belong on other nodes, as of the last scan.
         spare_bytes: The total size of those files.
         problem: Why the remaining files could not be fetched; None if there is no problem.
+        lacks_space: Whether files remain to be fetched because the disk has no room for them.
     """
 
     is_complete: bool = True
@@ -82,6 +83,7 @@ class Moves(msgspec.Struct, frozen=True):
     spare: int = 0
     spare_bytes: int = 0
     problem: str | None = None
+    lacks_space: bool = False
 
     @property
     def recovery_message(self) -> str:
