@@ -423,8 +423,8 @@ SETTINGS: Final = (
         name="replace_after",
         toml="cluster.replace_after_seconds",
         default="600",
-        help="Seconds a node may be offline before others take over its copies, 10 to 2592000. "
-        "Use the same value on all nodes.",
+        help="Seconds a node may be offline or full before others take over its copies, 10 to "
+        "2592000. Use the same value on all nodes.",
         metavar="SECONDS",
         kind=int,
     ),

@@ -16,6 +16,9 @@ start, and each event moves as little data as possible:
 After a join or removal, roles are swapped within partitions until all nodes own equally many. This
 moves no data. Copies of a partition are spread over as many zones as possible, which takes
 priority over balance.
+
+A node whose disk is full keeps its place in the map. Each of its partitions also goes to a
+*stand-in*, which is a node with room (`add_stand_ins`).
 """
 
 from collections import deque
@@ -121,6 +124,35 @@ def make_map(
         for node_id in gone:
             layout.remove_node(node_id)
     return PlacementMap(tuple(map(tuple, layout.holders)))
+
+
+def add_stand_ins(
+    placed: PlacementMap,
+    sites: Collection[ContentNode],
+    full: AbstractSet[int],
+    with_room: AbstractSet[int],
+) -> PlacementMap:
+    """Return a map with one more node after each partition's holders for each ``full`` holder.
+
+    The stand-ins are nodes ``with_room`` that are in the map already, and so in its zones. A zone
+    that has no other copy is preferred.
+    """
+    zone_of = {site.node_id: site.zone for site in sites}
+    candidates = {one for holders in placed.partitions for one in holders if one in with_room}
+    partitions = []
+    for partition, holders in enumerate(placed.partitions):
+        nodes = [*holders]
+        for _ in range(sum(one in full for one in holders)):
+            zones = {zone_of[one] for one in nodes if one not in full}
+            ranks = [
+                (zone_of[one] in zones, _rendezvous_score(one, partition), one)
+                for one in candidates.difference(nodes)
+            ]
+            if ranks:
+                *_, stand_in = min(ranks)
+                nodes.append(stand_in)
+        partitions.append(tuple(nodes))
+    return PlacementMap(tuple(partitions))
 
 
 @lru_cache(32)

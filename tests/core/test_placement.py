@@ -11,6 +11,7 @@ from aeorsync.core.placement import (
     PARTITIONS,
     ContentNode,
     PlacementMap,
+    add_stand_ins,
     fnv1a,
     make_map,
     partition_of,
@@ -138,3 +139,18 @@ def test_only_nodes_of_the_chosen_zones_hold_anything_while_one_is_there() -> No
     assert holding(make_map(sites, 1, zones=("garage",))) == {1, 2, 3, 4}
     gone = [msgspec.structs.replace(sites[2], removed_at=1), *sites[:2], sites[3]]
     assert holding(make_map(gone, 1, zones=("cellar",))) == {1, 2, 4}
+
+
+def test_stand_ins_follow_the_holders_and_prefer_a_zone_without_a_copy() -> None:
+    zones = {1: "attic", 2: "cellar", 3: "attic", 4: "cellar", 5: "attic"}
+    sites = [ContentNode(node, node, zone=zone) for node, zone in zones.items()]
+    placed = make_map(sites, 2)
+    extended = add_stand_ins(placed, sites, full={1}, with_room={2, 3, 4})  # 5 does not report
+    for holders, nodes in zip(placed.partitions, extended.partitions, strict=True):
+        assert nodes == ((*holders, 3) if 1 in holders else holders)
+
+
+def test_no_node_outside_the_zones_of_a_folder_stands_in() -> None:
+    sites = [ContentNode(1, 1, zone="attic"), ContentNode(2, 2, zone="cellar")]
+    placed = make_map(sites, 1, zones=["attic"])
+    assert add_stand_ins(placed, sites, full={1}, with_room={2}) == placed

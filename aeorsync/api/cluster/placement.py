@@ -126,6 +126,7 @@ class PlacementReply(ListReply, frozen=True):
             configured manually.
         is_here: Whether the responding node has all data of the requested file. Null if no file
             was requested or it does not exist.
+        full: Ids of the nodes that have been full for so long that others also store their copies.
     """
 
     items: list[FolderPlacement]
@@ -134,6 +135,7 @@ class PlacementReply(ListReply, frozen=True):
     leaving: list[int]
     complete: list[int]
     is_here: bool | None = None
+    full: list[int] = []
 
 
 class NodeWork(msgspec.Struct, frozen=True):
@@ -204,6 +206,7 @@ def _placement_reply(
         leaving=sorted(placement.leaving),
         complete=sorted(complete),
         is_here=None if path is None else _is_stored_locally(node, path),
+        full=sorted(placement.space.full),
     )
 
 

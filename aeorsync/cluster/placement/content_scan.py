@@ -41,6 +41,7 @@ class SurveyResult(NamedTuple):
     """The result of one step of a scan."""
 
     # Files that belong on this node and are missing or incomplete, each with a tree key.
+    # It is a key for which this node stands in only if the step found no other.
     lacking: dict[Content, bytes]
     surplus: list[SurplusFile]  # files that are here and belong on other nodes
 
@@ -183,7 +184,9 @@ def _find_missing_and_surplus(
                 theirs[SurplusFile(history_owner_key(key), version.content, version.deleted)] = (
                     None
                 )
-            elif not version.deleted:
+            elif version.deleted:
+                continue
+            elif version.content not in ours or not placement.is_standing_in(key):
                 ours[version.content] = key
     held = _locally_held_chunks(repository, [*ours, *(spare.content for spare in theirs)])
     return SurveyResult(

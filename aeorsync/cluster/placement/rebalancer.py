@@ -1,17 +1,20 @@
 """Fetches the content that belongs on this node and is missing.
 
-Content is missing after the placement changes: a node joined, a node was offline for so long that
-others take over its copies, or a user changed a folder's number of copies. Content is also missing
-if an entry came from a node that did not have the file, or if a user copied such a file on this
-node.
+Content is missing after the placement changes: a node joined, a node was offline or full for so long
+that others take over its copies, or a user changed a folder's number of copies. Content is also
+missing if an entry came from a node that did not have the file, or if a user copied such a file on
+this node.
 
 `Rebalancer` compares the local content with the placement (`cluster.placement.content_scan`), but
 only after such an event. It then fetches over the peer connections to the nodes that may have the
 content, within their bandwidth limits.
+
+A full node still has most of its files. Its stand-in therefore fetches them only while a tenth of
+its own disk stays free for new files. Otherwise one full disk could fill all others.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing
 from itertools import islice
 from typing import Final
@@ -34,6 +37,7 @@ from aeorsync.core.versions import Content
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.runtime.log import get_logger
+from aeorsync.storage.records.placement import NodeSpace
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.limits import MIB
@@ -47,6 +51,8 @@ MAX_MISSING_FILES: Final = 100_000
 _GROUP_BYTES: Final = 16 * MIB
 _MAX_LISTED_PATHS: Final = 10
 _NO_SOURCE: Final = "no reachable node has them"
+_NO_ROOM_TO_STAND_IN: Final = "this node has too little space for all files of a full node"
+_STAND_IN_RESERVE_DIVISOR: Final = 10
 
 HISTORY_SCAN_PAUSE_S: Final = 300.0
 """Seconds between scans for missing old versions, while the placement is unchanged."""
@@ -70,7 +76,7 @@ class Moves(msgspec.Struct, frozen=True):
         spare: The number of local files that belong on other nodes, as of the last scan.
         spare_bytes: The total size of those files.
         problem: Why the remaining files could not be fetched; None if there is no problem.
-        lacks_space: Whether files remain to be fetched because the disk has no room for them.
+        lacks_space: Whether the disk has no room for some files of which this node is a holder.
     """
 
     is_complete: bool = True
@@ -112,14 +118,23 @@ class Rebalancer:
     """Fetches the content that the placement assigns to this node. Belongs to one event loop."""
 
     def __init__(
-        self, holdings: StorageConfirmations, source: ContentFetcher, replace_after_s: float
+        self,
+        holdings: StorageConfirmations,
+        source: ContentFetcher,
+        replace_after_s: float,
+        fullness: Callable[[], Mapping[int, bool]] = dict,
     ) -> None:
-        """After ``replace_after_s``, others take over the copies of a missing node."""
+        """After ``replace_after_s``, others take over the copies of a missing or full node.
+
+        ``fullness`` returns whether each node is full. It omits the nodes that do not report.
+        """
         self._repository, self._placement = holdings.repository, holdings.repository.placement
         self._connections = holdings.connections
         self._holdings = holdings
         self._source = source
         self._replace_after_s = replace_after_s
+        self._fullness = fullness
+        self._full_since: dict[int, float] = {}
         self._history_fetcher = HistoryFetcher(holdings.repository, source)
         self._reported_digest: str | None = None
         self._checked_failed = self._placement.failed  # the failed nodes that `_moves` is for
@@ -144,12 +159,14 @@ class Rebalancer:
         again_at = 0.0
         while True:
             await asyncio.sleep(POLL_S)
-            if self._update_failed_nodes() or loop_time() >= again_at:
+            changes = self._update_failed_nodes(), self._update_full_nodes()
+            if any(changes) or loop_time() >= again_at:
                 again_at = 0.0 if await self.rebalance() else loop_time() + RETRY_S
 
     async def rebalance(self) -> bool:
         """Fetch assigned content if some may be missing; return whether all is present."""
         self._update_failed_nodes()
+        self._update_full_nodes()
         if self._is_isolated_and_unchanged() and await blocking.run(self._are_files_still_missing):
             return False  # another comparison would have the same result
         failed = self._placement.failed
@@ -197,6 +214,22 @@ class Rebalancer:
         self._placement.failed = failed
         return True
 
+    def _update_full_nodes(self) -> bool:
+        """Update the nodes that are full for too long; return whether the placement changed."""
+        fullness, now = self._fullness(), loop_time()
+        self._full_since = {
+            node: self._full_since.get(node, now) for node, is_full in fullness.items() if is_full
+        }
+        full = frozenset(
+            node for node, since in self._full_since.items() if now - since > self._replace_after_s
+        )
+        space = NodeSpace(full, frozenset(fullness) - full) if full else NodeSpace()
+        if space == self._placement.space:
+            return False
+        _log.info("other nodes stand in for full nodes", nodes=sorted(full))
+        self._placement.space = space
+        return True
+
     async def _fetch_assigned_content(self) -> bool:
         """Fetch everything that belongs here; return whether nothing is missing any more."""
         owed = await blocking.run(lambda: self._placement.missing_content_token)
@@ -204,20 +237,21 @@ class Rebalancer:
             # Owed content is recorded before the commit that causes it becomes visible.
             await blocking.await_result(self._repository.commit(lambda _: None))
         seq = self._repository.head.seq
-        found = await blocking.run(self._scan_placement)
+        found, has_left_out = await blocking.run(self._scan_placement)
         self._last_scan = seq, list(islice(found.lacking, _MAX_LISTED_PATHS))
         size = sum(content.size for content in found.lacking)
         self._holdings.has_surplus |= bool(found.surplus)
         keys = (key for key in found.lacking.values() if not is_system_key(key))
         self._moves = replace(
             self._moves,
-            is_complete=not found.lacking,
+            is_complete=not (found.lacking or has_left_out),
             lacking=len(found.lacking),
             lacking_bytes=size,
             paths=[*map(from_key, islice(keys, _MAX_LISTED_PATHS))],
             spare=len(found.surplus),
             spare_bytes=sum(one.content.size for one in found.surplus),
-            problem=None,
+            problem=_NO_ROOM_TO_STAND_IN if has_left_out else None,
+            lacks_space=self._moves.lacks_space and bool(found.lacking),
         )
         if not found.lacking:
             await blocking.run(self._repository.flush)  # before recording that nothing is missing
@@ -226,36 +260,68 @@ class Rebalancer:
                     lambda _: self._placement.clear_missing_content(owed)
                 )
                 await blocking.await_result(paid)
-            return True
+            return not has_left_out
         _log.info(
             "fetching files that are assigned to this node", files=len(found.lacking), bytes=size
         )
         if not self._has_peers:
             self._moves = replace(self._moves, problem=_NO_SOURCE)
             return False
-        is_whole = True
+        left: dict[Content, bytes] = {}
         for group in group_by_size(found.lacking, _GROUP_BYTES):
-            is_whole = await self._fetch_group(group) and is_whole
+            left |= {one: found.lacking[one] for one in await self._fetch_group(group)}
+        lacks_space = await blocking.run(self._lacks_space_for, left)
+        self._moves = replace(self._moves, lacks_space=lacks_space)
         # Compare again to cover the writes made in the meantime.
-        return is_whole and await self._fetch_assigned_content()
+        return not left and await self._fetch_assigned_content()
 
-    def _scan_placement(self) -> SurveyResult:
-        """Compare everything. Blocking."""
+    def _scan_placement(self) -> tuple[SurveyResult, bool]:
+        """Compare everything; also return whether a full node's files were left out. Blocking."""
         whole = SurveyResult({}, [])
+        standing_in: dict[Content, bytes] = {}
         with closing(scan_placement(self._repository, find_missing=True)) as steps:
             for found in steps:
-                whole.lacking.update(found.lacking)
+                for content, key in found.lacking.items():
+                    if not self._placement.is_standing_in(key):
+                        whole.lacking[content] = key
+                    elif len(standing_in) <= MAX_MISSING_FILES:
+                        standing_in[content] = key
                 whole.surplus.extend(found.surplus)
                 if len(whole.lacking) > MAX_MISSING_FILES:
                     break
-        return whole
+        fitting = self._files_that_fit(standing_in, sum(one.size for one in whole.lacking))
+        for content in fitting:
+            whole.lacking.setdefault(content, standing_in[content])
+        return whole, len(fitting) < len(standing_in)
+
+    def _files_that_fit(self, contents: Iterable[Content], own_bytes: int) -> list[Content]:
+        """Return the files that a stand-in has room for after its own. Blocking."""
+        disk = self._repository.store.disk_space
+        room = disk.available_bytes() - disk.total() // _STAND_IN_RESERVE_DIVISOR - own_bytes
+        fitting = []
+        for content in contents:
+            if content.size <= room:
+                room -= content.size
+                fitting.append(content)
+        return fitting
+
+    def _lacks_space_for(self, files: Mapping[Content, bytes]) -> bool:
+        """Whether one of these files is this node's own, and does not fit. Blocking.
+
+        Two full nodes that stood in for each other would otherwise stay full forever.
+        """
+        available = self._repository.store.disk_space.available_bytes()
+        return any(
+            content.size > available and not self._placement.is_standing_in(key)
+            for content, key in files.items()
+        )
 
     @property
     def _has_peers(self) -> bool:
         return any(connection.is_active for connection in self._connections().values())
 
-    async def _fetch_group(self, contents: list[Content]) -> bool:
-        """Fetch files from any node that has them; return whether all arrived."""
+    async def _fetch_group(self, contents: list[Content]) -> list[Content]:
+        """Fetch files from any node that has them; return those that did not arrive."""
         began = loop_time()
         left, problem = await self._source.fetch_files(contents, is_own=True)
         brought = len(contents) - len(left)
@@ -270,7 +336,7 @@ class Rebalancer:
             bytes_per_s=round(size / max(loop_time() - began, 0.001)),
             problem=(problem or _NO_SOURCE) if left else moves.problem,
         )
-        return not left
+        return left
 
 
 class HistoryFetcher:

@@ -5,6 +5,14 @@ the *holders* of each path. The map is a pure function of the member, node metad
 policy records, so all nodes compute the same holders without communicating (`core.placement`).
 Only mesh nodes are holders. Other nodes fetch everything, as if there were no limit. A node that
 is leaving stores nothing for the cluster.
+
+A *stand-in* stores the files of a full holder too, but is no holder. Nodes learn of a full disk at
+different times, and older nodes never do, so no node may rely on another one's standing in:
+
+    the full node      keeps its files, and keeps trying to fetch the others; it therefore counts
+                       as full until it has room for all of them
+    a quorum           counts only holders
+    a surplus file     is dropped only when all holders have it, including the full one
 """
 
 from collections.abc import Mapping
@@ -13,7 +21,13 @@ from typing import Final, NamedTuple, TypeAlias
 
 from aeorsync.core.hashing import short_hash
 from aeorsync.core.paths import TreePath, from_key, to_key
-from aeorsync.core.placement import ContentNode, PlacementMap, make_map, partition_of
+from aeorsync.core.placement import (
+    ContentNode,
+    PlacementMap,
+    add_stand_ins,
+    make_map,
+    partition_of,
+)
 from aeorsync.core.replication.topology import Topology
 from aeorsync.runtime import randomness
 from aeorsync.storage.plain_repository import PlainRepository
@@ -53,6 +67,13 @@ class PlacementGroup(NamedTuple):
     partition: int
 
 
+class NodeSpace(NamedTuple):
+    """The nodes that need stand-ins, and the nodes that can stand in for them."""
+
+    full: frozenset[int] = _NO_NODES
+    with_room: frozenset[int] = _NO_NODES
+
+
 class Placement:
     """A `ContentPlacement` that maps files to their holders. Blocking and thread-safe."""
 
@@ -65,6 +86,7 @@ class Placement:
         self.roles = Roles(repository)
         # Nodes that have been offline for so long that other nodes now store their copies.
         self.failed = _NO_NODES
+        self.space = NodeSpace()
         self._missing_token = _MISSING_CONTENT.read(repository)
         self.has_lost_packs = (
             PACKS_MISSING_SINCE.read(repository) is not None
@@ -87,11 +109,21 @@ class Placement:
         if group is None:
             return True
         known = self._current_cache()
-        holders = known.map((group.copies, group.zones)).holders(group.partition)
-        is_ours = self._node_id in holders or self._node_id not in known.limited_nodes
+        nodes = known.map_with_stand_ins((group.copies, group.zones)).holders(group.partition)
+        is_ours = self._node_id in nodes or self._node_id not in known.limited_nodes
         if not is_ours:
             self._mark_partial(known)
         return is_ours
+
+    def is_standing_in(self, key: bytes) -> bool:
+        """Whether the file at a tree key is placed here only because a holder is full."""
+        group = self.group_of(key) if self.space.full else None
+        if group is None:
+            return False
+        known, rule = self._current_cache(), (group.copies, group.zones)
+        if self._node_id in known.map(rule).holders(group.partition):
+            return False
+        return self._node_id in known.map_with_stand_ins(rule).holders(group.partition)
 
     def _mark_partial(self, known: "_PlacementCache") -> None:
         """Record, once per placement, that content may be skipped from now on.
@@ -191,11 +223,13 @@ class Placement:
 
     @property
     def digest(self) -> str:
-        """A short string that changes whenever the assignment of holders changes."""
+        """A short string that changes whenever the holders or their stand-ins change."""
         if not self.is_limited:
             return ""
         known, rules = self._current_cache(), self.rules()
-        maps = [known.map(rule).digest for rule in rules.values() if rule != EVERYWHERE]
+        maps = [
+            known.map_with_stand_ins(rule).digest for rule in rules.values() if rule != EVERYWHERE
+        ]
         return short_hash(repr((rules, maps)), _DIGITS)
 
     def rules(self) -> dict[TreePath, PlacementRule]:
@@ -224,20 +258,16 @@ class Placement:
         return known.compute_map(rule, without) if without else known.map(rule)
 
     def _current_cache(self) -> "_PlacementCache":
-        metadata, failed, roles, known = (
-            self._metadata.all(),
-            self.failed,
-            self.roles.all(),
-            self._known,
-        )
-        if known is None or not known.matches_inputs(metadata, failed, roles):
+        metadata, roles = self._metadata.all(), self.roles.all()
+        failed, space, known = self.failed, self.space, self._known
+        if known is None or not known.matches_inputs(metadata, failed, space, roles):
             members = self._members.all().values()
             sites = [
                 ContentNode(one.node_id, one.joined_at, one.removed_at, metadata[one.node_id].zone)
                 for one in members
                 if one.node_id in metadata and metadata[one.node_id].topology is Topology.MESH
             ]
-            self._known = known = _PlacementCache(metadata, failed, roles, sites)
+            self._known = known = _PlacementCache(metadata, failed, space, roles, sites)
         return known
 
 
@@ -248,31 +278,46 @@ class _PlacementCache:
         self,
         metadata: Mapping[int, NodeMetadata],
         failed: frozenset[int],
+        space: NodeSpace,
         roles: Mapping[int, Role],
         sites: list[ContentNode],
     ) -> None:
         self._facts, self._failed, self._roles, self._sites = metadata, failed, roles, sites
+        self._space = space
         self.leaving = frozenset(node for node, role in roles.items() if role.leaving)
         # The nodes that store only their assigned content. All other nodes store everything.
         self.limited_nodes = self.leaving.union(
             one.node_id for one in sites if one.removed_at is None
         )
         self._maps: dict[PlacementRule, PlacementMap] = {}
+        self._maps_with_stand_ins: dict[PlacementRule, PlacementMap] = {}
 
     def matches_inputs(
         self,
         metadata: Mapping[int, NodeMetadata],
         failed: frozenset[int],
+        space: NodeSpace,
         roles: Mapping[int, Role],
     ) -> bool:
         """Return whether the maps were computed from these inputs."""
-        return self._facts is metadata and self._failed is failed and self._roles is roles
+        has_same_records = self._facts is metadata and self._roles is roles
+        return has_same_records and self._failed is failed and self._space is space
 
     def map(self, rule: PlacementRule) -> PlacementMap:
         """Return the cached placement map for a rule."""
         if rule not in self._maps:
             self._maps[rule] = self.compute_map(rule, _NO_NODES)
         return self._maps[rule]
+
+    def map_with_stand_ins(self, rule: PlacementRule) -> PlacementMap:
+        """Return the cached map for a rule in which the stand-ins follow the holders."""
+        full, with_room = self._space
+        if not full:
+            return self.map(rule)
+        if rule not in self._maps_with_stand_ins:
+            extended = add_stand_ins(self.map(rule), self._sites, full, with_room)
+            self._maps_with_stand_ins[rule] = extended
+        return self._maps_with_stand_ins[rule]
 
     def compute_map(self, rule: PlacementRule, without: AbstractSet[int]) -> PlacementMap:
         """Compute the placement map for a rule, also excluding the nodes in ``without``."""

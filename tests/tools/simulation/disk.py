@@ -10,6 +10,7 @@ from typing import Any, Self
 
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.store.base import Change, Commit, Head, StoredChunk
+from aeorsync.storage.store.disk_space import StorageSpace
 from tests.support.memory_store import MemoryStore
 
 _DICTS = ("_chunks", "_touched", "_nodes", "_node_seqs", "_roots")
@@ -21,6 +22,23 @@ class CrashedError(BaseException):
     def __init__(self, disk: "Disk") -> None:
         super().__init__("crashed")
         self.disk = disk
+
+
+class LimitedSpace(StorageSpace):
+    """A disk whose free space stays as it was set, whatever is stored."""
+
+    def __init__(self, available: int, total: int = 1 << 30) -> None:
+        super().__init__()
+        self._available, self._total = available, total
+
+    def available_bytes(self) -> int:
+        return self._available
+
+    def total(self) -> int:
+        return self._total
+
+    def claim_bytes(self, size: int) -> None:
+        self.require(size)
 
 
 class Disk(MemoryStore):

@@ -80,6 +80,7 @@ class PlacedNode(Node):
     """A node with the placement components needed to store only some files."""
 
     cluster: "Placed | None" = None
+    fullness: dict[int, bool] = field(default_factory=dict)  # what the nodes have reported to it
     placement: Placement = field(init=False)
     holdings: StorageConfirmations = field(init=False)
     keeper: Rebalancer = field(init=False)
@@ -94,7 +95,7 @@ class PlacedNode(Node):
         self.placement = repository.placement
         self.holdings = StorageConfirmations(repository, self.links, self.clock)
         self.source = ContentFetcher(repository, self.ways)
-        self.keeper = Rebalancer(self.holdings, self.source, REPLACE_S)
+        self.keeper = Rebalancer(self.holdings, self.source, REPLACE_S, lambda: self.fullness)
         self.leaving = make_leaving(self)
         self.collector = GarbageCollector(repository, self.clock)
 
