@@ -56,6 +56,7 @@ from aeorsync.api.cluster import (
     diverged,
     joining,
     members,
+    node_reports,
     orphans,
     peer_events,
     peers,
@@ -66,6 +67,7 @@ from aeorsync.api.cluster import (
     push,
     roles,
     rotations,
+    safety,
     sources,
     status,
 )
@@ -171,7 +173,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(members, certificates, policies, joining, roles, placement, diverged, rotations),
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
-        *(addresses, port_mapping, public_address, suspensions, attention),
+        *(addresses, port_mapping, public_address, suspensions, attention, safety, node_reports),
         *(
             metrics,
             stats,

@@ -12,6 +12,7 @@ users and peers request:
     members/            tracks cluster membership, and decides when tombstones may be dropped
     peers/              stores the settings and statistics of connections
     placement/          moves content to the nodes that should store it
+    safety/             counts the copies of each file, from what the nodes report
     acknowledgements/   tracks which peers have each write, and the clients that wait for them
     content_fetcher.py  fetches missing content from the nearest node that has it
 """
@@ -165,6 +166,7 @@ class Member:
             on_key_mismatch=None if rotations is None else rotations.exchange_notices,
         )
         self.upload_limit = self._context.upload_limit
+        self.reports = self._context.reports
 
         def connections() -> Mapping[int, PeerConnection]:
             return self.connections.all

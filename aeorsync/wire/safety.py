@@ -26,7 +26,7 @@ class NodeSafety(msgspec.Struct, frozen=True, kw_only=True):
 
     Attributes:
         node_id: Id of the node.
-        name: Its name, or its id if the name is not known.
+        name: Its name, or "node" and its id if the name is not known.
         is_self: Whether it is the responding node.
         version: Its software version, or null if that is not known.
         state: ``ok``, ``receiving``, ``behind`` (it lacks files and is not receiving any),

@@ -278,6 +278,7 @@ def test_trouble_of_a_peer_is_listed_while_it_is_connected(
     entry = AttentionItem(id="disk-full", kind="disk", text="Full.")
     call.here.node.feature_state(node_entries.PeerEntries).by_node_id[2] = [entry]
     set_peer(call, monkeypatch, state="active")
+    monkeypatch.setattr(call.here.node.member, "node_names", lambda: {2: "attic"})
     assert attention(call)[0]["text"] == "On the node attic: Full."
     set_peer(call, monkeypatch)
     assert attention(call) == []

@@ -7,6 +7,7 @@ files-damaged          a current file needs a chunk that was found damaged    ye
 disk-full              the data folder's disk is over 90% full, or read-only  yes
 backup-…               see `api.state.backups`                                yes
 certificate-expiring   the renewal fails, and under 14 days are left          yes
+copies-…               see `copy_entries`                                     no
 rejected-…             see `replication_entries`                              no
 node-lost:ID           an offline, unpaused peer has not synced for a day     no
 old-key:ID             a member has not confirmed the new signing key         no
@@ -22,6 +23,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from aeorsync.api.attention.copy_entries import list_copy_entries
 from aeorsync.api.attention.replication_entries import list_replication_entries
 from aeorsync.api.cluster.peers import describe_peers
 from aeorsync.api.state.damaged_files import DamagedFiles
@@ -44,7 +46,7 @@ _MAX_ENTRIES_PER_PEER: Final = 5
 
 @dataclass(slots=True)
 class PeerEntries:
-    """Each peer's own entries, as of the last exchange of device reports with it."""
+    """Each peer's entries from the exchange of device reports; 0.5.0 sends them only there."""
 
     by_node_id: dict[int, list[AttentionItem]] = field(default_factory=dict)
 
@@ -53,6 +55,7 @@ async def list_for_administrator(node: Node) -> list[AttentionItem]:
     """Return all entries in the table, and those that connected peers have sent."""
     return [
         *await list_own_entries(node),
+        *await list_copy_entries(node),
         *await _entries_of_peers(node),
         *await list_replication_entries(node),
         *await _lost_nodes(node),
@@ -69,20 +72,24 @@ async def list_own_entries(node: Node) -> list[AttentionItem]:
 
 
 async def _entries_of_peers(node: Node) -> list[AttentionItem]:
+    """Return the other nodes' entries. A silent node cannot say that its trouble has ended."""
+    reported = node.member.reports.current()
     received = node.feature_state(PeerEntries).by_node_id
-    # A peer that is not connected cannot say that its trouble has ended.
-    connected = (peer for peer in node.member.peers() if peer.state == "active")
-    troubled = [peer for peer in connected if received.get(peer.node_id)]
-    if not troubled:
+    connected = (peer.node_id for peer in node.member.peers() if peer.state == "active")
+    entries = {node_id: tuple(received.get(node_id, ())) for node_id in connected}
+    entries.update((node_id, report.attention) for node_id, report in reported.items())
+    del entries[node.member.node_id]
+    if not any(entries.values()):
         return []
+    names = await blocking.run(node.member.node_names)
     return [
         replace(
             entry,
-            id=f"{entry.id}:{peer.node_id}",
-            text=f"On the node {peer.display_name}: {entry.text}",
+            id=f"{entry.id}:{node_id}",
+            text=f"On the node {names.get(node_id, node_id)}: {entry.text}",
         )
-        for peer in await describe_peers(node, troubled)
-        for entry in received[peer.node_id][:_MAX_ENTRIES_PER_PEER]
+        for node_id, some in sorted(entries.items())
+        for entry in some[:_MAX_ENTRIES_PER_PEER]
     ]
 
 

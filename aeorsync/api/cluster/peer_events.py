@@ -6,14 +6,17 @@ root         the tree changed. Sent once per batch of commits, and not for chang
              that the peer pulls directly from their source are announced with the next keepalive.
              Also sent to request the peer's progress.
 heartbeat    every 15 s; the peer uses it to compare clocks
+report       asks a peer that this node cannot reach for its report, because a user is waiting
 
 A *quiet* peer (`QUIET_HEADER`) gets the state of this node's trees in ``hello``, and in each
 ``heartbeat`` after a change (`cluster.connections.peer_trees`). Changes that it pulls directly
 from their source are not announced to it, unless it reports that it has lost that source, or they
-are large (`MIN_ANNOUNCED_BYTES`).
+are large (`MIN_ANNOUNCED_BYTES`). The same events carry this node's report
+(`cluster.safety.table`).
 """
 
 from collections.abc import AsyncGenerator, Iterator
+from typing import TypeVar
 
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
@@ -33,18 +36,21 @@ from aeorsync.api.web.sse import (
 )
 from aeorsync.cluster.connections.recent_trees import trees_digest
 from aeorsync.cluster.feed import batch_senders, has_relevant_changes
+from aeorsync.cluster.safety.table import has_connection
 from aeorsync.core.encoders import encode_json
 from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.storage.store.base import Head
 from aeorsync.wire.brief import BriefHello
 from aeorsync.wire.headers import QUIET_HEADER
 from aeorsync.wire.limits import KIB
-from aeorsync.wire.peers import HelloEvent, RootChangedEvent, TreeState
+from aeorsync.wire.node_reports import NodeReport
+from aeorsync.wire.peers import Heartbeat, HelloEvent, RootChangedEvent, TreeState
 
 MIN_ANNOUNCED_BYTES = 256 * KIB
 """Size from which relayed changes are announced to quiet peers, too. Their line to the source may
 be slow, and the announcements cost little in comparison."""
 _MAX_QUEUED_COMMITS = 16
+_Event = TypeVar("_Event", HelloEvent, Heartbeat)
 
 routes = Routes()
 
@@ -108,6 +114,10 @@ class _PeerEvents:
         self._stats = call.node.sync_stats
         self._reported_bytes = self._stats.pulled_bytes  # as of the last report
         self._state: TreeState | None = None  # reported last
+        self._reports = call.node.member.reports
+        self._report_requests = self._reports.report_requests
+        self._report: NodeReport | None = None  # likewise
+        self._relayed_digest = ""  # likewise
 
     def opening(self, *, is_brief: bool) -> Iterator[bytes]:
         """Yield the first events."""
@@ -120,7 +130,7 @@ class _PeerEvents:
             version=__version__,
             state=self._changed_state(head),
         )
-        greeting = BriefHello(head.seq) if is_brief else hello
+        greeting = BriefHello(head.seq) if is_brief else self._with_changed_reports(hello)
         yield format_event("hello", encode_json(greeting), str(head.seq))
         if self._is_quiet and self._writers.has_waiting_clients:
             # The request for the peer's position may have fallen between two streams.
@@ -133,10 +143,15 @@ class _PeerEvents:
             yield self._root_event(via)
         elif wakeup.keepalive is not None:
             yield wakeup.keepalive
+        if self._report_requests != self._reports.report_requests:
+            self._report_requests = self._reports.report_requests
+            if self._is_quiet and not has_connection(self._reports.own, self._peer_id):
+                yield format_event("report", b"{}", str(self._repository.head.seq))
         if wakeup.heartbeat is not None:
             head = self._repository.head
             self._mark_reported()
             heartbeat = replace(wakeup.heartbeat, state=self._changed_state(head))
+            heartbeat = self._with_changed_reports(heartbeat)
             yield format_event("heartbeat", encode_json(heartbeat), str(head.seq))
 
     def _senders_to_announce(self, wakeup: StreamWakeup) -> tuple[int, ...] | None:
@@ -174,6 +189,19 @@ class _PeerEvents:
         is_awaited = self._writers.has_waiting_clients
         event = RootChangedEvent(head.root.hex(), head.seq, is_awaited, via, tombstones_hash)
         return format_event("root", encode_json(event), str(head.seq))
+
+    def _with_changed_reports(self, event: _Event) -> _Event:
+        """Add the report and the digest of the relayed reports, unless they were sent last."""
+        if not self._is_quiet:
+            return event
+        is_filtered = not self._scope.is_everything
+        reports = self._reports.reports_for(self._peer_id, is_filtered=is_filtered)
+        if reports.report != self._report:
+            event = replace(event, report=reports.report)
+        if reports.relayed_digest != self._relayed_digest:
+            event = replace(event, relayed=reports.relayed_digest)
+        self._report, self._relayed_digest = reports.report, reports.relayed_digest
+        return event
 
     def _changed_state(self, head: Head) -> TreeState | UnsetType:
         """Return the state for a quiet peer, unless it is the one that was reported last."""

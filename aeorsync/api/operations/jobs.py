@@ -14,6 +14,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
+from aeorsync.api.state.copies import CopyCount
 from aeorsync.api.state.damaged_files import DamagedFiles
 from aeorsync.api.state.node import Node
 from aeorsync.api.state.task_queue import TaskControl, TaskRunner
@@ -108,7 +109,10 @@ async def collect_garbage(
         publish_event(node, "gc_started", {"dry_run": False})
     released = await node.member.confirmations.find_releasable_files()
     run = partial(node.files.collector.run, **msgspec.structs.asdict(args), droppable=released)
-    found = await blocking.run(run, progress=progress, check=check)
+    try:
+        found = await blocking.run(run, progress=progress, check=check)
+    finally:
+        node.feature_state(CopyCount).releases += bool(released)
     if not dry_run:
         publish_event(node, "gc_completed", gc_summary(found, args, node.wall.monotonic() - began))
     return found

@@ -16,6 +16,7 @@ from aeorsync.cluster.peers.scope import UNRESTRICTED_WRITE_RIGHTS, WriteRights
 from aeorsync.cluster.peers.sync_stats import SyncStats
 from aeorsync.cluster.pull.cycle import CycleReport
 from aeorsync.cluster.pull.downloads import Downloads
+from aeorsync.cluster.safety.table import ReportTable
 from aeorsync.remote.peer import PeerClient
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.concurrency.bus import Bus
@@ -56,15 +57,19 @@ class PeerConnectionContext:
     # Returns the nodes that this node pulls all changes from directly; set by
     # `PeerConnectionRegistry`.
     direct_sources: Callable[[], set[int]] = set
+    # Returns whether filters hide any path from a node; set by the registry, too.
+    hides_paths_from: Callable[[int], bool] = lambda _: True
     # Called after a change that may have removed a direct source; set by the registry, too.
     on_connection_change: Callable[[], None] = lambda: None
     # Called when a peer may have another signing key; None if this node cannot follow rotations.
     on_key_mismatch: Callable[[PeerConnectionRecord], Awaitable[None]] | None = None
     turns: FirstPullTurns = field(default_factory=FirstPullTurns)
     recent_trees: RecentTrees = field(init=False)
+    reports: ReportTable = field(init=False)
     upload_limit: UploadLimit | None = field(init=False)  # None for no limit
 
     def __post_init__(self) -> None:
         self.recent_trees = RecentTrees(self.repository)
+        self.reports = ReportTable(self.node_id, self.wall)
         rate = self.defaults.upload_limit * 1000
         self.upload_limit = UploadLimit(rate) if rate else None

@@ -97,6 +97,7 @@ class PeerConnectionRegistry:
         self.discovery = PeerDiscovery(context, helpers)
         self._context = context
         context.direct_sources = self.direct_sources
+        context.hides_paths_from = self.hides_paths_from
         context.on_connection_change = self._replace_lost_sources
         self._roster = roster
         self._versionless = versionless
@@ -169,6 +170,10 @@ class PeerConnectionRegistry:
     def scope_for(self, node_id: int | None) -> PeerScope:
         """Return the paths that a node may receive; ``node_id`` is None if it sent no id."""
         return self._context.rights.narrow_scope(scope_for_node(node_id, self.records()))
+
+    def hides_paths_from(self, node_id: int) -> bool:
+        """Return whether filters keep any path from a node."""
+        return not self.scope_for(node_id).is_everything
 
     async def record_peer_filters(self, header: OfferHeader) -> None:
         """Store the filters that a pushing node applies to what it sends."""

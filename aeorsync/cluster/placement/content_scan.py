@@ -138,6 +138,12 @@ def is_stored_locally(repository: Repository, content: Content) -> bool:
     return _is_complete(repository, content, _locally_held_chunks(repository, [content]))
 
 
+def find_stored_contents(repository: Repository, contents: Sequence[Content]) -> set[Content]:
+    """Return those files whose chunks are all on this node. Blocking."""
+    held = _locally_held_chunks(repository, contents)
+    return {one for one in contents if _is_complete(repository, one, held)}
+
+
 def _iter_entry_batches(
     repository: Repository, waiting: list[bytes]
 ) -> Iterator[list[KeyedEntry]]:

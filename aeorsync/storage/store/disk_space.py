@@ -29,6 +29,7 @@ P = ParamSpec("P")
 
 MIN_FREE_BYTES: Final = 64 << 20
 """Bytes that files leave free; less on a small disk (`DiskUsage.cap_for_small_disk`)."""
+NO_SPACE_REASON: Final = "not enough space on the disk of this node"
 _CREDIT: Final = 8 << 20
 """Bytes that files may take before the free space is checked again."""
 _STEPS: Final = 8
@@ -232,8 +233,7 @@ def disk_write_error(error: OSError, kept: str = "nothing was changed") -> Unava
 def no_space_message(size: int, available: int) -> str:
     """Return the message for a file of ``size`` bytes when only ``available`` bytes are free."""
     return (
-        f"not enough space on the disk of this node: {format_size(size)} needed, "
-        f"{format_size(available)} free for files"
+        f"{NO_SPACE_REASON}: {format_size(size)} needed, {format_size(available)} free for files"
     )
 
 

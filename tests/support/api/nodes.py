@@ -43,6 +43,7 @@ from aeorsync.cluster.peers.scope import ALL_PATHS, UNRESTRICTED_WRITE_RIGHTS, P
 from aeorsync.cluster.placement.rebalancer import NO_MOVES
 from aeorsync.cluster.pull.downloads import Downloads
 from aeorsync.cluster.push_receiver import PushReceiver
+from aeorsync.cluster.safety.table import ReportTable
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.api_keys import KeyRecord, KeyRule
 from aeorsync.core.auth.tokens import ROOT, SYNC_SCOPE, SigningKey
@@ -273,7 +274,9 @@ async def running(
     usual = StandaloneMember()
     usual.guarantees = standalone_guarantees(repository, clock)
     usual.roster = getattr(member, "roster", None) or Roster(repository)
-    for name in ("roster", "guarantees", "write_rejection_reason", "write_rejection_reason_at"):
+    usual.reports = ReportTable(member.node_id, clock)
+    shared = ("roster", "guarantees", "reports")
+    for name in (*shared, "write_rejection_reason", "write_rejection_reason_at"):
         if not hasattr(member, name):
             setattr(member, name, getattr(usual, name))
     accounts = Accounts(repository)

@@ -1,0 +1,145 @@
+"""Every real node gives the same true answer to whether the files are safe."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.support.nodes import NodeProcess, have_same_tree, mesh, pause, wait_until
+from tests.support.patches import patched
+from tests.support.ports import free_port
+from tests.support.small_disk import tmpfs
+
+SETTLES_SOON = patched(
+    "from aeorsync.api.attention import copy_entries; copy_entries.SETTLE_S = 0.0",
+    "from aeorsync.cluster.safety import tally; tally.SETTLE_S = 0.0",
+)
+NO_BACKUP = " There is no backup."
+
+
+def answer(node):
+    return node.get("/sync/safety")["answer"]
+
+
+def await_answer(expected, *nodes):
+    try:
+        wait_until(lambda: all(answer(node) == expected for node in nodes))
+    finally:
+        assert [answer(node) for node in nodes] == [expected] * len(nodes)
+
+
+def at_risk(node):
+    items = node.get("/sync/safety/files")["items"]
+    return {one["path"]: one["holders"] for one in items}
+
+
+def states(node):
+    return {one["name"]: one["state"] for one in node.get("/sync/safety")["nodes"]}
+
+
+def attention_ids(node):
+    return [entry["id"] for entry in node.get("/attention")["items"]]
+
+
+def behind_nat():
+    return "--advertise-url", f"http://127.0.0.1:{free_port()}"
+
+
+@pytest.fixture
+def nas(tmp_path: Path):
+    with NodeProcess(tmp_path / "nas", "--name", "nas", **SETTLES_SOON) as node:
+        yield node
+
+
+def test_the_answer_follows_a_second_server_that_joins_fails_and_returns(nas, tmp_path):
+    nas.put("/a", b"1" * 1000)
+    assert answer(nas) == "This is the only server." + NO_BACKUP
+    with nas.start_peer(tmp_path / "attic", "--name", "attic", **SETTLES_SOON) as attic:
+        await_answer("Every file is on 2 servers." + NO_BACKUP, nas, attic)
+        assert (at_risk(nas), attention_ids(nas)) == ({}, [])
+        attic.kill()
+        nas.put("/b", b"2" * 1000)
+        await_answer(
+            "2 files (2.0 kB) are confirmed only on nas, because attic is silent (last heard "
+            "less than a minute ago). No backup is known.",
+            nas,
+        )
+        assert at_risk(nas) == {"/a": ["nas"], "/b": ["nas"]}
+        assert states(nas) == {"nas": "ok", "attic": "unknown"}
+        wait_until(lambda: attention_ids(nas) == ["copies-unknown"])
+        attic.start()
+        await_answer("Every file is on 2 servers." + NO_BACKUP, nas, attic)
+        wait_until(lambda: attention_ids(nas) == [])
+
+
+def test_a_full_node_gives_the_answer_for_files_that_it_does_not_know(nas, tmp_path):
+    with (
+        tmpfs(tmp_path / "disk", "40m") as disk,
+        nas.start_peer(disk / "attic", "--name", "attic", **SETTLES_SOON) as attic,
+    ):
+        nas.put("/note", b"fits")
+        nas.put("/secret film", os.urandom(50_000_000))
+        await_answer(
+            "1 file (50.0 MB) is only on nas, because attic is full." + NO_BACKUP, nas, attic
+        )
+        assert at_risk(nas) == {"/secret film": ["nas"]}
+        assert attic.get("/sync/safety/files")["more_on"] == "nas"
+        assert states(nas) == {"nas": "ok", "attic": "full"}
+        assert "copies-missing" in attention_ids(attic)
+        nas.delete("/secret film")
+        await_answer("Every file is on 2 servers." + NO_BACKUP, nas, attic)
+
+
+def test_nodes_behind_nat_learn_of_each_other_through_their_common_peer(nas, tmp_path):
+    with (
+        nas.start_peer(tmp_path / "home", "--name", "home", *behind_nat()) as home,
+        nas.start_peer(tmp_path / "cabin", "--name", "cabin", *behind_nat()) as cabin,
+    ):
+        home.put("/photo")
+        await_answer("Every file is on 3 servers." + NO_BACKUP, nas, home, cabin)
+        own, other, _ = home.get("/sync/safety")["nodes"]
+        assert (other["name"], own["cut_off_from"]) == ("cabin", [other["node_id"]])
+        cabin.kill()
+        wait_until(lambda: states(home)["cabin"] == "unknown", 120)
+        assert answer(home).startswith("Every file is on 2 servers, as far as is known: cabin is")
+
+
+def test_a_file_that_a_filter_keeps_from_the_peer_counts_once_and_needs_no_attention(
+    nas, tmp_path
+):
+    with nas.start_peer(tmp_path / "attic", "--name", "attic", **SETTLES_SOON) as attic:
+        wait_until(lambda: attic.peers() and nas.peers())
+        attic.change(nas, excludes=["/films"])
+        wait_until(lambda: nas.link(attic)["state"] == "active")
+        nas.put("/films/one", b"1" * 2000)
+        nas.put("/docs/two")
+        expected = "1 file (2.0 kB) is only on nas, because attic is set to sync only some files."
+        await_answer(expected + NO_BACKUP, nas, attic)
+        assert attention_ids(nas) == []
+
+
+def test_dropped_copies_no_longer_count(tmp_path):
+    with mesh(tmp_path) as nodes:
+        first = nodes[0]
+        for number in range(12):
+            first.put(f"/films/{number}", os.urandom(1000))
+        await_answer("Every file is on 3 servers." + NO_BACKUP, *nodes)
+        first.request_json("PUT", "/sync/policies", json={"path": "/films", "copies": 2})
+        wait_until(lambda: have_same_tree(*nodes))
+
+        def has_dropped():
+            first.collect_garbage()
+            return answer(first) == "Every file is on 2 servers." + NO_BACKUP
+
+        wait_until(has_dropped)
+
+
+def test_both_versions_of_a_conflict_need_their_copies(nas, tmp_path):
+    with nas.start_peer(tmp_path / "attic", "--name", "attic") as attic:
+        await_answer("There are no files yet." + NO_BACKUP, nas, attic)
+        pause(nas, attic, is_paused=True)
+        nas.put("/plan", b"mine")
+        attic.put("/plan", b"yours")
+        wait_until(lambda: at_risk(nas) == {"/plan": ["nas"]})
+        pause(nas, attic, is_paused=False)
+        await_answer("Every file is on 2 servers." + NO_BACKUP, nas, attic)
