@@ -1,28 +1,30 @@
-"""``aeorsync status``: shows the peers, conflicts and problems of a running node."""
+"""``aeorsync status``: shows whether the files are safe, and the problems of a running node."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
-from rich.console import RenderableType
+from rich.console import Group, RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.peers import explain_no_peers
 from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
-from aeorsync.cli.commands import Commands
+from aeorsync.cli.attention import fetch_attention, render_attention
+from aeorsync.cli.cluster.safety import fetch_safety, node_names, render_answer, render_nodes
+from aeorsync.cli.commands import Commands, flag
 from aeorsync.cli.expiries import Expiry, list_expiring, render_expiring
 from aeorsync.cli.living_node import at_living_node
 from aeorsync.cli.node_requests import escape_json, send_request
-from aeorsync.cli.output.tables import peers_table
+from aeorsync.cli.output.tables import connection_notes, peers_table
 from aeorsync.cli.output.text import format_size, format_time, print_lines
 from aeorsync.cli.printing import print_text
 from aeorsync.cli.server_options import RequestOptions
-from aeorsync.cli.suggested_commands import attention_command, node_command
+from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count
-from aeorsync.errors import DeniedError, NotFoundError
+from aeorsync.errors import DeniedError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.attention import NO_BACKUP_ADVICE
 
@@ -33,8 +35,9 @@ if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
     from aeorsync.search.service import SearchState
     from aeorsync.storage.records.exposed_keys import ExposedKey
-    from aeorsync.wire.attention import AttentionItem, AttentionReply
+    from aeorsync.wire.attention import AttentionItem
     from aeorsync.wire.conflicts import ConflictsReply
+    from aeorsync.wire.safety import SafetyReply
     from aeorsync.wire.suspensions import SuspensionItem
 
 commands = Commands()
@@ -42,8 +45,14 @@ _MAX_PATHS_SHOWN: Final = 10
 
 
 @commands.command("status")
-def status(*, caller: RequestOptions) -> None:
-    """Show the status of a running node: peers, sync problems, conflicts and suspensions.
+def status(
+    *,
+    check: Annotated[
+        bool, flag("--check", "Exit with code 36 if anything needs your attention.")
+    ] = False,
+    caller: RequestOptions,
+) -> None:
+    """Show whether your files are safe, and the problems and conflicts of a running node.
 
     This requires a root key. On a computer that was invited, it shows the synced folders instead.
     """
@@ -53,15 +62,17 @@ def status(*, caller: RequestOptions) -> None:
     except CommandError as error:
         if not isinstance(error.__cause__, DeniedError):
             raise
-        raise typer.Exit(_show_folders_instead(caller, node)) from None
+        raise typer.Exit(_show_folders_instead(caller, node, check=check)) from None
     conflicts: JsonOf[ConflictsReply] = send_request(node, "GET", "/sync/conflicts")
     suspensions = list_suspensions(node)
-    attention = _fetch_attention(node)
+    safety = fetch_safety(node)
+    attention = fetch_attention(node)
     expiring = list_expiring(node)
     extra_fields = {
         **({"attention": attention} if attention else {}),
         **({"expiring": expiring} if expiring else {}),
         **({"suspensions": suspensions} if suspensions else {}),
+        "safety": safety,
         "url": node.request_url,
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
@@ -70,33 +81,53 @@ def status(*, caller: RequestOptions) -> None:
     if attention is None:
         warnings = _render_older_warnings(printable, suspensions, node)
     else:
-        warnings = list(_render_attention(attention, node))
+        warnings = list(render_attention(attention, node, has_answer=safety is not None))
     if reply.get("full_disk") and not caller.as_json:
         warnings += _render_trash_size(node)
     caller.show(
         {**reply, **extra_fields},
-        lambda _: _render_status(printable, conflicts, warnings, expiring, node),
+        lambda _: [
+            *_render_cluster(printable, escape_json(safety), node),
+            Text(),
+            *_render_status(printable, conflicts, warnings, expiring, node),
+        ],
+    )
+    if check:
+        _require_no_attention(attention, node)
+        if safety is None:  # its list then lacks missing copies
+            raise _cannot_check(node)
+
+
+def _require_no_attention(
+    attention: "list[JsonOf[AttentionItem]] | None", node: TargetNode
+) -> None:
+    """End the command with a code other than 0, unless the attention list is known to be empty."""
+    if attention is None:
+        raise _cannot_check(node)
+    if attention:
+        raise typer.Exit(Exit.ATTENTION)
+
+
+def _cannot_check(node: TargetNode) -> CommandError:
+    return CommandError(
+        f"{node.request_url} cannot tell whether anything needs attention. If it is older than "
+        "0.6.0, upgrade it"
     )
 
 
-def _fetch_attention(node: TargetNode) -> "list[JsonOf[AttentionItem]] | None":
-    """Return what needs the caller's attention, or None if the node is too old to tell."""
-    try:
-        reply: JsonOf[AttentionReply] = send_request(node, "GET", "/attention")
-    except CommandError as error:
-        if isinstance(error.__cause__, NotFoundError | DeniedError):
-            return None
-        raise
-    return reply["items"]
-
-
-def _render_attention(
-    items: "list[JsonOf[AttentionItem]]", node: TargetNode
-) -> Iterator[RenderableType]:
-    for item in items:
-        yield Text(f"  {escape_unprintable(item['text'])}", "yellow")
-        if item["command"]:
-            yield Text(f"    {attention_command(node, item['kind'], item['command'])}", "cyan")
+def _render_cluster(
+    reply: "JsonOf[StatusReply]", safety: "JsonOf[SafetyReply] | None", node: TargetNode
+) -> list[RenderableType]:
+    """Render the answer and the nodes. An older node knows only its own peer connections."""
+    lines = [*render_answer(safety, node), Text()]
+    if safety:
+        notes = connection_notes(reply["peers"], node_names(safety))
+        lines.append(Group(render_nodes(safety), *notes))
+    elif reply["peers"]:
+        lines.append(peers_table(reply["peers"]))
+    if not reply["peers"]:
+        lines.append(Text(explain_no_peers(node), "dim"))
+    return lines
 
 
 def _render_trash_size(node: TargetNode) -> list[RenderableType]:
@@ -128,18 +159,20 @@ def _render_older_warnings(
     return [*lines, *render_suspensions(suspensions, node, "  ")]
 
 
-def _show_folders_instead(caller: RequestOptions, node: TargetNode) -> int:
+def _show_folders_instead(caller: RequestOptions, node: TargetNode, *, check: bool) -> int:
     """Print the status of the synced folders, unless the caller asked about a particular node."""
     from aeorsync.cli.sync.status import show_status  # noqa: PLC0415  # loads the registry
     from aeorsync.service.folder_list import list_folders  # noqa: PLC0415
 
-    attention = _fetch_attention(node)
+    attention = fetch_attention(node)
     if attention is None:
         warnings = render_suspensions(list_suspensions(node), node)
     else:
-        warnings = list(_render_attention(attention, node))
+        warnings = list(render_attention(attention, node, has_answer=False))
     for line in (*warnings, *render_expiring(list_expiring(node))):
         print_lines(line, err=caller.as_json)
+    if check:
+        _require_no_attention(attention, node)
     if caller.as_json or caller.url or caller.key or caller.profile or not list_folders().folders:
         raise CommandError(
             f"only an administrator may see the status of {node.request_url}. For the folders of "
@@ -158,7 +191,7 @@ def _render_status(
     node: TargetNode,
 ) -> list[RenderableType]:
     head = Text.assemble(
-        (reply.get("name") or "The node", "bold green"),
+        (reply.get("name") or "The node", "bold"),
         f" is running aeorsync {reply['version']} at ",
         (escape_unprintable(node.request_url), "bold"),
     )
@@ -168,7 +201,7 @@ def _render_status(
         reply.get("old_versions"),
         reply.get("untrusted_proxy"),
     )
-    lines: list[RenderableType] = [
+    return [
         head,
         _render_conflict_count(conflicts, node),
         *_render_backup(reply.get("backup")),
@@ -178,11 +211,7 @@ def _render_status(
         *warnings,
         *render_expiring(expiring),
         *(Text(f"  {problem}", "red") for problem in problems if problem),
-        Text(),
     ]
-    if reply["peers"]:
-        return [*lines, peers_table(reply["peers"])]
-    return [*lines, Text(explain_no_peers(node), "dim")]
 
 
 def _render_long_absence_notice(

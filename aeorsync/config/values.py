@@ -81,6 +81,7 @@ class Exit(IntEnum):
     FOLDER_GONE = 33
     LOCKED = 34
     PAUSED = 35
+    ATTENTION = 36
     INTERRUPTED = 130
 
 

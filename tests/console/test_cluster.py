@@ -11,7 +11,7 @@ from typing import Any
 
 import httpx
 import pytest
-from playwright.sync_api import Browser, Page, Route, expect
+from playwright.sync_api import Browser, Locator, Page, Route, expect
 
 from tests.support.browser import (
     PageErrors,
@@ -90,6 +90,10 @@ def open_with_modified_status(page: Page, change: Callable[[dict[str, Any]], Non
     navigate(page, "cluster")
 
 
+def summary_heading(page: Page) -> Locator:
+    return page.locator(".sync-summary").get_by_role("heading")
+
+
 def terms(client: httpx.Client, peer: NodeProcess) -> dict[str, Any]:
     items = client.get("/sync/peers").raise_for_status().json()["items"]
     return next(item for item in items if item["node_id"] == peer.node_id)
@@ -150,9 +154,7 @@ def test_a_peer_that_has_not_confirmed_a_rotation_is_named_on_the_overview(page:
     open_with_modified_status(page, lambda body: body["peers"][0].update(may_have_old_key=True))
     expect_text(page, containing("The replaced key may still open that node."))
     navigate(page, "")
-    expect(page.get_by_role("heading", level=1)).to_have_text(
-        "Workshop may still have the old signing key."
-    )
+    expect(summary_heading(page)).to_have_text("Workshop may still have the old signing key.")
     check_layout(page, "overview-old-key")
 
 
@@ -250,7 +252,7 @@ def test_clock_mismatch_is_shown_with_advice(page: Page) -> None:
     expect(page.get_by_text(advice).first).to_be_visible()
     check_layout(page, "cluster-clocks")
     page.get_by_role("link", name="Overview").click()
-    expect(page.get_by_role("heading", level=1)).to_contain_text("Workshop has a clock mismatch")
+    expect(summary_heading(page)).to_contain_text("Workshop has a clock mismatch")
 
 
 def test_unreachable_node_is_shown_with_its_last_seen_time(page: Page) -> None:
@@ -328,7 +330,7 @@ def test_overview_heading_shows_sync_status_and_offers_to_resume_a_paused_peer(
 ) -> None:
     client.patch(peer, json={"label": "<i>Workshop</i> & Söhne"}).raise_for_status()
     navigate(page, "")
-    title = page.get_by_role("heading", level=1)
+    title = summary_heading(page)
     expect(title).to_have_text("Everything is in sync.")
     client.patch(peer, json={"enabled": False}).raise_for_status()
     expect(title).to_have_text("<i>Workshop</i> & Söhne is paused.")
@@ -341,8 +343,8 @@ def test_overview_mentions_the_exclusions_of_a_filtered_peer(
     page: Page, client: httpx.Client, peer: str
 ) -> None:
     navigate(page, "")
-    about = page.get_by_role("listitem").filter(has_text="In sync")
-    expect(about).to_contain_text("This node has all of its changes.")
+    about = page.get_by_role("listitem").filter(has=page.get_by_text("Workshop", exact=True))
+    expect(about).to_contain_text("OK")
     client.patch(peer, json={"excludes": ["**/*.tmp"]}).raise_for_status()
     expect(about).to_contain_text("everything, except files ending in .tmp.")
 

@@ -116,8 +116,8 @@ def device_card(page: Page, name: str) -> Locator:
 
 
 def expect_overview(page: Page, headline: str, lamp: str) -> None:
-    expect(page.get_by_role("heading", level=1)).to_have_text(headline)
-    expect(page.locator(".lamp")).to_have_class(f"lamp {lamp}")
+    expect(page.locator(".sync-summary").get_by_role("heading")).to_have_text(headline)
+    expect(page.locator(".sync-summary .lamp")).to_have_class(f"lamp {lamp}")
 
 
 def test_device_shows_its_system_last_contact_and_the_state_of_each_folder(

@@ -1,12 +1,15 @@
-"""The Overview page: sync status, pending decisions and recent changes."""
+"""The Overview page: whether the files are safe, sync status, pending decisions and recent changes."""
 
 import re
+from typing import Any
 
 import httpx
 import pytest
 from playwright.sync_api import Page, expect
 
 from tests.support.browser import (
+    PageErrors,
+    audit_accessibility,
     check_layout,
     containing,
     navigate,
@@ -20,6 +23,78 @@ from tests.support.console import (
 from tests.support.nodes import NodeProcess, wait_until
 
 MAX_PAGE_BYTES = 200_000
+AT_RISK = "412 files (38.0 GB) are only on <b>nas, because attic is full. Backed up 3 hours ago."
+
+
+def open_with_answer(page: Page, state: str, answer: str, **attic: Any) -> None:
+    """Open the overview of two nodes. The second one has the fields in ``attic``."""
+    usual = {"version": "0.6.0", "state": "ok", "note": "", "free_bytes": 5 * 10**11}
+    usual |= {"is_self": False, "transfer": None, "cut_off_from": []}
+    nodes = [
+        usual | {"node_id": 1, "name": "<b>nas", "is_self": True},
+        usual | {"node_id": 2, "name": "attic"} | attic,
+    ]
+    files = 412 if state == "at-risk" else 0
+    reply = {"state": state, "answer": answer, "files_at_risk": files, "nodes": nodes}
+    page.route("**/sync/safety", lambda route: route.fulfill(json=reply))
+    navigate(page, "")
+
+
+@pytest.mark.parametrize(
+    ("state", "lamp"),
+    [("safe", "good"), ("at-risk", "bad"), ("unknown", "waiting"), ("newer", "waiting")],
+)
+def test_the_heading_is_the_answer_in_the_color_of_its_state(
+    page: Page, state: str, lamp: str
+) -> None:
+    open_with_answer(page, state, "The <i>answer</i>.")
+    expect(page.get_by_role("heading", level=1)).to_have_text("The <i>answer</i>.")
+    expect(page.locator(".hero .lamp")).to_have_class(f"lamp {lamp}")
+    expect(page.get_by_role("link", name="Show files at risk")).to_have_count(
+        int(state == "at-risk")
+    )
+
+
+def test_the_answer_is_withdrawn_when_it_cannot_be_loaded(
+    page: Page, browser_errors: PageErrors
+) -> None:
+    browser_errors.expect("ERR_FAILED")
+    open_with_answer(page, "safe", "Every file is on 2 servers.")
+    expect_text(page, "Every file is on 2 servers.")
+    page.route("**/sync/safety", lambda route: route.abort())
+    heading = page.get_by_role("heading", level=1)
+    expect(heading).to_have_text("It is unknown whether your files are safe.")
+
+
+def test_a_node_is_listed_with_its_version_free_space_and_transfer(page: Page) -> None:
+    transfer = {"files_left": 412, "bytes_left": 38 * 10**9, "seconds_left": 1500}
+    open_with_answer(page, "at-risk", AT_RISK, transfer=transfer, cut_off_from=[1])
+    row = page.get_by_role("listitem").filter(has_text="attic")
+    expect(row).to_contain_text("0.6.0 · 500 GB free · 412 files (38 GB) to receive · 25 min left")
+    expect(row).not_to_contain_text("no connection")
+    audit_accessibility(page, "overview-at-risk")
+
+
+def test_the_files_at_risk_are_listed_page_by_page(page: Page) -> None:
+    first = {"path": "/<i>a" + "b" * 90, "size": 2000, "holders": ["nas"], "wanted": 2}
+    last = {"path": "/z", "size": 5, "holders": [], "wanted": 2}
+    pages = {
+        "": {"items": [first], "next": "a", "more_on": None},
+        "after=a": {"items": [], "next": "m", "more_on": None},
+        "after=m": {"items": [last], "next": None, "more_on": "attic"},
+    }
+    page.route(
+        re.compile("/sync/safety/files"),
+        lambda route: route.fulfill(json=pages[route.request.url.partition("?")[2]]),
+    )
+    open_with_answer(page, "at-risk", AT_RISK)
+    page.get_by_role("link", name="Show files at risk").click()
+    page.get_by_role("button", name="Show more").click()
+    expect(page.get_by_role("main").get_by_role("listitem")).to_have_text(
+        [f"{first['path']}2 kB · 1 of 2 copies, on nas", "/z5 B · No server reports a copy"]
+    )
+    expect_text(page, containing("attic has files at risk"))
+    audit_accessibility(page, "files-at-risk")
 
 
 @pytest.mark.usefixtures("no_conflicts")

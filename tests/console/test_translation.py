@@ -72,13 +72,17 @@ def test_no_page_and_no_dialog_has_an_english_word_left(page: Page) -> None:
     # The node's own explanation of why it cannot map a port is not translated.
     mapping = {"enabled": False, "state": "off", "unavailable": None}
     page.route("**/addresses/mapping", lambda route: route.fulfill(json=mapping))
+    # Neither is its answer to whether the files are safe.
+    page.route(
+        "**/sync/safety", lambda route: route.fulfill(json=route.fetch().json() | {"answer": "1"})
+    )
     left = {}
     for place, awaited, buttons in (
-        ("", "Your files are stored only on this node", ()),
+        ("", "No other nodes yet", ()),
         ("history?name=5", "current version", ()),
         ("conflicts", "current", ()),
         ("devices", "No devices yet", ()),
-        ("cluster", "Root hash", ()),
+        ("cluster", "Version", ()),
         ("snapshots", "Created", ("Create snapshot",)),
         ("access", "Expires", ()),
         ("upkeep", "Daily at", ()),

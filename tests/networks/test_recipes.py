@@ -126,7 +126,8 @@ def test_a_laptop_moves_to_a_rented_second_node_when_the_home_node_is_off(
     rented.environment.update(AEORSYNC_CLUSTER_CA="ca.pem", AEORSYNC_KEY=home.root_key)
     rented.wait_until(lambda: rented.http_status(f"{url}/files/notes/", home.root_key) == 200)
     rented.start(f"mkdir notes; aeorsync sync notes {url}/notes --watch", "sync")
-    nas.wait_until(lambda: "away" not in nas.run("aeorsync cluster status", code=None).stdout)
+    answer = "Every file is on 2 servers."
+    nas.wait_until(lambda: answer in nas.run("aeorsync cluster status", code=None).stdout)
     home.wait_until_laptop_knows(RENTED_NAME)
     home.check_sync(rented)
 

@@ -96,7 +96,8 @@ class Home:
         """Check sync, and that each machine sees just the running servers, all in sync."""
         self.check_sync()
         for name in ("laptop", *self.servers):
-            self._await_status(name, "cluster status", f"{len(self.servers)} nodes, all in sync")
+            answer = f"Every file is on {len(self.servers)} servers."
+            self._await_status(name, "cluster status", answer)
             self._await_status(name, "sync status", "  in sync; watching")
 
     def _await_status(self, name: str, command: str, text: str) -> None:
@@ -158,6 +159,8 @@ def add_two_servers(home: Home, page: Recipe) -> None:
         home.follow_advice_to_add_a_folder(name)
     home.check_healthy()
     assert_mentions(page.run("cluster status"), "nas", "spare", "attic")
+    assert "Every file is on 3 servers" in page.run("cluster at-risk")
+    page.run("status --check")
     assert home.advice() == set()
 
 

@@ -258,10 +258,11 @@ def test_adding_a_peer_of_another_cluster_warns_and_names_the_way(stack, tmp_pat
     assert "--cluster-ca" not in done.stdout
 
 
-def test_status_opens_with_the_name_and_leaves_numbers_to_json(stack, tmp_path, home):
+def test_status_names_the_node_and_leaves_numbers_to_json(stack, tmp_path, home):
     laptop = logged_in(stack, tmp_path, "laptop", home)
     status, shown = home.get("/sync/status"), succeed(laptop, "status")
-    assert shown.startswith(f"{status['name']} is running")
+    assert shown.startswith("This is the only server.")
+    assert f"\n{status['name']} is running" in shown
     assert str(home.node_id) not in shown
     assert status["root_hash"][:8] not in shown
 

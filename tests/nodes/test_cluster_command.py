@@ -25,7 +25,7 @@ def test_status_shows_every_node_and_info_the_same_cluster_on_all(run: Run, node
     status = told(run("cluster", "status", "--json"))
     assert [one["node_id"] for one in status["nodes"]] == [a.node_id, b.node_id]
     assert [one["presence"] for one in status["nodes"]] == ["this node", "active"]
-    assert b"2 nodes" in run("cluster", "status").stdout
+    assert [one["node_id"] for one in status["safety"]["nodes"]] == [a.node_id, b.node_id]
     ours, theirs = (
         told(run("cluster", "info", "--json", "--url", one.url, "--key", a.key or ""))
         for one in nodes
@@ -79,15 +79,18 @@ def test_running_node_joins_a_cluster_with_automatic_tls(run: Run, tmp_path: Pat
         assert f"--fingerprint {a.fingerprint}" in refused
         assert "nothing was changed" in refused
         run(*join, *here, "--fingerprint", a.fingerprint or "")
-        assert b"2 nodes" in run("cluster", "status", *b.client_flags).stdout
+        assert len(told(run("cluster", "status", "--json", *b.client_flags))["nodes"]) == 2
         assert b"cannot join itself" in run("cluster", "join", b.url, *here, code=2).stderr
 
 
 def test_status_shows_the_node_its_peers_and_its_conflicts(run: Run, nodes: Pair) -> None:
     a, b = nodes
-    done = run("status")
+    a.put("/safe")
+    wait_until(lambda: run("status").stdout.startswith(b"Every file is on 2 servers."))
+    assert told(run("cluster", "at-risk", "--json"))["items"] == []
+    done = run("status", "--check")
     assert done.stderr == b""
-    for word in ("is running", a.url, str(b.node_id), str(b.port), "active", "no conflicts"):
+    for word in ("is running", a.url, b.get("/sync/status")["name"], "no conflicts"):
         assert word in done.stdout.decode()
     reply = told(run("status", "--json"))
     assert (reply["node_id"], reply["peer_count"], reply["conflict_count"]) == (a.node_id, 1, 0)

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.cli.cluster import overview
 from aeorsync.cluster.members.absence import FROM_OTHER_CLUSTER
 from aeorsync.config.settings import Exit
 from aeorsync.storage.data_folder import DataFolder, open_repository
@@ -149,10 +148,13 @@ def test_recommended_command_gives_a_new_writer_to_a_folder_that_lost_its_last(
 
 
 def test_a_node_that_seems_lost_is_removed_and_comes_back_as_recommended(
-    run: Run, two: Pair, monkeypatch: pytest.MonkeyPatch
+    run: Run, two: Pair
 ) -> None:
     a, b = two
-    monkeypatch.setattr(overview, "LONG_OFFLINE_MS", -1)
+    a.environment |= patched(
+        "from aeorsync.api.attention import node_entries",
+        "node_entries.LONG_OFFLINE_MS = node_entries._MIN_OFFLINE_MS = -1",
+    )
     a.kill()
     b.put("/only here")
     b.kill()

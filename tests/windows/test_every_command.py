@@ -308,6 +308,7 @@ def manage_cluster(run: Commands, node: NodeProcess, data: Path) -> None:
     run("status", node.url)
     run("top", "needs a terminal", Exit.USAGE)
     run("cluster info", node.url)
+    run("cluster at-risk --json", "more_on")
     run("certificates list", str(node.port))
     run("certificates authority", "BEGIN CERTIFICATE")
     run("peers decide keep", "nothing to decide", Exit.FAILED)

@@ -16,6 +16,7 @@ from aeorsync.cli.admin import peers
 from aeorsync.cli.admin.node_names import MEMBERS_ROUTE, MemberArgument, find_node
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
 from aeorsync.cli.cluster import overview
+from aeorsync.cli.cluster.at_risk import at_risk
 from aeorsync.cli.cluster.overview import describe_leaving
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.file_client import run_with_client
@@ -91,12 +92,15 @@ def push() -> None:
 
 @cluster.command("status")
 def status(*, caller: RequestOptions) -> None:
-    """Show all nodes of the cluster and anything that needs attention.
+    """Show whether your files are safe, all nodes, and anything that needs attention.
 
-    For details on one node's peer connections, use aeorsync status.
+    For details on one node's peer connections, use aeorsync peers list.
     """
     node = at_living_node(caller.node)
     caller.show(overview.fetch_overview(node), lambda it: overview.render_overview(it, node))
+
+
+cluster.command("at-risk")(at_risk)
 
 
 @cluster.command("join")

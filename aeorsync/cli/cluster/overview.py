@@ -1,4 +1,4 @@
-"""Renders the overview of a cluster: each node's presence, lag and role."""
+"""Renders the overview of a cluster: whether its files are safe, and what each node is doing."""
 
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, TypedDict, cast
@@ -6,17 +6,18 @@ from typing import TYPE_CHECKING, Final, TypedDict, cast
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from aeorsync.cli.attention import fetch_attention, render_attention
+from aeorsync.cli.cluster.safety import fetch_safety, node_names, render_answer, render_nodes
 from aeorsync.cli.node_requests import JsonResponse, send_request
-from aeorsync.cli.output.tables import format_duration, peer_name
+from aeorsync.cli.output.tables import format_duration, is_incoming_only, name_cell, peer_name
 from aeorsync.cli.output.text import format_size, join_printable, make_table
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.hints import ADD_SERVER_ADVICE
 from aeorsync.config.settings import TargetNode
 from aeorsync.core.plurals import format_count, join_first
 from aeorsync.runtime.clock import SystemClock
-from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.wire.attention import LONG_OFFLINE_MS, explain_old_key
+from aeorsync.wire.attention import explain_old_key
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.members import MembersReply, MemberState
@@ -28,7 +29,9 @@ if TYPE_CHECKING:
     from aeorsync.cluster.placement.departure import LeavingState
     from aeorsync.cluster.placement.rebalancer import Moves
     from aeorsync.remote.admin import JsonOf
+    from aeorsync.wire.attention import AttentionItem
     from aeorsync.wire.conflicts import ConflictsReply
+    from aeorsync.wire.safety import SafetyReply
 
 THIS_NODE: Final = "this node"
 PRESENCE_COLORS: Final = {
@@ -41,20 +44,16 @@ PRESENCE_COLORS: Final = {
     "away": "red",
 }
 _PRESENCE_BY_STATE: Final = {"honeymoon": "connecting", "disconnected": "away"}
-_REACHABLE_STATES: Final = {THIS_NODE, "active", "connecting"}
 _MAX_SHARES_SHOWN: Final = 3
 _MAX_PATHS_SHOWN: Final = 3
 _MIN_SPEED_SAMPLE_MS: Final = 1_000
 """The minimum duration of a transfer before its speed is estimated."""
-_MIN_QUORUM_CLUSTER_SIZE: Final = 3
-"""The cluster size from which users expect a quorum to be available."""
-_MAX_NAME_WIDTH: Final = 32
 _MIN_SHOWN_LAG_MS: Final = 2_000
-"""A lag below this is shown as in sync."""
+"""A lag below this is not shown."""
 
 
 class NodePlacement(TypedDict, total=False):
-    """A node's percentage of each partially replicated folder, and its pending work."""
+    """A node's assigned percentage of each partially replicated folder, and its pending work."""
 
     keeps: dict[str, int]
     moves: "JsonOf[Moves] | None"
@@ -108,6 +107,8 @@ class Overview(TypedDict):
     unwritten: list[UnwrittenFolder]
     conflict_count: int
     more_conflicts: bool
+    safety: "JsonOf[SafetyReply] | None"
+    attention: "list[JsonOf[AttentionItem]] | None"
 
 
 def fetch_status(node: TargetNode) -> "JsonOf[StatusReply]":
@@ -152,6 +153,8 @@ def fetch_overview(node: TargetNode) -> Overview:
         "unwritten": find_folders_without_writers(members, policies),
         "conflict_count": len(conflicts["items"]),
         "more_conflicts": conflicts["more"],
+        "safety": fetch_safety(node),
+        "attention": fetch_attention(node),
     }
 
 
@@ -267,6 +270,8 @@ def _presence_label(member: "JsonOf[MemberState]", connection: "JsonOf[PeerState
         return str(member.get("presence") or "no link")
     if not connection.get("enabled", True):
         return "paused"
+    if is_incoming_only(connection):
+        return "active"
     state, reported = str(connection["state"]), str(connection.get("presence") or "active")
     # The presence of a newly connected peer is not known yet.
     return (
@@ -276,47 +281,51 @@ def _presence_label(member: "JsonOf[MemberState]", connection: "JsonOf[PeerState
     )
 
 
-def render_overview(reply: Overview, target: TargetNode | None = None) -> list[RenderableType]:
+def render_overview(reply: Overview, target: TargetNode) -> list[RenderableType]:
     """Render the overview for 80 columns. Recommended commands address ``target``."""
-    found = reply["nodes"]
-    columns: dict[str, list[str | Text]] = {
-        "NODE": [name_cell(display_name(node)) for node in found],
-        "PRESENCE": [
-            Text(node["presence"], PRESENCE_COLORS.get(node["presence"], "")) for node in found
-        ],
-        "LAG": [format_lag(node) for node in found],
-        "ROLE": [format_role(node) for node in found],
-        "STORES": [format_stored_share(node) for node in found],
-    }
-    shown = {name: cells for name, cells in columns.items() if any(cells)}
-    rows = make_table(*shown)
-    for cells in zip(*shown.values(), strict=True):
-        rows.add_row(*cells)
+    safety = reply["safety"]
+    rows = render_nodes(safety) if safety else _render_presence(reply["nodes"])
+    names = node_names(safety)
     notes = [
-        Text(f"{display_name(node)}: {node['reason']}", "dim")
+        Text(f"{names.get(node['node_id']) or display_name(node)}: {text}")
         for node in reply["nodes"]
-        if node["reason"] and node["presence"] != "paused"
+        for text in _describe_node(node, has_row=safety is None or node["node_id"] in names)
     ]
-    notes += [
-        Text(f"{display_name(node)}: {text}")
-        for node in found
-        for text in _describe_pending_work(node)
-    ]
+    attention = reply["attention"] or []
+    notes += render_attention(attention, target, has_answer=safety is not None, indent="")
     notes += [Text(text, "yellow") for text in _describe_problems(reply, target)]
     # As a group they are wrapped between words, like the notes of `aeorsync peers list`.
-    return [Text(_format_title(reply), "bold"), Text(), rows, *([Group(*notes)] if notes else [])]
+    return [*render_answer(safety, target), Text(), rows, Group(*notes)]
+
+
+def _render_presence(nodes: list[NodeSummary]) -> RenderableType:
+    """Render all that an older node knows of the others: whether it hears from them."""
+    rows = make_table("NODE", "PRESENCE")
+    for node in nodes:
+        presence = Text(node["presence"], PRESENCE_COLORS.get(node["presence"], ""))
+        rows.add_row(name_cell(display_name(node)), presence)
+    return rows
+
+
+def _describe_node(node: NodeSummary, *, has_row: bool) -> Iterator[str]:
+    """Describe what the table does not show about a node."""
+    is_active = node["presence"] == "active"
+    if node["reason"] and not is_active:
+        yield node["reason"]
+    elif not has_row:
+        yield node["presence"]
+    if is_active and (lag := format_lag(node)):
+        yield f"has a lag of {lag}"
+    if role := format_role(node):
+        yield role
+    if share := format_assigned_share(node):
+        yield f"is assigned {share}"
+    yield from _describe_pending_work(node)
 
 
 def display_name(node: NodeSummary) -> str:
     """Return a node's display name: its name, address or id."""
     return str(node["name"] or f"node {node['node_id']}")
-
-
-def name_cell(name: str) -> Text:
-    """Return a name for a table, truncated so that the other columns fit."""
-    cell = Text(name, "bold")
-    cell.truncate(_MAX_NAME_WIDTH, overflow="ellipsis")
-    return cell
 
 
 def format_lag(node: NodeSummary) -> str:
@@ -336,7 +345,7 @@ def format_role(node: NodeSummary) -> str:
 
 
 def _describe_pending_work(node: NodeSummary) -> Iterator[str]:
-    """Describe a node's running transfer, and its work for partially replicated folders."""
+    """Describe a node's running transfer, and its problems with partially replicated folders."""
     if transfer := node["transfer"]:
         yield _describe_transfer(transfer)
     is_sending = transfer is not None and transfer["direction"] == "push"
@@ -358,13 +367,6 @@ def _describe_pending_work(node: NodeSummary) -> Iterator[str]:
     moves, leaving = node["moves"], node["leaving"]
     if leaving and leaving["leaving"]:
         yield describe_leaving(leaving)
-    if moves and moves["lacking"]:
-        rate, left = moves["bytes_per_s"], moves["lacking_bytes"]
-        time = f", about {format_duration(left // rate)} left" if rate and left > rate else ""
-        some = f", first {moves['paths'][0]}" if moves.get("paths") else ""
-        yield (
-            f"fetching {format_count(moves['lacking'], 'file')} ({format_size(left)}{some}){time}"
-        )
     if moves and moves["problem"]:
         yield moves["problem"]
 
@@ -410,8 +412,8 @@ def describe_leaving(state: "JsonOf[LeavingState]") -> str:
     return "leaving"
 
 
-def format_stored_share(node: NodeSummary) -> str:
-    """Format a node's share of partially replicated folders. Empty if it stores everything."""
+def format_assigned_share(node: NodeSummary) -> str:
+    """Format the share of partially replicated folders that a node should store, if any."""
     shares = [
         f"{share} % of {_folder_from_glob(folder)}"
         for folder, share in sorted(node["keeps"].items())
@@ -423,37 +425,21 @@ def _folder_from_glob(folder: str) -> str:
     return folder.removesuffix("/**") or "/"
 
 
-def _format_title(reply: Overview) -> str:
-    is_in_sync = all(node["presence"] in {THIS_NODE, "active"} for node in reply["nodes"])
-    is_in_sync &= not any(
-        format_lag(node) or any(_describe_pending_work(node)) for node in reply["nodes"]
-    )
-    is_in_sync &= not (
-        reply.get("unwritten") or reply.get("lost_packs") or reply.get("rejections")
-    )
-    state = ", all in sync" if is_in_sync and len(reply["nodes"]) > 1 else ""
-    return f"{format_count(len(reply['nodes']), 'node')}{state}"
-
-
-def _suggested_command(target: TargetNode | None, *arguments: str) -> str:
-    return node_command(target, *arguments) if target else command_line(*arguments)
-
-
-def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[str]:
-    """Yield a message for each problem that needs attention."""
-    if unconfirmed := reply.get("unconfirmed_nodes"):
-        yield explain_old_key(join_printable(unconfirmed))
-    for text in filter(
-        None, (reply.get("shut_out"), reply.get("lost_packs"), reply.get("held_back"))
-    ):
-        yield escape_unprintable(text)
-    for text in filter(None, (reply.get("full_disk"), reply.get("old_versions"))):
-        yield f"{display_name(reply['nodes'][0])}: {escape_unprintable(text)}"
-    for rejection in reply.get("rejections", ()):
-        yield escape_unprintable(rejection["text"])
+def _describe_problems(reply: Overview, target: TargetNode) -> Iterator[str]:
+    """Yield a message for each problem that is not on the attention list."""
+    warnings = [reply.get("shut_out"), reply.get("held_back")]
+    own_warnings = [reply.get("old_versions")]
+    if reply["attention"] is None:  # an older node has only these fields
+        warnings.append(reply.get("lost_packs"))
+        own_warnings.append(reply.get("full_disk"))
+        if unconfirmed := reply.get("unconfirmed_nodes"):
+            yield explain_old_key(join_printable(unconfirmed))
+    yield from filter(None, warnings)
+    for text in filter(None, own_warnings):
+        yield f"{display_name(reply['nodes'][0])}: {text}"
     for folder in reply.get("unwritten", ()):
         names = join_printable(folder["writers"])
-        command = _suggested_command(
+        command = node_command(
             target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE"
         )
         yield (
@@ -464,33 +450,16 @@ def _describe_problems(reply: Overview, target: TargetNode | None) -> Iterator[s
         shown = (
             f"{count}+ conflicts" if reply["more_conflicts"] else format_count(count, "conflict")
         )
-        yield f"{shown} to resolve: {_suggested_command(target, 'conflicts', 'list')}"
-    for node in reply["nodes"]:
-        if (
-            node["presence"] == "failed"
-            and node["since"] is not None
-            and SystemClock().now_ms() - node["since"] > LONG_OFFLINE_MS
-        ):
-            command = _suggested_command(target, "cluster", "remove", str(node["node_id"]))
-            yield f"{display_name(node)} has long been offline; if it is lost: {command}"
-    yield from _describe_quorum_problems(reply)
+        yield f"{shown} to resolve: {node_command(target, 'conflicts', 'list')}"
+    yield from _advise_on_even_voters(reply)
     if len(reply["nodes"]) == 1:
         yield f"A second node keeps your files safe if this one fails. {ADD_SERVER_ADVICE}"
 
 
-def _describe_quorum_problems(reply: Overview) -> Iterator[str]:
-    """Yield a message if too few voting nodes are reachable, or if their number is even."""
-    voting = (node for node in reply["nodes"] if node["is_member"] and not node["replica_only"])
-    states = [node["presence"] for node in voting]
-    voters = len(states)
-    reachable = sum(state in _REACHABLE_STATES for state in states)
+def _advise_on_even_voters(reply: Overview) -> Iterator[str]:
+    """Yield advice if a quorum is used, and one more voter would let one more node fail."""
+    voters = sum(node["is_member"] and not node["replica_only"] for node in reply["nodes"])
     needed = voters // 2 + 1
-    is_used = "quorum" in reply.get("consistency", ())
-    if reachable < needed and (is_used or voters >= _MIN_QUORUM_CLUSTER_SIZE):
-        yield (
-            f"only {reachable} of {voters} nodes can be reached: requests that need a quorum "
-            f"({needed}) are rejected"
-        )
-    elif is_used and voters % 2 == 0:
+    if "quorum" in reply.get("consistency", ()) and voters % 2 == 0:
         tolerance = f"{voters - needed or 'none'} can fail; with one more node, {needed - 1} can"
         yield f"a quorum of {voters} nodes is {needed}, so {tolerance}"

@@ -28,13 +28,12 @@ from aeorsync.cli.cluster.overview import (
     format_lag,
     format_role,
     format_speed,
-    name_cell,
     summarize_nodes,
 )
 from aeorsync.cli.conflicts.operations import describe_conflict, format_version_line
 from aeorsync.cli.files.events import event_lines
 from aeorsync.cli.node_requests import JsonResponse, error_text, send_request
-from aeorsync.cli.output.tables import describe_peer_settings
+from aeorsync.cli.output.tables import describe_peer_settings, name_cell
 from aeorsync.client import AsyncClient
 from aeorsync.client.call import Backoff
 from aeorsync.client.calls.events import CONNECTED, DISCONNECTED

@@ -1,5 +1,6 @@
 """Renders peers and sync cycles as tables for people."""
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from rich.console import Group
@@ -19,7 +20,13 @@ if TYPE_CHECKING:
 
 _PEER_COLUMNS: Final = ("PEER", "STATE", "SYNCED", "CLOCK")
 _CYCLE_COLUMNS: Final = ("NODE ID", "RESULT", "CHANGED", "CONFLICTS")
-_STATE_COLOURS: Final = {"active": "green", "honeymoon": "yellow", "disconnected": "red"}
+_STATE_COLOURS: Final = {
+    "active": "green",
+    "incoming": "green",
+    "connecting": "yellow",
+    "disconnected": "red",
+}
+_MAX_NAME_WIDTH: Final = 32
 _DURATION_UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
 
@@ -28,7 +35,7 @@ def peers_table(peers: "list[JsonOf[PeerState]]") -> Group:
     rows = make_table(*_PEER_COLUMNS, no_wrap=_PEER_COLUMNS)
     remarks = []
     for peer in peers:
-        state = "paused" if not peer.get("enabled", True) else str(peer["state"])
+        state = _connection_state(peer)
         called = escape_unprintable(peer_name(peer))
         others = (peer.get("name"), peer["address"], peer["node_id"])
         names = dict.fromkeys(
@@ -38,7 +45,7 @@ def peers_table(peers: "list[JsonOf[PeerState]]") -> Group:
         name.stylize("bold", 0, len(called))
         rows.add_row(
             name,
-            Text(state.replace("honeymoon", "connecting"), _STATE_COLOURS.get(state, "dim")),
+            Text(state, _STATE_COLOURS.get(state, "dim")),
             format_time_ago(
                 max(
                     peer["last_sync_at"] or 0,
@@ -48,11 +55,52 @@ def peers_table(peers: "list[JsonOf[PeerState]]") -> Group:
             ),
             _format_clock_offset(peer),
         )
-        for note in map(escape_unprintable, _peer_remarks(peer)):
-            # A short name can occur in any note by chance, but an address cannot.
-            names_peer = called == peer["address"] and called in note
-            remarks.append(Text(note if names_peer else f"{called}: {note}"))
+        remarks += _name_notes(peer, called, _peer_remarks(peer))
     return Group(rows, *remarks)
+
+
+def connection_notes(peers: "list[JsonOf[PeerState]]", names: Mapping[int, str]) -> list[Text]:
+    """Return the notes on peer connections for a table of the nodes, which has ``names``."""
+    lines = []
+    for peer in peers:
+        notes = describe_peer_settings(peer) if is_incoming_only(peer) else _peer_remarks(peer)
+        if not notes and peer["node_id"] not in names:  # it has no row either
+            notes = [_connection_state(peer)]
+        called = names.get(peer["node_id"]) or escape_unprintable(peer_name(peer))
+        lines += _name_notes(peer, called, notes)
+    return lines
+
+
+def _name_notes(peer: "JsonOf[PeerState]", called: str, notes: list[str]) -> list[Text]:
+    lines = []
+    for note in map(escape_unprintable, notes):
+        # A short name can occur in any note by chance, but an address cannot.
+        names_peer = called == peer["address"] and called in note
+        lines.append(Text(note if names_peer else f"{called}: {note}"))
+    return lines
+
+
+def _connection_state(peer: "JsonOf[PeerState]") -> str:
+    if not peer.get("enabled", True):
+        return "paused"
+    if is_incoming_only(peer):
+        return "incoming"
+    return str(peer["state"]).replace("honeymoon", "connecting")
+
+
+def is_incoming_only(peer: "JsonOf[PeerState]") -> bool:
+    """Whether a peer that this node cannot reach connects to this node, as one behind NAT does."""
+    if peer["state"] != "disconnected" or peer.get("presence") != "active":
+        return False
+    # A peer that has just stopped is not suspected yet, but has sent no heartbeat since.
+    return peer.get("enabled", True) and (peer.get("heard_at") or 0) > peer["since"]
+
+
+def name_cell(name: str) -> Text:
+    """Return a name for a table, truncated so that the other columns fit."""
+    cell = Text(name, "bold")
+    cell.truncate(_MAX_NAME_WIDTH, overflow="ellipsis")
+    return cell
 
 
 def peer_name(peer: "JsonOf[PeerState] | JsonOf[MemberState]") -> str:

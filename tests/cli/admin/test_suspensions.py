@@ -39,6 +39,7 @@ def test_status_shows_a_member_their_suspended_share(run: Run, node: NodeProcess
         client.put("/Cy/plan/b", b"another")
     shown = run("status", code=Exit.NODE_REFUSED, AEORSYNC_KEY="").stdout.decode()
     [command] = [line for line in shown.splitlines() if "keys resume" in line]
+    run("status", "--check", code=Exit.ATTENTION, AEORSYNC_KEY="")
     run(*shlex.split(command)[1:], AEORSYNC_KEY="")
     assert b"keys resume" not in run("status").stdout
 

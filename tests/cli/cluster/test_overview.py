@@ -1,15 +1,18 @@
 """The cluster overview shows which nodes are up, which lag, and what needs action."""
 
 from typing import Any
-from unittest.mock import Mock
 
 import pytest
 from rich.console import Console
 
 from aeorsync.cli.cluster import overview
 from aeorsync.cli.output.text import print_lines
+from aeorsync.config.settings import TargetNode
 from aeorsync.runtime.clock import SystemClock
 from tests.support.messages import assert_mentions
+
+TARGET = TargetNode("http://alpha:1", None, None)
+OLDER_NODE = {"safety": None, "attention": None, "conflict_count": 0, "more_conflicts": False}
 
 
 def peer(node_id: int, **fields: Any) -> dict[str, Any]:
@@ -30,32 +33,23 @@ def render_overview_text(
     **more: Any,
 ) -> str:
     status = {"node_id": 1, "name": "alpha", "address": None, "peers": peers}
-    fields = {"conflict_count": 0, "more_conflicts": False, **more}
+    fields = {**OLDER_NODE, **more}
     console = Console(width=80, no_color=True, record=True, highlight=False, markup=False)
     console.print(
         *overview.render_overview(
-            {"nodes": overview.summarize_nodes(status, members, placed), **fields}
+            {"nodes": overview.summarize_nodes(status, members, placed), **fields}, TARGET
         ),
         sep="\n",
     )
     return "\n".join(line.rstrip() for line in console.export_text().splitlines())
 
 
-def test_a_cluster_in_sync_is_a_short_list_of_names() -> None:
+def test_an_older_node_lists_the_names_and_does_not_claim_that_all_is_in_sync() -> None:
     text = render_overview_text(
         [peer(2, name="beta"), peer(3, label="mum's")], [member(1), member(2), member(3)]
     )
-    assert text.splitlines()[0] == "3 nodes, all in sync"
     assert [line.split("  ")[0] for line in text.splitlines()[4:]] == ["alpha", "beta", "mum's"]
-    assert "LAG" not in text
-    assert "ROLE" not in text
-
-
-def test_a_cluster_with_a_rejected_change_is_not_in_sync() -> None:
-    rejection = {"node_id": 2, "cause": "rejected-by-peer", "text": "beta cannot store /film"}
-    text = render_overview_text([peer(2)], [member(1), member(2)], rejections=[rejection])
-    assert text.splitlines()[0] == "2 nodes"
-    assert "beta cannot store /film" in text
+    assert "in sync" not in text
 
 
 @pytest.mark.parametrize(
@@ -72,7 +66,7 @@ def test_a_cluster_with_a_rejected_change_is_not_in_sync() -> None:
 )
 def test_unusual_states_are_shown_for_each_node(fields: dict[str, Any], shown: str) -> None:
     text = render_overview_text([peer(2, name="beta", **fields)], [member(1), member(2)])
-    assert shown in next(line for line in text.splitlines() if line.startswith("beta"))
+    assert any(shown in line for line in text.splitlines() if line.startswith("beta"))
     assert fields.get("reason") is None or "beta: it is silent" in text
 
 
@@ -88,7 +82,6 @@ def test_a_transfer_is_shown_with_its_file_and_the_speed_of_what_was_sent() -> N
     text = render_overview_text([peer(2, progress=transfer("pull"))], [member(1), member(2)])
     words = " ".join(text.split())
     assert_mentions(words, "/video.mp4", "7.0 GB of 9.0 GB", "2.0 MB/s", "2 more files")
-    assert "all in sync" not in text
 
 
 def test_changes_that_wait_behind_a_push_are_named_without_the_file_in_transit() -> None:
@@ -103,17 +96,14 @@ def test_partial_replication_shows_the_share_of_each_node() -> None:
     folders = {f"/{name}/**": 50 for name in "abcde"}
     placed = {1: {"keeps": {"/films/**": 67, "/**": 33}}, 2: {"keeps": folders}}
     alpha, beta = overview.summarize_nodes(status, [member(1), member(2)], placed)
-    assert overview.format_stored_share(alpha) == "33 % of /, 67 % of /films"
-    assert overview.format_stored_share(beta) == "50 % of /a, 50 % of /b, 50 % of /c and 2 more"
-    assert "STORES" not in render_overview_text([peer(2)], [member(1), member(2)])
+    assert overview.format_assigned_share(alpha) == "33 % of /, 67 % of /films"
+    assert overview.format_assigned_share(beta) == "50 % of /a, 50 % of /b, 50 % of /c and 2 more"
+    assert "alpha: is assigned 33 % of /" in render_overview_text([], [], placed)
+    assert "assigned" not in render_overview_text([peer(2)], [member(1), member(2)])
 
 
-def test_pending_fetches_show_their_duration_and_errors() -> None:
-    moves = {"lacking": 12, "lacking_bytes": 60_000_000, "bytes_per_s": 500_000, "problem": None}
-    text = render_overview_text([peer(2, name="beta")], [], {2: {"moves": moves}})
-    assert "beta: fetching 12 files (60.0 MB), about 2 min left" in text
-    assert "in sync" not in text
-    moves |= {"problem": "no node that has them can be reached"}
+def test_the_reason_why_a_node_cannot_fetch_its_share_is_shown() -> None:
+    moves = {"lacking": 12, "problem": "no node that has them can be reached"}
     assert "beta: no node that has them" in render_overview_text(
         [peer(2, name="beta")], [], {2: {"moves": moves}}
     )
@@ -123,7 +113,6 @@ def test_a_leaving_node_shows_its_progress() -> None:
     state = {"leaving": True, "done": False, "problem": None, "files": 3, "bytes": 5000}
     members = [member(1), member(2, leaving=True)]
     text = render_overview_text([peer(2, name="beta")], members, {2: {"leaving": state}})
-    assert "leaving" in next(line for line in text.splitlines() if line.startswith("beta  "))
     assert "beta: leaving: 3 files (5.0 kB) to hand over" in text
     state |= {"done": True}
     text = render_overview_text([peer(2, name="beta")], members, {2: {"leaving": state}})
@@ -138,13 +127,6 @@ def test_unconnected_members_are_shown_and_removed_ones_are_not() -> None:
     assert "gone" not in text
 
 
-def test_removal_is_suggested_for_a_node_that_is_offline_for_over_a_day() -> None:
-    hour, now = 3_600_000, SystemClock().now_ms()
-    for since, is_told in ((now - hour, False), (now - 30 * hour, True)):
-        gone = peer(2, name="beta", state="disconnected", presence="failed", since=since)
-        assert ("aeorsync cluster remove" in render_overview_text([gone], [])) == is_told
-
-
 def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
     members = [member(1), member(2), member(3, removed_at=5)]
     photos = {"path": "/photos/**", "writers": [3], "writer_names": ["nas"]}
@@ -156,10 +138,8 @@ def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
     found = overview.find_folders_without_writers(members, [photos, *others])
     assert found == [{"path": "/photos/**", "writers": ["nas"]}]
     text = " ".join(render_overview_text([peer(2)], members, unwritten=found).split())
-    assert "in sync" not in text
     assert_mentions(text, "/photos/**", "last on nas")
     assert "aeorsync policies set /photos --writers NODE" in text
-    assert "in sync" in render_overview_text([peer(2)], members, unwritten=[])
 
 
 def test_conflicts_are_reported_with_the_command_that_lists_them() -> None:
@@ -189,28 +169,16 @@ def test_an_even_number_of_voters_causes_advice_when_a_quorum_is_used(
     assert "a quorum" not in render_overview_text(peers, members[:-1], consistency=["eventual"])
 
 
-def test_a_lost_majority_is_reported() -> None:
-    gone = {"state": "disconnected", "presence": "failed", "since": SystemClock().now_ms()}
-    members = [member(1), member(2), member(3)]
-    assert "a quorum is" not in render_overview_text([peer(2, **gone), peer(3)], members)
-    assert "1 of 3 nodes can be reached" in render_overview_text(
-        [peer(2, **gone), peer(3, **gone)], members
-    )
-    assert "a quorum is" not in render_overview_text(
-        [peer(2, **gone)], members[:2], consistency=["eventual"]
-    )
-
-
 def test_problems_wrap_between_words(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     status = {"node_id": 1, "name": "alpha", "address": None}
-    status["peers"] = [peer(2, reason="no room on the disk of this node; " * 4)]
-    fields = {"conflict_count": 0, "more_conflicts": False}
-    print_lines(
-        *overview.render_overview({"nodes": overview.summarize_nodes(status, [], None), **fields})
-    )
+    status["peers"] = [
+        peer(2, state="disconnected", reason="no room on the disk of this node; " * 4)
+    ]
+    nodes = overview.summarize_nodes(status, [], None)
+    print_lines(*overview.render_overview({"nodes": nodes, **OLDER_NODE}, TARGET))
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert lines[-1].startswith(("no ", "room ", "on ", "the ", "disk ", "of ", "this ", "node"))
@@ -218,19 +186,13 @@ def test_problems_wrap_between_words(
 
 def test_addresses_that_never_answered_do_not_count_for_a_quorum() -> None:
     gone = {"state": "disconnected", "presence": "failed", "since": SystemClock().now_ms()}
-    assert "quorum" not in render_overview_text(
-        [peer(2, **gone), peer(3, **gone)], [], consistency=["quorum"]
-    )
+    assert "quorum" not in render_overview_text([peer(2, **gone)], [], consistency=["quorum"])
 
 
-def test_a_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    status = {"node_id": 1, "peers": [], "full_disk": "the data folder's disk is 95 % full"}
-    empty = {"items": [], "more": False}
-    monkeypatch.setattr(
-        overview, "send_request", lambda *call: status if "/sync/status" in call else empty
-    )
-    reply = overview.fetch_overview(Mock())
-    assert "95 % full" in render_overview_text([], [], full_disk=reply["full_disk"])
+def test_a_nearly_full_disk_is_reported_by_a_node_without_an_attention_list() -> None:
+    warning = "the data folder's disk is 95 % full"
+    assert warning in render_overview_text([], [], full_disk=warning)
+    assert warning not in render_overview_text([], [], full_disk=warning, attention=[])
 
 
 UNACKNOWLEDGED = {"version": "0.6.0", "queue_size": None, "lag_ms": None}
@@ -238,7 +200,6 @@ UNACKNOWLEDGED = {"version": "0.6.0", "queue_size": None, "lag_ms": None}
 
 def test_a_node_that_has_acknowledged_nothing_is_not_in_sync() -> None:
     text = render_overview_text([peer(2, name="beta")], [member(1), member(2, **UNACKNOWLEDGED)])
-    assert text.splitlines()[0] == "2 nodes"
     assert_mentions(" ".join(text.split()), "beta: has not confirmed", "first sync")
 
 
@@ -252,4 +213,4 @@ def test_a_node_that_owes_no_acknowledgement_is_in_sync(
 ) -> None:
     members = [member(1, **UNACKNOWLEDGED), member(2, **UNACKNOWLEDGED | of_member)]
     text = render_overview_text([peer(2, **of_peer)], members)
-    assert text.splitlines()[0] == "2 nodes, all in sync"
+    assert "has not confirmed" not in text

@@ -37,6 +37,13 @@ def test_an_unreachable_peer_shows_its_number_of_attempts() -> None:
     assert "tried 3 times, last" in shown
 
 
+def test_a_peer_behind_nat_is_not_shown_as_disconnected() -> None:
+    heard = {"state": "disconnected", "presence": "active", "since": 1000, "heard_at": 1500}
+    shown = render_tables(peers_table([{**PEER, "sync_paths": None, **heard}]))
+    assert "incoming" in shown
+    assert "disconnected" not in shown
+
+
 def test_control_characters_from_a_server_are_escaped_in_tables() -> None:
     evil = "\x1b[2Jx"
     peer = {**PEER, "label": evil, "sync_paths": None, "sync_status": {"last_error": evil + "!"}}

@@ -9,7 +9,7 @@ EXPECTED = {
     **dict.fromkeys(("diff", "du", "find", "ls", "purge", "share", "status"), ""),
     **dict.fromkeys(("addresses list", "certificates list", "devices list", "keys list"), ""),
     **dict.fromkeys(("peers list", "policies diverged", "policies list"), ""),
-    **dict.fromkeys(("cluster status", "service status"), ""),
+    **dict.fromkeys(("cluster at-risk", "cluster status", "service status"), ""),
     "cat": "content of",
     "certificates authority": "BEGIN CERTIFICATE",
     "conflicts diff": "in the fork",
@@ -34,7 +34,7 @@ NOT_LISTINGS = re.compile(
     r"|mv|password|put|remove|restore|rm|snapshots|start|trigger)\b"
     r"|(login|mount|purge|share|sync)\b(?! (--list|--status|status|--help))"
     r"|(addresses|certificates|cluster|conflicts|devices|keys|peers|policies|private|service"
-    r"|users) (?!authority|diff|diverged|list|path|show|status)"
+    r"|users) (?!at-risk|authority|diff|diverged|list|path|show|status)"
     # This writes test files and uses no server; tests/cli/test_check_system.py runs it.
     r"|check-system\b"
     r"|backup\b"  # tests/cli/admin/test_backup.py runs it

@@ -40,6 +40,7 @@ export const PAGES = {
   settings: { section: "settings", tab: t`General`, load: () => import("./settings/page.js") },
   keys: { section: "settings", tab: t`API keys`, isAllowed: () => !isMember(), load: () => import("./access/page.js") },
   server: { section: "server", tab: t`Overview`, isAllowed: isAdministrator, load: () => import("./overview.js") },
+  "at-risk": { section: "server", isAllowed: isAdministrator, load: () => import("./cluster/at-risk.js") },
   cluster: { section: "server", tab: t`Nodes`, isAllowed: isAdministrator, load: () => import("./cluster/page.js") },
   snapshots: { section: "server", tab: t`Snapshots`, isAllowed: isAdministrator, load: () => import("./snapshots.js") },
   upkeep: { section: "server", tab: t`Maintenance`, isAllowed: isAdministrator, load: () => import("./maintenance/page.js") },

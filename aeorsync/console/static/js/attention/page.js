@@ -14,6 +14,7 @@ export const title = t`Needs attention`;
 /** The heading of each kind of entry, and the page that has more about it. @type {Record<string, {heading: string, href?: string}>} */
 const KINDS = {
   backup: { heading: t`Backup` },
+  copies: { heading: t`Copies of your files`, href: "#/at-risk" },
   damage: { heading: t`Damaged data`, href: "#/upkeep" },
   disk: { heading: t`Disk`, href: "#/upkeep" },
   node: { heading: t`Nodes`, href: "#/cluster" },

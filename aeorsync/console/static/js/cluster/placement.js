@@ -1,4 +1,4 @@
-/** Shows how much each node stores and has left to transfer, when policies limit the number of copies. */
+/** Shows how much each node is assigned and has left to transfer, when policies limit the number of copies. */
 import { getJson } from "../parts/api.js";
 import { cardSection, statusBadge, dataTable } from "../parts/components.js";
 import { h, repeatWhileVisible, replaceContent, softParagraph, strongText } from "../parts/dom.js";
@@ -25,10 +25,10 @@ export function placementSection(signal) {
     const work = new Map(items.map((one) => [one.node_id, one]));
     const rows = placement.items[0].nodes.map(({ node_id: node, name }) => [
       strongText(capitalize(nodeName(node, name))),
-      formatList(rules.map((rule) => describeStoredShare(rule, node))) || t`Everything`,
+      formatList(rules.map((rule) => describeAssignedShare(rule, node))) || t`Everything`,
       placementStatusCell(work.get(node), placement.failed.includes(node)),
     ]);
-    replaceContent(container, cardSection(t`Data placement`, [], dataTable([t`Node`, t`Stores`, t`Status`], rows, t`Data placement`)));
+    replaceContent(container, cardSection(t`Data placement`, [], dataTable([t`Node`, t`Assigned`, t`Status`], rows, t`Data placement`)));
   };
   const scheduleRefresh = refreshOnEvents(signal, /^(placement|reset)/, 250, refresh);
   repeatWhileVisible(POLL_INTERVAL_MS, signal, () => container.hidden || scheduleRefresh());
@@ -37,9 +37,9 @@ export function placementSection(signal) {
 }
 
 /** @param {Placement["items"][0]} rule @param {number} node */
-function describeStoredShare({ folders, nodes, partitions }, node) {
-  const held = nodes.find((one) => one.node_id === node)?.copies ?? 0;
-  return t`${Math.round((100 * held) / partitions.length)}% of ${formatList(folders.map((folder) => folder.replace(/\/\*\*$/, "") || "/"))}`;
+function describeAssignedShare({ folders, nodes, partitions }, node) {
+  const assigned = nodes.find((one) => one.node_id === node)?.copies ?? 0;
+  return t`${Math.round((100 * assigned) / partitions.length)}% of ${formatList(folders.map((folder) => folder.replace(/\/\*\*$/, "") || "/"))}`;
 }
 
 /** @param {NodePlacementStatus | undefined} work @param {boolean} isReplaced */
