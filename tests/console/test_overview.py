@@ -1,4 +1,4 @@
-"""The Overview page: whether the files are safe, sync status, pending decisions and recent changes."""
+"""The Overview page: the files' safety, sync status, pending decisions and recent changes."""
 
 import re
 from typing import Any
@@ -91,7 +91,7 @@ def test_the_files_at_risk_are_listed_page_by_page(page: Page) -> None:
     page.get_by_role("link", name="Show files at risk").click()
     page.get_by_role("button", name="Show more").click()
     expect(page.get_by_role("main").get_by_role("listitem")).to_have_text(
-        [f"{first['path']}2 kB · 1 of 2 copies, on nas", "/z5 B · No server reports a copy"]
+        [f"{first['path']}2.0 kB · 1 of 2 copies, on nas", "/z5 bytes · No server reports a copy"]
     )
     expect_text(page, containing("attic has files at risk"))
     audit_accessibility(page, "files-at-risk")

@@ -9,7 +9,7 @@ from aeorsync.config.settings import Exit
 from tests.support.commands.processes import Run, told
 from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
-from tests.support.nodes import NodeProcess, Pair
+from tests.support.nodes import NodeProcess, Pair, wait_until
 from tests.support.ports import free_port
 
 

@@ -105,7 +105,7 @@ def test_texts_from_the_node_cannot_control_the_terminal(
 
 @pytest.mark.parametrize(("state", "is_named"), [("ok", False), ("behind", True)])
 def test_a_missing_connection_is_named_only_for_a_node_that_waits_for_files(
-    aeorsync: Call, replies: Replies, state: str, is_named: bool
+    aeorsync: Call, replies: Replies, state: str, *, is_named: bool
 ):
     replies["/sync/safety"]["nodes"] += [node(3, "home", state=state, cut_off_from=[ATTIC_ID])]
     assert ("home has no connection with attic" in aeorsync("status").out) == is_named
@@ -114,7 +114,7 @@ def test_a_missing_connection_is_named_only_for_a_node_that_waits_for_files(
 @both_commands
 @pytest.mark.parametrize(("heard_at", "has_stopped"), [(1500, False), (500, True)])
 def test_an_unreachable_peer_is_a_problem_only_if_its_heartbeats_stopped(
-    aeorsync: Call, replies: Replies, command: str, heard_at: int, has_stopped: bool
+    aeorsync: Call, replies: Replies, command: str, heard_at: int, *, has_stopped: bool
 ):
     [peer] = replies["/sync/status"]["peers"]
     peer |= {"state": "disconnected", "reason": "cannot reach it", "heard_at": heard_at}
