@@ -29,9 +29,10 @@ from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from tests.support.command_runner import CommandRunner
+from tests.support.nodes import wait_until
 from tests.tools.folders.trees import Seen
 from tests.tools.product import (
     address_steps,
@@ -223,8 +224,23 @@ def _finish(world: World) -> None:
             if MOUNTED in world.laptops:
                 _perform(world, ["read", MOUNTED])
             _check_the_past(world)
+            _require_safe_answer(world)
             return
     raise InvariantError("convergence", "the laptops never become equal", "; ".join(differences))
+
+
+def _require_safe_answer(world: World) -> None:
+    """In a healed cluster, every node says that the files have their copies."""
+    nodes = world.site.nodes
+    expected = {"safe" if len(nodes) > 1 else "single"}
+
+    def ask() -> list[dict[str, Any]]:
+        return [world.site.observer(node).get("/sync/safety").json() for node in nodes]
+
+    try:
+        wait_until(lambda: {reply["state"] for reply in ask()} == expected)
+    except TimeoutError:
+        raise InvariantError("truth", "the files are not reported as safe", str(ask())) from None
 
 
 def _check_the_past(world: World) -> None:
