@@ -4,12 +4,14 @@ from contextlib import closing
 from pathlib import Path
 
 from aeorsync.core.hashing import chunk_id
+from aeorsync.core.paths import TreePath
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import Origin, mark_backup
+from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import load_or_create_key
-from tests.support.repositories import files, put
+from tests.support.repositories import entry_at, files, put
 
 
 def opened(folder: Path) -> closing[Repository]:
@@ -35,6 +37,19 @@ def collect(repository: Repository, *contents: bytes) -> None:
     """Remove the chunks of small files and rewrite the packs, as garbage collection does."""
     repository.store.sweep((), [chunk_id(content) for content in contents], 1 << 62)
     repository.store.compact(0, lambda: True)
+
+
+def leave_to_other_nodes(folder: Path, *paths: str) -> None:
+    """Limit the copies of ``/films`` on a stopped node, and drop the content of some files."""
+    with opened(folder) as node:
+        node.policies.update(TreePath("/films"), {"copies": 1}).result()
+        node.placement.record_complete(*node.placement.begin_scan())
+        reader = FileReader(node.chunk_source)
+        for path in paths:
+            (version,) = entry_at(node, path).versions
+            chunks = [name for _, name, _ in reader.references(version.content)]
+            node.store.sweep((), chunks, 1 << 62)
+        node.store.compact(0, lambda: True)
 
 
 def back_up(source: Path, destination: Path) -> Origin:

@@ -8,7 +8,7 @@ import msgspec
 from aeorsync.core.times import HOUR_MS
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import command_line
-from aeorsync.storage.backup.state import BackupState, read_state
+from aeorsync.storage.backup.state import BackupState, describe_lacking, read_state
 from aeorsync.wire.attention import NO_BACKUP_ADVICE, AttentionItem
 
 
@@ -21,11 +21,14 @@ class BackupStatus(msgspec.Struct, frozen=True):
         warning: Why the backup needs attention. Null if it does not.
         last_checked_at: All content of the backup has been read and checked since this time, in
             milliseconds since the Unix epoch. Null if the first check is unfinished.
+        lacking_files: The number of current files that the backup lacked after its last update,
+            because only other nodes stored them.
     """
 
     last_success_at: int | None = None
     warning: str | None = None
     last_checked_at: int | None = None
+    lacking_files: int = 0
 
 
 class BackupMonitor:
@@ -56,7 +59,7 @@ class BackupMonitor:
             return BackupStatus(warning=None if has_peers else NO_BACKUP_ADVICE)
         trouble = self._trouble_of(state)
         warning = None if trouble is None else f"{trouble.text} {trouble.command}".rstrip()
-        return BackupStatus(state.good_ms, warning, state.checked_ms)
+        return BackupStatus(state.good_ms, warning, state.checked_ms, state.lacking_files)
 
     def find_trouble(self) -> AttentionItem | None:
         """Return the backup's entry in the attention list. Blocking."""
@@ -78,11 +81,27 @@ class BackupMonitor:
                 f"The backup in {state.destination} {state.disk_risk}. Mount another disk there, "
                 "name another folder, or add --same-disk to accept the risk. Run on the server:"
             )
-            init_command = command_line("backup", "init", state.destination, "-D", self.data)
-            return AttentionItem(
-                id="backup-unsafe", kind="backup", text=text, command=init_command
+            command = self._init_command(state, is_partial=state.allows_partial)
+            return AttentionItem(id="backup-unsafe", kind="backup", text=text, command=command)
+        if state.lacking_files and not state.allows_partial:
+            text = (
+                f"The backup lacks {describe_lacking(state.lacking_files)}. To include them, let "
+                "this node store all copies of their folders, and then update the backup. If you "
+                "back up the other nodes too, or accept the risk, run on the server:"
             )
+            command = self._init_command(state, is_partial=True)
+            return AttentionItem(id="backup-partial", kind="backup", text=text, command=command)
         return None
+
+    def _init_command(self, state: BackupState, *, is_partial: bool) -> str:
+        """Return a ``backup init`` command that repeats the owner's earlier choices."""
+        choices = {
+            "--same-disk": state.allows_any_disk,
+            "--manual": not state.is_automatic,
+            "--partial": is_partial,
+        }
+        flags = [flag for flag, is_chosen in choices.items() if is_chosen]
+        return command_line("backup", "init", state.destination, "-D", self.data, *flags)
 
     def _describe_age(self, good_ms: int) -> str | None:
         """Return why the last good backup, which began at ``good_ms``, is too old, if it is."""

@@ -3,11 +3,13 @@
 from contextlib import closing, suppress
 from copy import copy
 from pathlib import Path
+from typing import NamedTuple
 
 from aeorsync.cli.admin.maintenance_work import find_data_folder, show_progress
 from aeorsync.cli.output.text import print_json
 from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.start import warn_if_in_synced_folder
+from aeorsync.cluster.peers.records import load_connections
 from aeorsync.config.settings import Exit
 from aeorsync.errors import StartupError
 from aeorsync.runtime.command_lines import command_line
@@ -23,11 +25,25 @@ from aeorsync.storage.backup.destination import (
 )
 from aeorsync.storage.backup.disks import find_disk_risk
 from aeorsync.storage.backup.reader import FolderReader
-from aeorsync.storage.backup.state import BackupState, read_state, write_state
+from aeorsync.storage.backup.state import BackupState, describe_lacking, read_state, write_state
 
 
-def init(
-    data: str | None, destination: Path, *, same_disk: bool, manual: bool, as_json: bool
+class _Choices(NamedTuple):
+    """The flags of ``backup init``, which are stored in the node's `BackupState`."""
+
+    is_automatic: bool
+    allows_any_disk: bool
+    allows_partial: bool
+
+
+def init(  # one parameter per flag
+    data: str | None,
+    destination: Path,
+    *,
+    same_disk: bool,
+    manual: bool,
+    as_json: bool,
+    is_partial: bool = False,
 ) -> None:
     """Make the first backup, and record its destination."""
     folder = find_data_folder(data)
@@ -47,11 +63,13 @@ def init(
             name_damaged_database(folder.path, "Stop the node and run aeorsync verify"),
             closing(FolderReader(folder.path)) as reader,
         ):
-            if reader.list_records("links"):  # peer connections
-                print_warning("the backup lacks any content that only other nodes store")
-        _back_up(
-            folder.path, destination, is_automatic=not manual, same_disk=same_disk, as_json=as_json
+            connections = load_connections(reader)
+        if any(peer.is_filtered or not peer.pulls for peer in connections):
+            print_warning("the backup lacks any files that peers do not sync to this node")
+        choices = _Choices(
+            is_automatic=not manual, allows_any_disk=same_disk, allows_partial=is_partial
         )
+        _back_up(folder.path, destination, choices=choices, as_json=as_json)
     if not (manual or as_json):
         print_text("The running node updates it daily, and soon after access changes.")
 
@@ -71,42 +89,58 @@ def _back_up(
     *,
     as_json: bool,
     force: bool = False,
-    is_automatic: bool | None = None,
-    same_disk: bool = False,
+    choices: _Choices | None = None,
 ) -> None:
     """Copy the node, and record the result in its `BackupState`.
 
-    ``backup init`` passes ``is_automatic`` and ``same_disk``, which are then stored.
-    ``backup run`` leaves ``is_automatic`` at None, and the stored settings are unchanged.
+    ``backup run`` passes no ``choices``, and the stored ones are unchanged.
     """
     try:
         with show_progress(as_json=as_json) as progress:
             origin = copy_folder(data, destination, progress, force=force)
     except StartupError as error:
-        _record_failure(data, destination, error, is_automatic=is_automatic)
+        _record_failure(
+            data, destination, error, is_automatic=bool(choices and choices.is_automatic)
+        )
         raise
     recorded = read_state(data)
     state = _state_after_copy(recorded, destination, origin)
-    if is_automatic is not None:
-        state.is_automatic = is_automatic
-        state.allows_any_disk = same_disk
+    if choices is not None:
+        state.is_automatic = choices.is_automatic
+        state.allows_any_disk = choices.allows_any_disk
+        state.allows_partial = choices.allows_partial
     # The warning of an automatic run has no reader, so the node's attention list shows it.
     is_disk_checked = state.is_automatic and not state.allows_any_disk
     state.disk_risk = find_disk_risk(data, destination) if is_disk_checked else None
     _save_state(data, state, recorded)
-    if is_automatic is None and recorded is None:
+    if choices is None and recorded is None:
         command = command_line("backup", "init", destination, "-D", data)
         print_warning(f"Automatic backups are off. To turn them on, run: {command}")
     if state.error:
         raise StartupError(state.error, Exit.DAMAGED)
+    _report(state, as_json=as_json)
+
+
+def _report(state: BackupState, *, as_json: bool) -> None:
     if as_json:
-        print_json({"destination": state.destination, "good_ms": state.good_ms})
+        print_json(
+            {
+                "destination": state.destination,
+                "good_ms": state.good_ms,
+                "lacking_files": state.lacking_files,
+            }
+        )
+    elif state.lacking_files:
+        lacking = describe_lacking(state.lacking_files)
+        print_text(
+            f"The backup in {state.destination} was updated, but lacks {lacking}.", "yellow"
+        )
     else:
-        print_text(f"The backup in {destination} is up to date.")
+        print_text(f"The backup in {state.destination} is up to date.")
 
 
 def _record_failure(
-    data: Path, destination: Path, error: StartupError, *, is_automatic: bool | None
+    data: Path, destination: Path, error: StartupError, *, is_automatic: bool
 ) -> None:
     """Record why a copy failed, if its destination is the node's recorded backup.
 
@@ -142,6 +176,7 @@ def _state_after_copy(
         state.error = None
         state.good_ms = origin.at_ms
         state.checked_ms = origin.check_round.finished_ms
+        state.lacking_files = origin.lacking_files or 0
     return state
 
 

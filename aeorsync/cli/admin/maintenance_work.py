@@ -33,7 +33,7 @@ from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import escape_unprintable, redact
 from aeorsync.storage.backup.destination import read_origin
 from aeorsync.storage.backup.inspection import inspect_backup
-from aeorsync.storage.backup.state import read_state
+from aeorsync.storage.backup.state import describe_lacking, read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.collector import CollectionResult, GarbageCollector
 from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
@@ -254,7 +254,9 @@ def _print_verify_result(found: VerificationResult, *, repair: bool, is_backup: 
         print_text(
             f"{redact(name)} is not fully downloaded yet; a running node will fetch it", "yellow"
         )
-    if found.elsewhere:
+    if found.elsewhere and is_backup:
+        print_text(f"this backup lacks {describe_lacking(found.elsewhere)}", "yellow")
+    elif found.elsewhere:
         print_text(f"not checked, because they are stored on other nodes: {found.elsewhere} files")
     if not found.count:
         print_text("no damage", "green")

@@ -51,9 +51,9 @@ from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import Origin, explain_errors, read_origin, refusal
 from aeorsync.storage.backup.disks import DiskRisk, find_disk_risk
 from aeorsync.storage.backup.salvaging import Salvage, salvage_backup
-from aeorsync.storage.backup.state import STATE_FILE, read_state
+from aeorsync.storage.backup.state import STATE_FILE, describe_lacking, read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.maintenance.verify import verify
+from aeorsync.storage.maintenance.verify import VerificationResult, verify
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
@@ -84,6 +84,13 @@ class _RestorePlan(NamedTuple):
         return self.originals | {self.new} if self.is_occupied else self.originals
 
 
+class _Restored(NamedTuple):
+    """How much of a node a restore has recovered."""
+
+    is_intact: bool  # whether nothing is lost through damage
+    lacking_files: int  # files that the backup lacks, since only other nodes stored them
+
+
 def restore(
     backup: Path, data: str | None, *, yes: bool, has_service: bool, as_json: bool
 ) -> None:
@@ -98,8 +105,8 @@ def restore(
                 lock = _lock(path)
                 locks.callback(lock.release)
             _confirm_restore(plan, origin, assume_yes=yes)
-            is_intact = _stage(plan, salvage)
-            if plan.originals and not is_intact:  # they may still have the missing content
+            restored = _stage(plan, salvage)
+            if plan.originals and not restored.is_intact:  # they may still have that content
                 confirm("The backup is damaged. Replace the original node anyway?", assume_yes=yes)
             for path in plan.originals:
                 retire(path, new)
@@ -118,11 +125,25 @@ def restore(
     is_started = False
     if url and plan.is_default and has_service:
         is_started = start_service(url)
-    # A damaged restore prints no JSON result, because it ends with the error below.
-    _report(backup, new, is_started=is_started, as_json=as_json and is_intact)
-    if not is_intact:
-        text = "the node was restored, but the backup is damaged. See the warnings above"
-        raise StartupError(text, Exit.DAMAGED)
+    shortfall = _describe_shortfall(restored)
+    # An incomplete restore prints no JSON result, because it ends with the error below.
+    _report(backup, new, is_started=is_started, as_json=as_json and not shortfall)
+    if shortfall:
+        raise StartupError(f"the node was restored, but {shortfall}", Exit.DAMAGED)
+
+
+def _describe_shortfall(restored: _Restored) -> str | None:
+    """Return why a restore has not brought back every file, or None if it has."""
+    lacking = describe_lacking(restored.lacking_files)
+    if not restored.is_intact:
+        also = f", and lacks {lacking}" if restored.lacking_files else ""
+        return f"the backup is damaged{also}. See the warnings above"
+    if restored.lacking_files:
+        return (
+            f"the backup lacks {lacking}. They can be read once those nodes are connected. If "
+            "those nodes are lost, restore their backups too"
+        )
+    return None
 
 
 def _plan_restore(
@@ -175,12 +196,13 @@ def _confirm_restore(plan: _RestorePlan, origin: Origin, *, assume_yes: bool) ->
     confirm(f"Restore it into {plan.new}{consequence}?", assume_yes=assume_yes)
 
 
-def _stage(plan: _RestorePlan, salvage: Salvage) -> bool:
-    """Copy the backup unless it becomes the node itself, and return whether nothing is lost."""
+def _stage(plan: _RestorePlan, salvage: Salvage) -> _Restored:
+    """Copy the backup, unless it becomes the node itself."""
     if plan.is_default:
         make_folders(app_directory("XDG_DATA_HOME").parent)
     if plan.new == plan.backup:
-        return _verify(plan.backup)
+        result = _verify(plan.backup)
+        return _Restored(is_intact=not result.count, lacking_files=result.elsewhere)
     # The service's user may have another ID here than the owner of the backup.
     owned_like = plan.new if plan.is_occupied else plan.new.parent
     prepare_target(plan.backup, plan.staged, owned_like=owned_like)
@@ -198,7 +220,10 @@ def _stage(plan: _RestorePlan, salvage: Salvage) -> bool:
         )
         raise StartupError(text, error.exit_code) from error
     _report_salvage(plan.backup, salvage)
-    return is_intact and not salvage.lost_records
+    return _Restored(
+        is_intact=is_intact and not salvage.lost_records,
+        lacking_files=read_origin(plan.staged).lacking_files or 0,
+    )
 
 
 def _report_salvage(backup: Path, salvage: Salvage) -> None:
@@ -362,7 +387,7 @@ def _copy(source: Path, target: Path, salvaged: sqlite3.Connection | None = None
         origin = copy_folder(source, target, progress, force=True, salvaged=salvaged)
     # A backup inherits a node's damage flags, although it may still have all the content.
     # So the copy is verified before it counts as damaged.
-    if origin.is_damaged and not _verify(target):
+    if origin.is_damaged and _verify(target).count:
         return False
     if origin.unreadable_chunks and DataFolder(source).is_backup:
         # Verification accepts that deleted files and those with limited copies lack content.
@@ -374,8 +399,8 @@ def _copy(source: Path, target: Path, salvaged: sqlite3.Connection | None = None
     return True
 
 
-def _verify(folder: Path) -> bool:
-    """List what is damaged in a copy, and return whether it is intact."""
+def _verify(folder: Path) -> VerificationResult:
+    """Verify a copy, and list what is damaged."""
     with (
         closing(open_repository(DataFolder(folder), new_node_id())) as repository,
         show_progress(as_json=False) as progress,
@@ -385,7 +410,7 @@ def _verify(folder: Path) -> bool:
         print_escaped_warning(f"Damaged: {finding.path or finding.kind}: {finding.text}")
     if result.count > _MAX_LISTED:
         print_warning(f"... and {result.count - _MAX_LISTED} more")
-    return not result.count
+    return result
 
 
 def _hand_over(old: Path, new: Path) -> None:

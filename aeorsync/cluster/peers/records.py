@@ -28,6 +28,7 @@ from aeorsync.storage.store.local_records import (
     TEXT,
     LocalRecord,
     LocalRecordMap,
+    LocalRecordStore,
     as_json,
     msgpack_encoding,
 )
@@ -239,10 +240,7 @@ class PeerConnectionStore:
 
     def load_all(self) -> list[PeerConnectionRecord]:
         """Return all peer connections, oldest first."""
-        notes = _CONNECTION_RECORDS.all(self._repository).values()
-        return sorted(
-            map(_record_from_fields, notes), key=lambda record: (record.added_at, record.id)
-        )
+        return load_connections(self._repository)
 
     def save(self, connection: PeerConnectionRecord) -> None:
         """Store a connection; durable on return. BadRequestError if it has too many filters."""
@@ -275,6 +273,12 @@ class PeerConnectionStore:
     def save_push_position(self, connection: PeerConnectionRecord, mark: PushRecord) -> None:
         """Store how far this node has pushed to the peer; durable on return."""
         _PUSHES.at(str(connection.id)).write(self._repository, mark)
+
+
+def load_connections(store: LocalRecordStore) -> list[PeerConnectionRecord]:
+    """Return the peer connections in a node's local records, oldest first. Blocking."""
+    records = map(_record_from_fields, _CONNECTION_RECORDS.all(store).values())
+    return sorted(records, key=lambda record: (record.added_at, record.id))
 
 
 def _record_from_fields(fields: dict[str, Any]) -> PeerConnectionRecord:

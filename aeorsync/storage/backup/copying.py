@@ -8,7 +8,8 @@
     5. read the appended chunks back from the disk, and add the missing tree nodes
     6. walk the new trees in the backup; keep the previous head if a current tree has a gap
     7. commit the snapshot, the keys and the `Origin` in one transaction
-    8. remove what the source no longer has, unless any step found the source damaged
+    8. remove what the source no longer has, unless any step found the source damaged; content
+       that it has left to other nodes stays
 
 Before step 7 the backup loses only damaged data, so an interruption leaves the previous backup.
 """
@@ -42,7 +43,7 @@ from aeorsync.storage.backup.destination import (
     require_backup,
 )
 from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_corruption
-from aeorsync.storage.backup.walking import BackupWalk
+from aeorsync.storage.backup.walking import BackupWalk, may_lack_content
 from aeorsync.storage.data_folder import DATA_DAMAGED, DATA_UNUSABLE, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
 from aeorsync.storage.store.base import LOST_CHUNKS, PACKS_MISSING_SINCE, last_seq_of_epoch
@@ -173,11 +174,16 @@ def _update(
     first_unchecked = START_OF_PACKS if previous is None else previous.checked
     checking.check_new_chunks(reader, target, first_unchecked, progress)
     _copy_nodes(reader, target)
-    if not _is_already_walked(reader, target, snapshot, previous):
+    if previous and _is_already_walked(reader, target, snapshot, previous):
+        origin.lacking_files = previous.lacking_files
+    else:
         walk = _walk(reader, target, snapshot, origin, progress)
+        origin.is_damaged |= not walk.is_complete
+        origin.lacking_files = walk.lacking_files
         if previous:
             _refuse_gap(reader, destination, walk)
-        origin.is_damaged |= not walk.is_complete
+        if previous and not force:
+            _refuse_emptier(reader, target, destination, origin)
     reader.rows("DETACH backup")
 
     if previous and force:
@@ -217,15 +223,28 @@ def _refuse_older_or_emptier(
     previous: Origin,
 ) -> None:
     """Refuse a source that is behind the backup, or that lacks over half of the backup's data."""
-    command = command_line("backup", "run", destination, "-D", reader.folder, "--force")
-    advice = f"Restore from it, or overwrite it with {command}"
     if previous.seq > last_seq_of_epoch(snapshot.epochs, snapshot.head, previous.epoch):
-        raise refusal(f"{destination} has changes that this node lacks", advice)
-    ((loss,),) = reader.rows("SELECT total(stored) FROM old_chunks")
+        reason = f"{destination} has changes that this node lacks"
+        raise _refusal_to_overwrite(reason, reader, destination)
+    # Otherwise the check follows the walk, which finds out what the backup keeps.
+    if not may_lack_content(snapshot):
+        _refuse_emptier(reader, target, destination, origin)
+
+
+def _refuse_emptier(
+    reader: FolderReader, target: EmbeddedStore, destination: Path, origin: Origin
+) -> None:
+    """Refuse a run that would remove over half of the backup's data."""
     limit = max(target.sizes().chunk_bytes / 2, _MIN_REFUSED_LOSS)
     # Nothing is removed from the backup while the source is damaged, so that needs no refusal.
-    if loss > limit and not origin.is_damaged:
-        raise refusal(f"this node lacks over half of the data in {destination}", advice)
+    if reader.obsolete_bytes() > limit and not origin.is_damaged:
+        reason = f"this node lacks over half of the data in {destination}"
+        raise _refusal_to_overwrite(reason, reader, destination)
+
+
+def _refusal_to_overwrite(reason: str, reader: FolderReader, destination: Path) -> StartupError:
+    command = command_line("backup", "run", destination, "-D", reader.folder, "--force")
+    return refusal(reason, f"Restore from it, or overwrite it with {command}")
 
 
 def _refuse_gap(reader: FolderReader, destination: Path, walk: BackupWalk) -> None:
@@ -259,16 +278,13 @@ def _is_node(body: bytes | None) -> bool:
 
 
 def _is_already_walked(
-    reader: FolderReader,
-    target: EmbeddedStore,
-    snapshot: MovableStoreState,
-    previous: Origin | None,
+    reader: FolderReader, target: EmbeddedStore, snapshot: MovableStoreState, previous: Origin
 ) -> bool:
     """Whether the last run proved the same trees complete, and no data is added or removed."""
-    if previous is None or previous.is_damaged:
+    if previous.is_damaged:
         return False
-    if previous.check_round == CheckRound():
-        return False  # the last run was made by an older version, which has no walk and no round
+    if previous.lacking_files is None:
+        return False  # the last run was made by an older version, which did not count them
     old, new = target.head(), snapshot.head
     if (old.root, old.tombstone_root) != (new.root, new.tombstone_root):
         return False
@@ -396,8 +412,8 @@ def _remove_old_data(reader: FolderReader, target: EmbeddedStore, origin: Origin
     for names in reader.column_batches("old_nodes", "name", 10_000):
         target.sweep(names, (), ANY_AGE)
     # Each chunk may add a page to the log, and the disk may be nearly full.
-    for ids in reader.column_batches("old_chunks", "id", 1000):
-        target.sweep((), set(ids) - origin.spared, ANY_AGE)
+    for ids in reader.obsolete_chunks(1000):
+        target.sweep((), ids - origin.spared, ANY_AGE)
     # To erase purged content, every pack with any garbage is rewritten.
     min_garbage = 0 if origin.must_erase else _MIN_GARBAGE_FRACTION
     compaction = target.compact(min_garbage, should_continue=lambda: True)

@@ -57,6 +57,9 @@ class Origin(msgspec.Struct):
     spared: set[bytes] = set()
     unreadable_chunks: int = 0  # how many of the source's chunks this copy could not read
     check_round: CheckRound = CheckRound()
+    # How many current files the copy lacks because only other nodes store them. None if an older
+    # version made the copy.
+    lacking_files: int | None = None
 
 
 ORIGIN: Final = LocalRecord("backup", "origin", as_json(Origin))

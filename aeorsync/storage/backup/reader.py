@@ -24,7 +24,7 @@ _LOG_INDEX_BYTES: Final = 65536  # SQLite needs this much free space even to rea
 _CHUNKS_PER_BATCH: Final = 64
 
 # The `new_` tables list what only the source (`main`) has, and the `old_` tables what only the
-# backup has.
+# backup has. The walk sets `is_kept` for the old chunks that the node has left to other nodes.
 #
 # Temporary tables spill to disk, so memory does not grow with the number of files. The empty
 # table `answers` hides the stored responses, which are not copied.
@@ -37,7 +37,7 @@ DROP TABLE IF EXISTS temp.old_nodes;
 BEGIN;
 CREATE TEMP TABLE new_chunks AS SELECT id, stored FROM main.chunks
     WHERE id NOT IN (SELECT id FROM backup.chunks) ORDER BY pack, at;
-CREATE TEMP TABLE old_chunks AS SELECT id, stored FROM backup.chunks
+CREATE TEMP TABLE old_chunks AS SELECT id, stored, 0 AS is_kept FROM backup.chunks
     WHERE id NOT IN (SELECT id FROM main.chunks);
 CREATE TEMP TABLE new_nodes AS SELECT CAST(body AS BLOB) AS body FROM main.nodes
     WHERE name NOT IN (SELECT name FROM backup.nodes);
@@ -146,6 +146,21 @@ class FolderReader(EmbeddedRecords):
             self.rows(f"SELECT 1 FROM old_chunks WHERE id IN ({marks})", batch)  # noqa: S608
             for marks, batch in sql_id_batches(chunks)
         )
+
+    def keep_in_backup(self, chunks: Collection[bytes]) -> None:
+        """Exclude chunks from `obsolete_chunks` and `obsolete_bytes`, until the next `compare`."""
+        for marks, batch in sql_id_batches(chunks):
+            self.rows(f"UPDATE old_chunks SET is_kept = 1 WHERE id IN ({marks})", batch)  # noqa: S608
+
+    def obsolete_chunks(self, size: int) -> Iterator[set[bytes]]:
+        """Yield the chunks that only the backup has and need not keep, up to ``size`` at once."""
+        for rows in self._row_batches("old_chunks", "id, is_kept", size):
+            yield {name for name, is_kept in rows if not is_kept}
+
+    def obsolete_bytes(self) -> float:
+        """Return the stored size of all `obsolete_chunks`."""
+        ((size,),) = self.rows("SELECT total(stored) FROM old_chunks WHERE NOT is_kept")
+        return float(size)
 
     def compare(self) -> MovableStoreState:
         """Take a snapshot, and save its differences from the database attached as ``backup``.

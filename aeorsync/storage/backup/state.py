@@ -5,6 +5,7 @@ from typing import Final
 
 import msgspec
 
+from aeorsync.core.plurals import format_count
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.system import files
 
@@ -21,6 +22,13 @@ class BackupState(msgspec.Struct):
     checked_ms: int | None = None  # all content of the backup has been read since this time
     allows_any_disk: bool = False  # the owner gave `--same-disk`
     disk_risk: str | None = None  # why the last automatic backup is on an unsafe disk
+    lacking_files: int = 0  # current files that the backup lacks, since only other nodes had them
+    allows_partial: bool = False  # the owner gave `--partial`
+
+
+def describe_lacking(count: int) -> str:
+    """Return what a backup lacks, as the object of a sentence."""
+    return f"{format_count(count, 'file')} that only other nodes store"
 
 
 def read_state(data: Path) -> BackupState | None:

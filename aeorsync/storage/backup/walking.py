@@ -7,6 +7,10 @@ up, because `storage.backup.checking` reads them. Three kinds of content may be 
 - the content of files in folders that limit their copies, and of all files while the node still
   has to fetch some from its peers
 - the trees of snapshots and forks that another node has made, and that were never complete here
+
+If the backup has content of the second kind, it keeps that for as long as a tree refers to it,
+although the node has dropped it. A purge removes those references. The walk counts the current
+files that the backup lacks.
 """
 
 from contextlib import suppress
@@ -40,6 +44,11 @@ from aeorsync.storage.tree.views import NodeCache, View, is_system_key, verify_n
 _CHUNKS_PER_LOOKUP: Final = 2000
 
 
+def may_lack_content(snapshot: MovableStoreState) -> bool:
+    """Whether a node may have left any content to other nodes, or has yet to fetch some."""
+    return MISSING_CONTENT_KEY in snapshot.notes or COMPLETE_DIGEST_KEY in snapshot.notes
+
+
 class BackupWalk:
     """Compares what the source's new head needs with what the backup and the source have."""
 
@@ -70,11 +79,12 @@ class BackupWalk:
         self.has_current_trees = True  # whether no node of the live or tombstone tree is missing
         self.damaged_pieces: set[bytes] = set()  # manifest pieces that are missing or damaged
         self.is_complete = True  # whether both the backup and the source have everything
+        self.lacking_files = 0  # current files that the backup may lack, and does
 
     def run(self) -> None:
         """Walk the live tree, the tombstones, and the trees of snapshots and forks."""
         head = self._snapshot.head
-        has_live_tree = self._walk_tree(head.root)
+        has_live_tree = self._walk_tree(head.root, is_live=True)
         # Only the records in the live tree count. The later walks may meet older ones.
         live_records = self._records.copy()
         has_tombstone_tree = self._walk_tree(head.tombstone_root)
@@ -139,7 +149,7 @@ class BackupWalk:
         # root that has not arrived.
         return is_own and not self._backup.missing_nodes([root])
 
-    def _walk_tree(self, root: bytes) -> bool:
+    def _walk_tree(self, root: bytes, *, is_live: bool = False) -> bool:
         """Visit the nodes that are new to this walk, and return whether all were intact."""
         waiting = [root]
         is_intact = True
@@ -158,17 +168,52 @@ class BackupWalk:
                 waiting += map(child_id, node.values)
             else:
                 for key, entry in node.pairs():
-                    self._visit_entry(key, entry)
+                    self._visit_entry(key, entry, is_live=is_live)
         return is_intact
 
-    def _visit_entry(self, key: bytes, entry: bytes) -> None:
+    def _visit_entry(self, key: bytes, entry: bytes, *, is_live: bool) -> None:
         if is_system_key(key) and is_record_key(key):
             self._records.append((key, entry))
         elif self._may_lack_content(key):
+            has_content = self._keep_entry(entry)
+            if is_live and not has_content and not is_system_key(key):
+                self.lacking_files += 1
             return
         for version in decode_entry(entry).versions:
             if not version.deleted:
                 self._visit_content(version.content.depth, version.content.refs)
+
+    def _keep_entry(self, entry: bytes) -> bool:
+        """Keep what the backup has of an entry, and return whether it has the live versions."""
+        has_live_versions = True
+        for version in decode_entry(entry).versions:
+            is_whole = self._keep_content(version.content.depth, version.content.refs)
+            if not (is_whole or version.deleted):
+                has_live_versions = False
+        return has_live_versions
+
+    def _keep_content(self, depth: int, refs: bytes) -> bool:
+        """Keep the chunks that ``refs`` leads to, and return whether the backup has them all."""
+        sizes = dict(check_references(refs))
+        self._source.keep_in_backup(sizes)
+        missing = self._backup.missing(sizes)
+        is_whole = not missing
+        if not depth:
+            return is_whole
+        for name in sizes.keys() - missing:
+            piece = self._read_piece(name, sizes[name])
+            if piece is None or not self._keep_content(depth - 1, piece):
+                is_whole = False
+        return is_whole
+
+    def _read_piece(self, name: bytes, size: int) -> bytes | None:
+        """Return the references in a manifest piece, or record that it cannot be read."""
+        try:
+            return check_piece(self._files.manifest_piece(name), size)
+        except CorruptError:
+            self.damaged_pieces.add(name)
+            self.is_complete = False
+            return None
 
     def _visit_content(self, depth: int, refs: bytes) -> None:
         """Note the chunks that ``refs`` names. Above depth 0, they are manifest pieces to read."""
@@ -176,12 +221,8 @@ class BackupWalk:
             self._needed_chunks.add(name)
             if depth and name not in self._visited_pieces:
                 self._visited_pieces.add(name)
-                try:
-                    piece = check_piece(self._files.manifest_piece(name), size)
-                except CorruptError:
-                    self.damaged_pieces.add(name)
-                    self.is_complete = False
-                else:
+                piece = self._read_piece(name, size)
+                if piece is not None:
                     self._visit_content(depth - 1, piece)
         if len(self._needed_chunks) >= _CHUNKS_PER_LOOKUP:
             self._look_up_chunks()

@@ -10,11 +10,14 @@ from unittest.mock import Mock
 import pytest
 import typer
 
+from aeorsync.api.state.backups import BackupMonitor
 from aeorsync.cli.admin import backup, maintenance_work
+from aeorsync.cluster.peers.records import PeerConnectionRecord, PeerConnectionStore
 from aeorsync.core.internal_files import classify_folder
 from aeorsync.errors import StartupError
+from aeorsync.runtime.clock import SystemClock
 from tests.storage.stores import flip_bit, pack_files
-from tests.support.backups import ruin_page, write_files
+from tests.support.backups import leave_to_other_nodes, opened, ruin_page, write_files
 
 
 @pytest.fixture
@@ -146,3 +149,56 @@ def test_verify_does_not_recommend_starting_a_backup(
     with pytest.raises(typer.Exit):
         maintenance_work.verify(str(usb), repair=repair, as_json=False)
     assert "Start the node" not in capsys.readouterr().out
+
+
+@pytest.fixture
+def partial_backup(data: Path, capsys: pytest.CaptureFixture[str]) -> Path:
+    """A manual backup that was made after the node had left two of three films to other nodes."""
+    write_files(data, {f"/films/{name}": name.encode() for name in ("one", "two", "three")})
+    leave_to_other_nodes(data, "/films/one", "/films/two")
+    backup.init(data.with_name("usb"), same_disk=True, manual=True)
+    capsys.readouterr()
+    return data.with_name("usb")
+
+
+def test_a_run_and_a_check_count_the_files_that_a_backup_lacks(
+    partial_backup: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    backup.run(partial_backup)
+    said = " ".join(capsys.readouterr().out.split())
+    assert "lacks 2 files" in said
+    assert "up to date" not in said
+    maintenance_work.verify(str(partial_backup), repair=False, as_json=False)
+    assert "this backup lacks 2 files" in capsys.readouterr().out
+
+
+def test_a_partial_backup_needs_attention_until_its_owner_accepts_it(
+    data: Path, partial_backup: Path
+) -> None:
+    monitor = BackupMonitor(data, SystemClock())
+    entry = monitor.find_trouble()
+    assert entry.id == "backup-partial"
+    assert shlex.split(entry.command)[-3:] == ["--same-disk", "--manual", "--partial"]
+    backup.init(partial_backup, same_disk=True, manual=True, is_partial=True)
+    backup.run(partial_backup)
+    assert monitor.find_trouble() is None
+    assert monitor.status(has_peers=True).lacking_files == 2
+
+
+def test_a_partial_backup_needs_no_attention_once_it_has_the_files(
+    data: Path, partial_backup: Path
+) -> None:
+    write_files(data, {"/films/one": b"one", "/films/two": b"two"})
+    backup.run(partial_backup)
+    assert BackupMonitor(data, SystemClock()).find_trouble() is None
+
+
+@pytest.mark.parametrize("sync_paths", [None, ("/photos/**",)])
+def test_init_warns_of_the_files_of_peers_only_if_some_do_not_reach_the_node(
+    data: Path, capsys: pytest.CaptureFixture[str], sync_paths: tuple[str, ...] | None
+) -> None:
+    with opened(data) as node:
+        peer = PeerConnectionRecord(id=2, address="http://attic", sync_paths=sync_paths)
+        PeerConnectionStore(node).save(peer)
+    backup.init(data.with_name("usb"), same_disk=True)
+    assert ("lacks" in capsys.readouterr().err) == (sync_paths is not None)

@@ -19,7 +19,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.errors import StartupError
 from aeorsync.storage.backup.destination import open_backup
 from aeorsync.storage.backup.inspection import inspect_backup
-from tests.support.backups import back_up, write_files
+from tests.support.backups import back_up, leave_to_other_nodes, write_files
 from tests.support.repositories import files
 
 pytestmark = pytest.mark.starts_process
@@ -166,3 +166,15 @@ def test_the_released_sample_yields_its_files(tmp_path: Path) -> None:
     assert run("backup", "get", tmp_path / "sample", "/", "-o", tmp_path / "out").returncode == 0
     expected = {"/notes/plan.txt": b"final", "/large": bytes(range(256)) * 2000}
     assert read_tree(tmp_path / "out") == expected
+
+
+def test_a_file_that_only_other_nodes_store_is_named_and_the_rest_is_fetched(
+    tmp_path: Path,
+) -> None:
+    data = write_files(tmp_path / "data", {"/films/here": b"here", "/films/away": b"away"})
+    leave_to_other_nodes(data, "/films/away")
+    back_up(data, tmp_path / "usb")
+    fetching = run("backup", "get", tmp_path / "usb", "/", "-o", tmp_path / "out")
+    assert fetching.returncode == 1
+    assert "/films/away" in fetching.stderr
+    assert read_tree(tmp_path / "out") == {"/films/here": b"here"}

@@ -27,7 +27,7 @@ from aeorsync.storage.store.base import PACKS_MISSING_SINCE
 from aeorsync.storage.store.startup_checks import COPY_MARK
 from tests.storage.stores import flip_bit, lose_chunks, pack_files
 from tests.support import mounts
-from tests.support.backups import back_up, read_files, ruin_page, write_files
+from tests.support.backups import back_up, leave_to_other_nodes, read_files, ruin_page, write_files
 from tests.support.nodes import NodeProcess
 from tests.support.seeded import seeded_bytes, seeded_uuid
 
@@ -449,3 +449,16 @@ def test_a_restore_says_so_if_it_cannot_store_a_root_key(data, tmp_path, capsys)
         database.execute("DELETE FROM nodes")
     restore_damaged(tmp_path / "usb")
     assert "No new root key" in read_warnings(capsys)
+
+
+@pytest.mark.parametrize("target", ["restored", "usb"])
+def test_a_restore_that_lacks_files_counts_them_and_does_not_report_success(
+    data, tmp_path, target
+):
+    write_files(data, {"/films/here": b"here", "/films/away": b"away"})
+    leave_to_other_nodes(data, "/films/away")
+    backup_work.run(str(data), tmp_path / "usb", force=False, as_json=False)
+    with pytest.raises(StartupError, match="restored, but the backup lacks 1 file") as failure:
+        restore(tmp_path / "usb", str(tmp_path / target))
+    assert failure.value.exit_code == 20
+    assert startable(tmp_path) == {target}
