@@ -25,7 +25,7 @@ def node_command(node: TargetNode, *words: str) -> str:
 
 def attention_command(node: TargetNode, kind: str, command: str) -> str:
     """Return an attention entry's command for this shell and node, unless it is for the server."""
-    if kind in {"suspension", "missing", "node", "more"}:
+    if kind in {"suspension", "missing", "node", "policy", "more"}:
         with suppress(ValueError):  # a quote is not closed
             return node_command(node, *split_posix(command)[1:])
     return escape_unprintable(command)

@@ -105,7 +105,7 @@ class SearchService:
         self._indexed_seq = -1
         """Sequence number of the last change that is fully indexed."""
         self._counted = 0.0
-        self._problem: str | None = None
+        self.problem: str | None = None  # why the indexer is not running
         self._watchers: set[Callable[[IndexChanges], None]] = set()
 
     async def run(self) -> None:
@@ -157,9 +157,9 @@ class SearchService:
                 self._listener.wake()
         seq = self._repository.head.seq
         async with time_limit(timeout_s), self._stepped:
-            await self._stepped.wait_for(lambda: self._indexed_seq >= seq or self._problem)
-        if self._problem and not self._updater.counts.entries:
-            raise UnavailableError(f"the search indexer is not running: {self._problem}")
+            await self._stepped.wait_for(lambda: self._indexed_seq >= seq or self.problem)
+        if self.problem and not self._updater.counts.entries:
+            raise UnavailableError(f"the search indexer is not running: {self.problem}")
 
     @contextmanager
     def watch(self, on_change: Callable[[IndexChanges], None]) -> Iterator[None]:
@@ -221,7 +221,7 @@ class SearchService:
                 *formats.unavailable_extractors(),
                 *([] if formats.CAN_DETECT_CODE_PAGES else ["old code pages"]),
             ],
-            problem=self._problem,
+            problem=self.problem,
         )
 
     async def _step(self) -> bool:
@@ -241,11 +241,11 @@ class SearchService:
         except WorkerExitedError as error:
             if self._worker.is_closed:
                 return False
-            self._problem = error.message
+            self.problem = error.message
             async with self._stepped:
                 self._stepped.notify_all()
             raise
-        self._problem = None
+        self.problem = None
         self._report_changes()
         if not has_more and self._updater.position is not None:
             self._indexed_seq = self._updater.position.seq

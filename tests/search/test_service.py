@@ -70,7 +70,7 @@ async def test_shutdown_between_indexing_and_counting_is_no_failure(
     found = make_service(kept, tmp_path)
     found._updater.step = shut_down_after_indexing
     assert not await found._step()
-    assert found._problem is None
+    assert found.problem is None
 
 
 @pytest.mark.parametrize("spare", [1 << 30, 0])

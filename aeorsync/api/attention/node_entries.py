@@ -1,6 +1,7 @@
 """The entries of the attention list that are for administrators, most urgent first.
 
 id                     listed while                                           sent to peers
+key-exposed            see `exposure_entries`                                 no
 packs-lost             the node lacks packs that it was started without       yes
 database-damaged       a check since the node started met a damaged record    yes
 files-damaged          a current file needs a chunk that was found damaged    yes
@@ -8,9 +9,11 @@ disk-full              the data folder's disk is over 90% full, or read-only  ye
 backup-…               see `api.state.backups`                                yes
 certificate-expiring   the renewal fails, and under 14 days are left          yes
 copies-…               see `copy_entries`                                     no
+shut-out and others    see `outage_entries`                                   yes
 rejected-…             see `replication_entries`                              no
 node-lost:ID           an offline, unpaused peer has not synced for a day     no
 old-key:ID             a member has not confirmed the new signing key         no
+policy-…               see `policy_entries`                                   no
 
 Every report of an administrator's device asks for these entries, so each check must be cheap.
 
@@ -24,6 +27,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.api.attention.copy_entries import list_copy_entries
+from aeorsync.api.attention.exposure_entries import list_exposure_entries
+from aeorsync.api.attention.outage_entries import list_outage_entries
+from aeorsync.api.attention.policy_entries import list_policy_entries
 from aeorsync.api.attention.replication_entries import list_replication_entries
 from aeorsync.api.cluster.peers import describe_peers
 from aeorsync.api.state.damaged_files import DamagedFiles
@@ -54,12 +60,14 @@ class PeerEntries:
 async def list_for_administrator(node: Node) -> list[AttentionItem]:
     """Return all entries in the table, and those that connected peers have sent."""
     return [
+        *list_exposure_entries(node),
         *await list_own_entries(node),
         *await list_copy_entries(node),
         *await _entries_of_peers(node),
         *await list_replication_entries(node),
         *await _lost_nodes(node),
         *_nodes_with_old_key(node),
+        *await list_policy_entries(node),
     ]
 
 
@@ -68,7 +76,8 @@ async def list_own_entries(node: Node) -> list[AttentionItem]:
     damage = _lost_packs(node) or await blocking.run(_damaged_data, node)
     disk = await blocking.run(_full_disk, node)
     backup = await blocking.run(node.backups.find_trouble) if node.backups else None
-    return [entry for entry in (damage, disk, backup, _expiring_certificate(node)) if entry]
+    entries = damage, disk, backup, _expiring_certificate(node)
+    return [*filter(None, entries), *await list_outage_entries(node)]
 
 
 async def _entries_of_peers(node: Node) -> list[AttentionItem]:

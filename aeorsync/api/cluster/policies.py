@@ -9,6 +9,7 @@ from msgspec import UNSET, UnsetType
 
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
+from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import (
     IDEMPOTENCY_KEY,
     Call,
@@ -39,6 +40,10 @@ from aeorsync.wire.bodies import RequestBody
 _ONE_COPY_WARNING: Final = (
     "each file in this folder is stored on one node only: if that node's disk fails, the "
     "file is lost"
+)
+_BACKUP_WARNING: Final = (
+    "a backup keeps the files that it has, but from now on gets only those that its node "
+    "stores; to cover the whole folder, back up the other nodes too"
 )
 
 routes = Routes()
@@ -170,7 +175,10 @@ async def change_policy(call: Call) -> Json[PolicyState]:
         raise BadRequestError(text)
     policies = call.node.repository.policies
     policy = await blocking.await_result(policies.update(folder, settings, call.intent))
-    return json_response(_policy_state(policy, nodes, await blocking.run(lambda: policies.table)))
+    state = _policy_state(policy, nodes, await blocking.run(lambda: policies.table))
+    if settings.keys() & {"copies", "zones"} and await _limits_a_backup(call.node, policy):
+        state.warnings.append(_BACKUP_WARNING)
+    return json_response(state)
 
 
 @routes.add(
@@ -189,6 +197,16 @@ async def remove_policy(call: Call) -> Json[PolicyRemoved]:
     folder = parse_folder(text)
     await blocking.await_result(call.node.repository.policies.remove(folder, call.intent))
     return json_response(PolicyRemoved(removed=True, path=to_glob(folder)))
+
+
+async def _limits_a_backup(node: Node, policy: Policy) -> bool:
+    """Whether the cluster has a backup, and a policy keeps some files from some nodes."""
+    member_count = len(await node.member.roster.current_ids())
+    has_fewer_copies = isinstance(policy.copies, int) and policy.copies < member_count
+    if not (has_fewer_copies or policy.zones):
+        return False
+    backup = await node.backup_status()
+    return backup is not None and backup.last_success_at is not None
 
 
 async def _node_names_and_zones(call: Call) -> _NodeNamesAndZones:

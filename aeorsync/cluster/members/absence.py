@@ -280,7 +280,7 @@ class MissedDeletionGuard:
             await self._handle_peer_findings(node_id, found)
         pending_state = self.pending_check()
         if pending_state is not None:
-            raise LongOfflineError(_describe_pending(pending_state))
+            raise LongOfflineError(describe_pending(pending_state))
 
     async def apply_user_decision(self, *, deletes: bool, author: int = NO_AUTHOR) -> int:
         """Apply a user's decision and resume syncing; return the number of deleted files.
@@ -332,7 +332,7 @@ class MissedDeletionGuard:
         pending = self.pending_check()
         if pending is not None and pending.files is not None:  # found by this peer or another one
             _log.warning(
-                "a user must decide about missed deletions", why=_describe_pending(pending)
+                "a user must decide about missed deletions", why=describe_pending(pending)
             )
         action = self._decide(Event.NONE_MISSED if found.is_reliable else Event.NONE_REPORTED)
         if action is Action.NONE:
@@ -463,7 +463,7 @@ def _delete_unchanged_entries(items: Sequence[tuple[bytes, tuple[Dot, ...]]], dr
     return count
 
 
-def _describe_pending(pending_state: Return) -> str:
+def describe_pending(pending_state: Return) -> str:
     """Return the message that explains the pending decision and how to make it."""
     day = utc_datetime(pending_state.since).date()
     away = f"this node was away since {day}, longer than deletions are remembered"

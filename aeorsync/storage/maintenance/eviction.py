@@ -265,20 +265,29 @@ def record_eviction(repository: Repository, plan: EvictionPlan, now_ms: int) -> 
         _REPORT.write(repository, report)
 
 
+def describe_blocked_uploads(repository: Repository, now_ms: int) -> str | None:
+    """Describe the old versions that are kept although uploads fail, or return None. Blocking."""
+    disk_space = repository.store.disk_space
+    if disk_space.available_bytes() >= disk_space.total() // _FREE_SPACE_DIVISOR:
+        return None
+    report = _REPORT.read(repository) or _EvictionReport()
+    if not report.blocking or now_ms - report.blocking_at >= _REPORT_MS:
+        return None
+    return (
+        "The disk is too full for some uploads. It keeps the last good version of "
+        f"{format_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
+        "files were damaged, restore them first: aeorsync history FOLDER. If they are "
+        "rewritten on purpose, as backups are, discard their old versions: aeorsync "
+        'policies set FOLDER --keep-versions 0. For other options, see "The disk is '
+        'full" in docs/guide/troubleshooting.md.'
+    )
+
+
 def describe_evictions(repository: Repository, now_ms: int) -> str | None:
     """Describe how low disk space recently affected old versions, or return None. Blocking."""
     report, sentences = _REPORT.read(repository) or _EvictionReport(), []
-    disk_space = repository.store.disk_space
-    is_full = disk_space.available_bytes() < disk_space.total() // _FREE_SPACE_DIVISOR
-    if is_full and report.blocking and now_ms - report.blocking_at < _REPORT_MS:
-        sentences.append(
-            "The disk is too full for some uploads. It keeps the last good version of "
-            f"{format_count(report.blocking, 'file')} ({format_size(report.blocking_bytes)}). If "
-            "files were damaged, restore them first: aeorsync history FOLDER. If they are "
-            "rewritten on purpose, as backups are, discard their old versions: aeorsync "
-            'policies set FOLDER --keep-versions 0. For other options, see "The disk is '
-            'full" in docs/guide/troubleshooting.md.'
-        )
+    if blocked := describe_blocked_uploads(repository, now_ms):
+        sentences.append(blocked)
     if report.evicted and now_ms - report.evicted_at < _REPORT_MS:
         day = utc_datetime(report.evicted_at).date()
         sentences.append(

@@ -188,6 +188,10 @@ class SharedChunkStore(SharedRecords):
         )
 
     @property
+    def is_rejecting_writes(self) -> bool:
+        return False  # the database and the bucket fail each request by itself
+
+    @property
     def copy_warning(self) -> str | None:
         return self._claim.copy_warning
 

@@ -186,6 +186,10 @@ class Store(LocalRecordStore, Protocol):
     loss_count: int
 
     @property
+    def is_rejecting_writes(self) -> bool:
+        """Whether writes are refused, because the disk failed to store one. Never blocks."""
+
+    @property
     def copy_warning(self) -> str | None:
         """A warning about another copy of this store that uses the same location, or None.
 

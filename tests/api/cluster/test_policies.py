@@ -6,6 +6,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from aeorsync.api.state.backups import BackupStatus
+from aeorsync.api.state.node import Node
 from aeorsync.storage.records.node_metadata import NodeMetadata
 from tests.support.api.nodes import NodeClient, Start
 
@@ -99,3 +101,13 @@ def test_removed_writer_is_distinguished_from_a_new_node_of_the_same_name(
     call.repository.policies.update("/old", {"writers": (GONE,)}).result()
     assert set_policy(call, "/new", writers=["nas"])["writers"] == [8]
     assert policies(call, "writer_names") == [["nas"], ["nas (removed)"]]
+
+
+@pytest.mark.parametrize(("copies", "is_warned"), [(1, True), (2, False), ("all", False)])
+def test_a_limit_that_keeps_files_from_a_backup_gets_a_warning(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch, copies: int | str, *, is_warned: bool
+) -> None:
+    assert "backup" not in str(set_policy(call, "/films", copies=copies)["warnings"])
+    backup = BackupStatus(last_success_at=1)
+    monkeypatch.setattr(Node, "backup_status", AsyncMock(return_value=backup))
+    assert ("backup" in str(set_policy(call, "/films", copies=copies)["warnings"])) == is_warned
