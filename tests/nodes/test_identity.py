@@ -193,7 +193,7 @@ def test_exposed_signing_key_is_reported_until_it_is_purged(node: NodeProcess, r
     assert health(node) == "degraded"
     assert "is exposed" in node.log
     status = run("status").stdout.decode()
-    assert "change everything" in status
+    assert " ".join(status.split()).count("change everything") == 1
     assert "aeorsync purge /notes/data" in status
 
     # A deleted key can still be restored, so it is still reported.

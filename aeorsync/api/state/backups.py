@@ -81,7 +81,7 @@ class BackupMonitor:
                 f"The backup in {state.destination} {state.disk_risk}. Mount another disk there, "
                 "name another folder, or add --same-disk to accept the risk. Run on the server:"
             )
-            command = self._init_command(state, is_partial=state.allows_partial)
+            command = self._init_command(state, {"--partial": state.allows_partial})
             return AttentionItem(id="backup-unsafe", kind="backup", text=text, command=command)
         if state.lacking_files and not state.allows_partial:
             text = (
@@ -89,17 +89,13 @@ class BackupMonitor:
                 "this node store all copies of their folders, and then update the backup. If you "
                 "back up the other nodes too, or accept the risk, run on the server:"
             )
-            command = self._init_command(state, is_partial=True)
+            choices = {"--same-disk": state.allows_any_disk, "--manual": not state.is_automatic}
+            command = self._init_command(state, choices | {"--partial": True})
             return AttentionItem(id="backup-partial", kind="backup", text=text, command=command)
         return None
 
-    def _init_command(self, state: BackupState, *, is_partial: bool) -> str:
-        """Return a ``backup init`` command that repeats the owner's earlier choices."""
-        choices = {
-            "--same-disk": state.allows_any_disk,
-            "--manual": not state.is_automatic,
-            "--partial": is_partial,
-        }
+    def _init_command(self, state: BackupState, choices: dict[str, bool]) -> str:
+        """Return a ``backup init`` command with the chosen flags. It resets all others."""
         flags = [flag for flag, is_chosen in choices.items() if is_chosen]
         return command_line("backup", "init", state.destination, "-D", self.data, *flags)
 
