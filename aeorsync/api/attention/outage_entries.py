@@ -79,9 +79,9 @@ def _describe_port_mapping(node: Node) -> str | None:
 
 
 def _describe_peer_discovery(node: Node) -> str | None:
-    if node.srv_peers is None or node.srv_peers.state.error is None:
+    state = None if node.srv_peers is None else node.srv_peers.state
+    if state is None or state.error is None:
         return None
-    state = node.srv_peers.state
     return (
         f"The node finds no new peers, because the lookup of {state.name} fails: {state.error}. "
         "Check that DNS record, or start the node without --peers-srv."
