@@ -42,6 +42,17 @@ if TYPE_CHECKING:
 
 commands = Commands()
 _MAX_PATHS_SHOWN: Final = 10
+_SHOWN_FROM_STATUS: Final = frozenset(
+    {
+        "key-exposed",
+        "shut-out",
+        "long-absence",
+        "versions-fill-disk",
+        "bucket-shared",
+        "search-stopped",
+    }
+)
+"""The node's own attention entries that are rendered from its status, as for older nodes."""
 
 
 @commands.command("status")
@@ -81,7 +92,8 @@ def status(
     if attention is None:
         warnings = _render_older_warnings(printable, suspensions, node)
     else:
-        warnings = list(render_attention(attention, node, has_answer=safety is not None))
+        others = [item for item in attention if item["id"] not in _SHOWN_FROM_STATUS]
+        warnings = list(render_attention(others, node, has_answer=safety is not None))
     if reply.get("full_disk") and not caller.as_json:
         warnings += _render_trash_size(node)
     caller.show(

@@ -50,6 +50,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         receiving: What it is pulling or fetching.
         pushing: What it is pushing, by the id of the receiver.
         backup_at: When its last good backup began, in milliseconds since the Unix epoch.
+        backup_lacks: How many files that backup lacks, because only other nodes stored them.
         copies: The fewest copies of a file in its tree, ignoring changes of the last minute.
         shortfall: Its files at risk, likewise.
         attention: Its own entries of the attention list.
@@ -65,6 +66,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     receiving: Transfer | None = None
     pushing: dict[int, Transfer] = {}
     backup_at: _Count | None = None
+    backup_lacks: _Count = 0
     copies: _Count | None = None
     shortfall: Shortfall | None = None
     attention: Annotated[tuple[AttentionItem, ...], Meta(max_length=MAX_ENTRIES)] = ()

@@ -8,13 +8,16 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from aeorsync.api.state.backups import BackupMonitor
 from aeorsync.cluster.members.absence import Return
 from aeorsync.cluster.srv_peers import SrvState
+from aeorsync.storage.backup.state import BackupState, write_state
 from aeorsync.storage.maintenance import eviction
 from aeorsync.storage.records.exposed_keys import ExposedKey
 from aeorsync.storage.records.node_metadata import NodeMetadata
 from aeorsync.wire.port_mapping import PortMappingStatus
 from tests.support.api.nodes import NodeClient, Start
+from tests.support.clock import FakeClock
 
 DESK, NAS, ATTIC = 7, 8, 9
 ZONES = {DESK: None, NAS: "cellar", ATTIC: "attic"}
@@ -140,3 +143,14 @@ def test_a_feature_that_was_turned_on_is_listed_while_it_fails(
     )
     expected = ["port-mapping", "peer-discovery", "search-stopped"] if failure else []
     assert list(attention(call)) == expected
+
+
+def test_the_answer_admits_that_an_accepted_partial_backup_lacks_files(
+    start: Start, tmp_path: Path
+) -> None:
+    clock = FakeClock(1_800_000_000_000)
+    state = BackupState("usb", good_ms=clock.now_ms(), lacking_files=7, allows_partial=True)
+    write_state(tmp_path, state)
+    call = start(tmp_path / "node", wall=clock, backups=BackupMonitor(tmp_path, clock))
+    assert attention(call) == {}
+    assert "that backup lacks 7 files" in call("GET", "/sync/safety").text

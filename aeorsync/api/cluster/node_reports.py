@@ -180,6 +180,7 @@ async def describe_this_node(node: Node) -> NodeReport:
             if one and one.direction == "push"
         },
         backup_at=None if backup is None else backup.last_success_at,
+        backup_lacks=0 if backup is None else backup.lacking_files,
         attention=tuple(entries[:MAX_ENTRIES]),
     )
 

@@ -205,7 +205,9 @@ async def _limits_a_backup(node: Node, policy: Policy) -> bool:
     has_fewer_copies = isinstance(policy.copies, int) and policy.copies < member_count
     if not (has_fewer_copies or policy.zones):
         return False
-    backup = await node.backup_status()
+    if any(report.backup_at for report in node.member.reports.current().values()):
+        return True
+    backup = await node.backup_status()  # this node's report may not have its first backup yet
     return backup is not None and backup.last_success_at is not None
 
 

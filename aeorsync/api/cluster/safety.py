@@ -98,10 +98,13 @@ def _judge_copies(
 
 
 def _describe_backup(view: ClusterView, now_ms: int) -> str:
-    newest_ms = max(one.report.backup_at or 0 for one in view.latest.values())
-    if newest_ms:
-        return f"Backed up {format_age((now_ms - newest_ms) / 1000)} ago."
-    return "No backup is known." if view.unknown else "There is no backup."
+    newest = max((one.report for one in view.latest.values()), key=lambda one: one.backup_at or 0)
+    if not newest.backup_at:
+        return "No backup is known." if view.unknown else "There is no backup."
+    text = f"Backed up {format_age((now_ms - newest.backup_at) / 1000)} ago"
+    if newest.backup_lacks:
+        text += f", but that backup lacks {format_count(newest.backup_lacks, 'file')}"
+    return f"{text}."
 
 
 def _describe_node(

@@ -427,8 +427,12 @@ def _folder_from_glob(folder: str) -> str:
 
 def _describe_problems(reply: Overview, target: TargetNode) -> Iterator[str]:
     """Yield a message for each problem that is not on the attention list."""
-    warnings = [reply.get("shut_out"), reply.get("held_back")]
-    own_warnings = [reply.get("old_versions")]
+    listed = {item["id"] for item in reply["attention"] or ()}  # 0.5.0 lists none of these
+    warnings = [
+        None if "shut-out" in listed else reply.get("shut_out"),
+        None if "bucket-shared" in listed else reply.get("held_back"),
+    ]
+    own_warnings = [None if "versions-fill-disk" in listed else reply.get("old_versions")]
     if reply["attention"] is None:  # an older node has only these fields
         warnings.append(reply.get("lost_packs"))
         own_warnings.append(reply.get("full_disk"))
@@ -437,7 +441,9 @@ def _describe_problems(reply: Overview, target: TargetNode) -> Iterator[str]:
     yield from filter(None, warnings)
     for text in filter(None, own_warnings):
         yield f"{display_name(reply['nodes'][0])}: {text}"
-    for folder in reply.get("unwritten", ()):
+    are_writers_listed = any(entry_id.startswith("policy-writers:") for entry_id in listed)
+    unwritten = [] if are_writers_listed else reply.get("unwritten", [])
+    for folder in unwritten:
         names = join_printable(folder["writers"])
         command = node_command(
             target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE"

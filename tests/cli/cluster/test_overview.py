@@ -142,6 +142,26 @@ def test_a_folder_without_writers_is_listed_with_its_last_writer() -> None:
     assert "aeorsync policies set /photos --writers NODE" in text
 
 
+def test_trouble_that_is_on_the_attention_list_is_shown_once() -> None:
+    fields = {
+        "shut-out": "shut_out",
+        "bucket-shared": "held_back",
+        "versions-fill-disk": "old_versions",
+    }
+    entries = [
+        {"id": entry_id, "kind": "node", "text": "/photos", "command": ""}
+        for entry_id in (*fields, "policy-writers:00")
+    ]
+    text = render_overview_text(
+        [peer(2)],
+        [member(1), member(2)],
+        attention=entries,
+        unwritten=[{"path": "/photos/**", "writers": ["nas"]}],
+        **dict.fromkeys(fields.values(), "/photos"),
+    )
+    assert text.count("/photos") == 4
+
+
 def test_conflicts_are_reported_with_the_command_that_lists_them() -> None:
     text = render_overview_text([peer(2)], [member(1), member(2)], conflict_count=1)
     assert "1 conflict to resolve" in text

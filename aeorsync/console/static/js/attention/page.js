@@ -19,6 +19,7 @@ const KINDS = {
   disk: { heading: t`Disk`, href: "#/upkeep" },
   node: { heading: t`Nodes`, href: "#/cluster" },
   certificate: { heading: t`Public address`, href: "#/server" },
+  policy: { heading: t`Folder policies` },
   missing: { heading: t`A shared item is gone` },
 };
 
