@@ -14,7 +14,8 @@ from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import TreePath, from_key
 from aeorsync.core.thinning import KEEP_VERSIONS_S, MAX_KEEP_S
 from aeorsync.core.tree.diff import diff
-from aeorsync.core.versions import Content, Entry
+from aeorsync.core.versions import Content, Entry, references
+from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.resolved_conflicts import is_history_key
@@ -226,6 +227,21 @@ class Repository(PlainRepository):
         them. Raises `CorruptError` if a reference list violates a rule of `core.chunks.manifest`.
         """
         return find_missing_chunks(self.store.missing, self._reader, contents)
+
+    def stored_contents(self, contents: Collection[Content]) -> set[Content]:
+        """Return those files whose chunks are all on this node."""
+        names = {name for one in contents if not one.depth for name, _ in references(one.refs)}
+        held = self.store.chunk_sizes(names) if names else {}
+
+        def is_complete(content: Content) -> bool:
+            if not content.depth:
+                return all(name in held for name, _ in references(content.refs))
+            try:
+                return not self.chunks_to_fetch([content])[0]
+            except CorruptError:
+                return True  # its manifest is invalid, and no other node has a better one
+
+        return set(filter(is_complete, contents))
 
     def touch_file_chunks(self, contents: Sequence[Content]) -> tuple[dict[bytes, int], bool]:
         """Like `find_missing_chunks`, but also protect the stored chunks for a day."""

@@ -1,6 +1,5 @@
 """Every real node gives the same true answer to whether the files are safe."""
 
-import os
 from pathlib import Path
 
 import pytest
@@ -8,6 +7,7 @@ import pytest
 from tests.support.nodes import NodeProcess, have_same_tree, mesh, pause, wait_until
 from tests.support.patches import patched
 from tests.support.ports import free_port
+from tests.support.seeded import seeded_bytes
 from tests.support.small_disk import tmpfs
 
 SETTLES_SOON = patched(
@@ -78,7 +78,7 @@ def test_a_full_node_gives_the_answer_for_files_that_it_does_not_know(nas, tmp_p
         nas.start_peer(disk / "attic", "--name", "attic", **SETTLES_SOON) as attic,
     ):
         nas.put("/note", b"fits")
-        nas.put("/secret film", os.urandom(50_000_000))
+        nas.put("/secret film", seeded_bytes(50_000_000))
         await_answer(
             "1 file (50.0 MB) is only on nas, because attic is full." + NO_BACKUP, nas, attic
         )
@@ -122,7 +122,7 @@ def test_dropped_copies_no_longer_count(tmp_path):
     with mesh(tmp_path) as nodes:
         first = nodes[0]
         for number in range(12):
-            first.put(f"/films/{number}", os.urandom(1000))
+            first.put(f"/films/{number}", seeded_bytes(1000))
         await_answer("Every file is on 3 servers." + NO_BACKUP, *nodes)
         first.request_json("PUT", "/sync/policies", json={"path": "/films", "copies": 2})
         wait_until(lambda: have_same_tree(*nodes))

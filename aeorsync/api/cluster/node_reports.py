@@ -2,12 +2,11 @@
 
 import asyncio
 import sys
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Final
 
 from msgspec.structs import replace
 
-from aeorsync.api.attention.node_entries import list_own_entries
 from aeorsync.api.request.credentials import caller_node_id
 from aeorsync.api.state.copies import CopyCount, view_cluster
 from aeorsync.api.state.node import Node
@@ -22,6 +21,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time, time_limit, wait_for_event
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.disk_space import NO_SPACE_REASON
+from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.headers import FROM_HEADER
 from aeorsync.wire.node_reports import MAX_ENTRIES, NodeReport, ReportExchange
 from aeorsync.wire.safety import Transfer
@@ -36,6 +36,7 @@ _LISTENER_WAIT_S: Final = 1.5
 _POLL_S: Final = 0.05
 _MIN_SPEED_SAMPLE_S: Final = 2.0
 _SHOWN_DIGITS: Final = 2
+EntryLister = Callable[[Node], Awaitable[list[AttentionItem]]]
 
 routes = Routes()
 
@@ -105,14 +106,19 @@ async def _ask_unreachable_peers(node: Node, caller_id: int | None = None) -> No
             await asyncio.sleep(_POLL_S)
 
 
-async def report_to_peers(node: Node) -> None:
-    """Update this node's report and its count of copies, until cancelled."""
+async def report_to_peers(node: Node, list_entries: EntryLister | None = None) -> None:
+    """Update this node's report and its count of copies, until cancelled.
+
+    ``list_entries`` returns the entries of the attention list that belong in the report.
+    """
     table, inventory = node.member.reports, Inventory(node.repository)
     try:
         while True:
             began, finished = loop_time(), table.begin_refresh()
             table.members = await node.member.roster.current_ids() | {table.node_id}
             if len(table.members) > 1:
+                entries = await list_entries(node) if list_entries else []
+                table.own = replace(table.own, attention=tuple(entries[:MAX_ENTRIES]))
                 await _update_report(node, inventory)
             finished.set()
             overtime_s = max(0.0, loop_time() - began - _QUICK_UPDATE_S)
@@ -149,11 +155,10 @@ async def _update_report(node: Node, inventory: Inventory) -> None:
 
 
 async def describe_this_node(node: Node) -> NodeReport:
-    """Return this node's report with its present state. The figures on copies are unchanged."""
+    """Return this node's report with its present state. The counts and entries are as before."""
     member, now_ms = node.member, node.wall.now_ms()
     free = await blocking.run(node.repository.store.disk_space.available_bytes)
     backup = await node.backup_status()
-    entries = await list_own_entries(node)
     others = await member.roster.current_ids() - {member.node_id}
     connections = list(member.connections.all.values())
     reached = {connection.record.peer_id for connection in member.connections.active()}
@@ -181,7 +186,6 @@ async def describe_this_node(node: Node) -> NodeReport:
         },
         backup_at=None if backup is None else backup.last_success_at,
         backup_lacks=0 if backup is None else backup.lacking_files,
-        attention=tuple(entries[:MAX_ENTRIES]),
     )
 
 

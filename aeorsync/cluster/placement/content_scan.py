@@ -8,6 +8,7 @@ from collections.abc import Generator, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
+from aeorsync.core.dicts import without_keys
 from aeorsync.core.tree.nodes import EMPTY_ROOT, child_id, decode_node
 from aeorsync.core.versions import Content, Version, decode_entry, references
 from aeorsync.errors import CorruptError
@@ -100,10 +101,8 @@ def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFi
                 for version in _versions_with_chunks(data)
                 if version.deleted
             ]
-            held = _locally_held_chunks(repository, [one.content for one in files])
-            yield [
-                one for one in dict.fromkeys(files) if _is_complete(repository, one.content, held)
-            ]
+            stored = repository.stored_contents([one.content for one in files])
+            yield [one for one in dict.fromkeys(files) if one.content in stored]
 
 
 def iter_missing_old_versions(
@@ -127,21 +126,12 @@ def iter_missing_old_versions(
                 if version.updated
                 >= (since.replaced if key.startswith(REPLACED) else since.deleted)
             }
-            held = _locally_held_chunks(repository, [*wanted])
-            yield {
-                one: key for one, key in wanted.items() if not _is_complete(repository, one, held)
-            }
+            yield without_keys(wanted, repository.stored_contents(wanted))
 
 
 def is_stored_locally(repository: Repository, content: Content) -> bool:
     """Whether all chunks of a file are on this node. Blocking."""
-    return _is_complete(repository, content, _locally_held_chunks(repository, [content]))
-
-
-def find_stored_contents(repository: Repository, contents: Sequence[Content]) -> set[Content]:
-    """Return those files whose chunks are all on this node. Blocking."""
-    held = _locally_held_chunks(repository, contents)
-    return {one for one in contents if _is_complete(repository, one, held)}
+    return bool(repository.stored_contents([content]))
 
 
 def _iter_entry_batches(
@@ -194,9 +184,9 @@ def _find_missing_and_surplus(
                 continue
             elif version.content not in ours or not placement.is_standing_in(key):
                 ours[version.content] = key
-    held = _locally_held_chunks(repository, [*ours, *(spare.content for spare in theirs)])
+    held = _locally_held_chunks(repository, [spare.content for spare in theirs])
     return SurveyResult(
-        {one: key for one, key in ours.items() if not _is_complete(repository, one, held)},
+        without_keys(ours, repository.stored_contents(ours)),
         [spare for spare in theirs if _has_any_chunk(repository, spare.content, held)],
     )
 
@@ -205,15 +195,6 @@ def _locally_held_chunks(repository: Repository, contents: Sequence[Content]) ->
     """Return the chunks of files without a manifest that are here."""
     names = {name for one in contents if not one.depth for name, _ in references(one.refs)}
     return set(repository.store.chunk_sizes(names)) if names else set()
-
-
-def _is_complete(repository: Repository, content: Content, held: set[bytes]) -> bool:
-    if not content.depth:
-        return all(name in held for name, _ in references(content.refs))
-    try:
-        return not repository.chunks_to_fetch([content])[0]
-    except CorruptError:
-        return True  # its manifest is invalid, and no other node has a better one
 
 
 def _has_any_chunk(repository: Repository, content: Content, held: set[bytes]) -> bool:

@@ -9,7 +9,6 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from aeorsync.cluster.placement.content_scan import find_stored_contents
 from aeorsync.cluster.safety.parts import short_digest
 from aeorsync.core.paths import from_key
 from aeorsync.core.placement import PARTITIONS, partition_of
@@ -181,4 +180,4 @@ class Inventory:
         if is_settled and not (placement.has_missing_content or self._has_lost_chunks):
             files = [one for one in files if not placement.is_placed_here(one.key)]
         doubtful = [one.content for one in files if one.content.size]
-        return set(doubtful) - find_stored_contents(self._repository, doubtful)
+        return set(doubtful) - self._repository.stored_contents(doubtful)
