@@ -26,14 +26,14 @@ class Shortfall(msgspec.Struct, frozen=True):
         size: Their total size in bytes.
         text: Where they are and why, without file names.
         is_certain: False if a node that does not report may have them.
-        is_expected: Whether they are being transferred, or are excluded by a filter.
+        needs_attention: False for the first minute, and if they are in transfer or filtered out.
     """
 
     files: _Count
     size: _Count
     text: str
     is_certain: bool
-    is_expected: bool
+    needs_attention: bool
 
 
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -52,7 +52,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         backup_at: When its last good backup began, in milliseconds since the Unix epoch.
         backup_lacks: How many files that backup lacks, because only other nodes stored them.
         copies: The fewest copies of a file in its tree, ignoring changes of the last minute.
-        shortfall: Its files at risk, likewise.
+        shortfall: Its files at risk, except new ones that may merely not be confirmed yet.
         attention: Its own entries of the attention list.
     """
 

@@ -75,7 +75,7 @@ def test_the_answer_follows_a_second_server_that_joins_fails_and_returns(nas, tm
 def test_a_full_node_gives_the_answer_for_files_that_it_does_not_know(nas, tmp_path):
     with (
         tmpfs(tmp_path / "disk", "40m") as disk,
-        nas.start_peer(disk / "attic", "--name", "attic", **SETTLES_SOON) as attic,
+        nas.start_peer(disk / "attic", "--name", "attic") as attic,
     ):
         nas.put("/note", b"fits")
         nas.put("/secret film", seeded_bytes(50_000_000))
@@ -143,3 +143,17 @@ def test_both_versions_of_a_conflict_need_their_copies(nas, tmp_path):
         wait_until(lambda: at_risk(nas) == {"/plan": ["nas"]})
         pause(nas, attic, is_paused=False)
         await_answer("Every file is on 2 servers." + NO_BACKUP, nas, attic)
+
+
+def test_a_receiving_node_does_not_call_the_file_in_transit_safe(tmp_path):
+    with (
+        NodeProcess(tmp_path / "nas", "--name", "nas") as nas,
+        nas.start_peer(tmp_path / "attic", "--name", "attic", "--bandwidth-limit", "50") as attic,
+    ):
+        await_answer("There are no files yet." + NO_BACKUP, nas, attic)
+        nas.put("/film", seeded_bytes(20_000_000))
+        wait_until(lambda: attic.link(nas)["progress"])
+        expected = "1 file (20.0 MB) is only on nas, because attic is still receiving files."
+        wait_until(lambda: answer(attic) == answer(nas) == expected + NO_BACKUP, 30)
+        assert states(nas) == {"nas": "ok", "attic": "receiving"}
+        assert attention_ids(nas) == attention_ids(attic) == []

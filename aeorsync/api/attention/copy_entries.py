@@ -20,7 +20,7 @@ async def list_copy_entries(node: Node) -> list[AttentionItem]:
     unknown_since = node.feature_state(CopyCount).unknown_since
     has_unknown = any(now - unknown_since.get(one, now) >= SETTLE_S for one in view.unknown)
     shortfalls = (report.shortfall for report in view.current.values())
-    troubles = [one for one in shortfalls if one is not None and not one.is_expected]
+    troubles = [one for one in shortfalls if one is not None and one.needs_attention]
     if troubles:
         worst = max(troubles, key=lambda one: one.files)
         return [

@@ -56,10 +56,10 @@ async def exchange_node_reports(call: Call) -> Json[ReportExchange]:
     if not call.caller.is_peer:
         raise DeniedError("only a node can send a report about itself; nothing was changed")
     member = call.node.member
-    if request.refresh:
-        await member.reports.refresh_own()
-        await _ask_unreachable_peers(call.node, caller_id=peer_id)
     member.reports.record_exchange(peer_id, request)
+    if request.refresh:
+        await _ask_unreachable_peers(call.node, caller_id=peer_id)
+        await member.reports.refresh_own()
     is_filtered = member.connections.hides_paths_from(peer_id)
     return json_response(
         member.reports.message_for(peer_id, request.wanted, is_filtered=is_filtered)
@@ -148,10 +148,8 @@ async def _update_report(node: Node, inventory: Inventory) -> None:
     await blocking.run(count.tally.update, partitions, inventories, len(view.members), now)
     count.unknown_since = {one: count.unknown_since.get(one, now) for one in view.unknown}
     table.own = await describe_this_node(node)
-    view, settled = await view_cluster(node), count.tally.settled
-    table.own = replace(
-        table.own, copies=settled.fewest_copies, shortfall=view.find_shortfall(settled)
-    )
+    shortfall = (await view_cluster(node)).shortfall_to_report(count.tally)
+    table.own = replace(table.own, copies=count.tally.settled.fewest_copies, shortfall=shortfall)
 
 
 async def describe_this_node(node: Node) -> NodeReport:

@@ -59,6 +59,8 @@ async def describe_safety(node: Node) -> SafetyReply:
     shortfall = max(shortfalls, key=lambda one: one.files, default=None)
     if len(view.members) == 1:
         state, text = "single", "This is the only server."
+        if node.member.peers():
+            text = "No other server reports copies of the files."
         copies = shortfall = None
     elif own.inventory is None or own_id not in view.compared:
         state, text = "unknown", "This server is still counting its files."

@@ -7,8 +7,10 @@ from enum import IntEnum
 from functools import cached_property
 from typing import Final, NamedTuple
 
+from msgspec.structs import replace
+
 from aeorsync.cluster.safety.table import AgedReport, has_connection
-from aeorsync.cluster.safety.tally import Counts
+from aeorsync.cluster.safety.tally import Counts, Tally
 from aeorsync.core.plurals import format_count, join_first
 from aeorsync.storage.store.disk_space import format_size
 from aeorsync.wire.node_reports import NodeReport, Shortfall
@@ -30,6 +32,10 @@ class Cause(IntEnum):
     COMPARING = 6
     PARTIAL = 7
     UNCONFIRMED = 8
+
+
+_PASSING_CAUSES: Final = {Cause.UNKNOWN, Cause.COMPARING, Cause.UNCONFIRMED}
+"""Causes that the next heartbeat may end, although no file has moved."""
 
 
 class Explanation(NamedTuple):
@@ -64,8 +70,9 @@ class ClusterView:
 
     @property
     def unknown(self) -> list[int]:
-        """The members without a report that counts."""
-        return sorted(self.members - self.current.keys())
+        """The members that do not report which files they store. A sole member need not."""
+        counted = {node_id for node_id, report in self.current.items() if report.inventory}
+        return sorted(self.members - counted) if len(self.members) > 1 else []
 
     def name(self, node_id: int) -> str:
         """Return the name of a node, or else its id."""
@@ -81,6 +88,8 @@ class ClusterView:
 
     def describe_silence(self, node_id: int) -> str:
         """Return why nothing is known about a node, as words that can follow "is"."""
+        if node_id in self.current:
+            return "still counting its files"
         if node_id in self.outdated:
             return "too old to report, and needs an upgrade"
         if node_id in self.latest:
@@ -114,8 +123,18 @@ class ClusterView:
         total_files, total_size = map(sum, zip(*by_holders.values(), strict=True))
         if others := total_files - by_holders[worst][0]:
             text += f" Copies of {format_count(others, 'other file')} are missing too."
-        is_expected = causes <= {Cause.RECEIVING, Cause.PARTIAL}
-        return Shortfall(total_files, total_size, text, is_certain, is_expected)
+        needs_attention = not causes <= {Cause.RECEIVING, Cause.PARTIAL}
+        return Shortfall(total_files, total_size, text, is_certain, needs_attention)
+
+    def shortfall_to_report(self, tally: Tally) -> Shortfall | None:
+        """Return the shortfall that has lasted, or else a new one that a node's state explains."""
+        if settled := self.find_shortfall(tally.settled):
+            return settled
+        at_risk = (one for one in tally.current.files if one.is_at_risk(len(self.members)))
+        if all(self._explain(group.holders).cause in _PASSING_CAUSES for group in at_risk):
+            return None
+        shortfall = self.find_shortfall(tally.current)
+        return shortfall and replace(shortfall, needs_attention=False)
 
     def _describe_files(
         self, holders: frozenset[int], files: int, size: int, *, is_certain: bool
@@ -149,7 +168,9 @@ class ClusterView:
             yield Explanation(Cause.STUCK, f"{name} cannot {failure}")
         if self.transfer_to(node_id):
             yield Explanation(Cause.RECEIVING, f"{name} is still receiving files")
-        if node_id not in self.compared:
+        if report.inventory is None:
+            yield Explanation(Cause.COMPARING, f"{name} is {self.describe_silence(node_id)}")
+        elif node_id not in self.compared:
             yield Explanation(Cause.COMPARING, f"the files of {name} are still being compared")
         if report.is_partial:
             yield Explanation(Cause.PARTIAL, f"{name} is set to sync only some files")
