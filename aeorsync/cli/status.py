@@ -108,6 +108,8 @@ def status(
         _require_no_attention(attention, node)
         if safety is None:  # its list then lacks missing copies
             raise _cannot_check(node)
+        if safety["state"] == "unknown":  # the list gives a silent node some time to return
+            raise CommandError("it is not known yet whether the files are safe; check again soon")
 
 
 def _require_no_attention(

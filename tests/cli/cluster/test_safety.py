@@ -159,6 +159,11 @@ def test_check_fails_if_the_node_cannot_tell(aeorsync: Call, replies: Replies, m
     assert "cannot tell" in aeorsync("status", "--check", code=Exit.FAILED).err
 
 
+def test_check_fails_while_the_answer_is_unknown(aeorsync: Call, replies: Replies):
+    replies["/sync/safety"]["state"] = "unknown"
+    assert "not known" in aeorsync("status", "--check", code=Exit.FAILED).err
+
+
 def test_files_at_risk_are_listed_from_all_pages(aeorsync: Call, replies: Replies):
     first = {"path": "/a&b", "size": 2000, "holders": ["nas"], "wanted": 2}
     last = {"path": "/z\x1b[2J", "size": 5, "holders": [], "wanted": 3}
