@@ -107,7 +107,7 @@ def test_conflicts_are_counted_and_link_to_their_versions(
     create_conflict(client, f"{folder}/second.txt")
     badge = page.get_by_role("link", name=re.compile("^Activity"))
     expect(badge).to_contain_text("2 unresolved")
-    expect(page.get_by_role("heading", name="2 files have conflicts to resolve")).to_be_visible()
+    expect(page.get_by_role("heading", name="2 files have conflicts to resolve.")).to_be_visible()
     page.get_by_role("link", name="Compare the versions of second.txt").click()
     expect(page).to_have_url(re.compile(f"#/conflicts{folder}/second.txt"))
 
