@@ -178,7 +178,10 @@ class Member:
         self.content_fetcher = ContentFetcher(repository, self.active_peer_clients, self.downloads)
         self.confirmations = StorageConfirmations(repository, connections, wall)
         self.rebalancer = Rebalancer(
-            self.confirmations, self.content_fetcher, defaults.replace_after_s
+            self.confirmations,
+            self.content_fetcher,
+            defaults.replace_after_s,
+            lambda: {node: report.is_full for node, report in self.reports.current().items()},
         )
         whole = ContentFetcher(
             repository, partial(self.active_peer_clients, is_whole=True), self.downloads

@@ -1,5 +1,6 @@
 """Every real node gives the same true answer to whether the files are safe."""
 
+import shutil
 from pathlib import Path
 
 import pytest
@@ -157,3 +158,40 @@ def test_a_receiving_node_does_not_call_the_file_in_transit_safe(tmp_path):
         wait_until(lambda: answer(attic) == answer(nas) == expected + NO_BACKUP, 30)
         assert states(nas) == {"nas": "ok", "attic": "receiving"}
         assert attention_ids(nas) == attention_ids(attic) == []
+
+
+def test_limiting_copies_warns_if_nodes_cannot_reach_each_other(nas, tmp_path):
+    def warnings(copies):
+        body = {"path": "/photos", "copies": copies}
+        return nas.request_json("PUT", "/sync/policies", json=body)["warnings"]
+
+    with (
+        nas.start_peer(tmp_path / "home", "--name", "home", *behind_nat()) as home,
+        nas.start_peer(tmp_path / "cabin", "--name", "cabin", *behind_nat()) as cabin,
+    ):
+        await_answer("There are no files yet." + NO_BACKUP, nas, home, cabin)
+        [warning] = warnings(2)
+        assert "cabin cannot reach home, home cannot reach cabin" in warning
+        assert "--copies all" in warning
+        assert warnings(3) == warnings("all") == []
+
+
+def test_the_copies_of_a_full_node_go_to_a_node_with_room(tmp_path):
+    soon = ("--replace-after", "10")
+    with (
+        tmpfs(tmp_path / "disk", "40m") as disk,
+        NodeProcess(tmp_path / "nas", "--name", "nas", *soon) as nas,
+        nas.start_peer(tmp_path / "desk", "--name", "desk", *soon) as desk,
+        nas.start_peer(disk / "attic", "--name", "attic", *soon) as attic,
+    ):
+        policy = {"path": "/films", "copies": 2}
+        wait_until(lambda: not nas.request_json("PUT", "/sync/policies", json=policy)["warnings"])
+        wait_until(lambda: have_same_tree(nas, desk, attic))
+        (disk / "other program").write_bytes(bytes(shutil.disk_usage(disk).free - 1_200_000))
+        for number in range(24):
+            nas.put(f"/films/{number}", Random(number).randbytes(100_000))
+        wait_until(lambda: answer(desk) == "Every file is on 2 servers." + NO_BACKUP, 120)
+        wait_until(lambda: answer(nas) == "Every file is on 2 servers." + NO_BACKUP)
+        placement = desk.get("/sync/placement")
+        assert (len(placement["full"]), placement["failed"]) == (1, [])
+        assert states(desk)["attic"] == "full"

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 import msgspec
 from msgspec import UNSET, UnsetType
 
+from aeorsync.api.cluster.node_reports import refresh_reports
 from aeorsync.api.request import permissions
 from aeorsync.api.request.paging import PAGING_PARAMETERS, list_response
 from aeorsync.api.state.node import Node
@@ -19,7 +20,10 @@ from aeorsync.api.web.endpoint import (
     text_parameter,
 )
 from aeorsync.api.web.replies import ListReply
+from aeorsync.cluster.placement.reachability import find_unreachable_sources
+from aeorsync.cluster.safety.table import has_connection
 from aeorsync.core.durations import duration_text, parse_duration
+from aeorsync.core.plurals import join_first
 from aeorsync.core.policies import (
     Conflicts,
     Copies,
@@ -45,6 +49,7 @@ _BACKUP_WARNING: Final = (
     "a backup keeps the files that it has, but from now on gets only those that its node "
     "stores; to cover the whole folder, back up the other nodes too"
 )
+_MAX_NAMED_PAIRS: Final = 4
 
 routes = Routes()
 
@@ -134,7 +139,7 @@ async def list_policies(call: Call) -> Json[PoliciesReply]:
     """List the folder policies."""
     policies = call.node.repository.policies
     table, nodes = await blocking.run(lambda: policies.table), await _node_names_and_zones(call)
-    items = [_policy_state(policy, nodes, table) for policy in table.configured.values()]
+    items = [await _policy_state(call, one, nodes, table) for one in table.configured.values()]
     reply = PoliciesReply(items, unreadable=len(policies.unreadable))
     return list_response(call, reply, lambda one: one.path)
 
@@ -175,7 +180,10 @@ async def change_policy(call: Call) -> Json[PolicyState]:
         raise BadRequestError(text)
     policies = call.node.repository.policies
     policy = await blocking.await_result(policies.update(folder, settings, call.intent))
-    state = _policy_state(policy, nodes, await blocking.run(lambda: policies.table))
+    table = await blocking.run(lambda: policies.table)
+    if _limits_copies(policy, table):
+        await refresh_reports(call.node)  # connections may have changed since the last heartbeat
+    state = await _policy_state(call, policy, nodes, table)
     if settings.keys() & {"copies", "zones"} and await _limits_a_backup(call.node, policy):
         state.warnings.append(_BACKUP_WARNING)
     return json_response(state)
@@ -277,7 +285,42 @@ def _policy_warnings(
             yield f"no node is in the zone {zone}; set a node's zone with --zone"
 
 
-def _policy_state(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable) -> PolicyState:
+def _limits_copies(policy: Policy, table: PolicyTable) -> bool:
+    """Whether a policy has a setting for the placement, and only some nodes store its folder."""
+    has_setting = policy.copies is not None or policy.zones is not None
+    return has_setting and table.effective_policy(policy.folder).is_partially_replicated
+
+
+async def _connection_warnings(
+    call: Call, policy: Policy, names: Mapping[int, str], table: PolicyTable
+) -> list[str]:
+    """Return a warning if some holders of a folder's files cannot fetch them from every node."""
+    if not _limits_copies(policy, table):
+        return []
+    reports, effective = call.node.member.reports.current(), table.effective_policy(policy.folder)
+    reached = {
+        node: {other for other in reports if has_connection(report, other)}
+        for node, report in reports.items()
+    }
+    placement, rule = call.node.repository.placement, (effective.copies, effective.zones)
+    pairs = await blocking.run(find_unreachable_sources, placement, rule, reached)
+    if not pairs:
+        return []
+    clauses = sorted(
+        f"{names.get(holder, holder)} cannot reach {names.get(source, source)}"
+        for holder, source in pairs
+    )
+    text = (
+        f"{join_first(clauses, _MAX_NAMED_PAIRS)}, so files in this folder may keep too few "
+        "copies; give each node behind NAT a forwarded port or a VPN, or store the folder on all "
+        "nodes with --copies all"
+    )
+    return [text]
+
+
+async def _policy_state(
+    call: Call, policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable
+) -> PolicyState:
     writers = None if policy.writers is None else list(policy.writers)
     names = nodes.names
     return PolicyState(
@@ -288,7 +331,10 @@ def _policy_state(policy: Policy, nodes: _NodeNamesAndZones, table: PolicyTable)
         writer_names=None if writers is None else [names.get(one) or str(one) for one in writers],
         copies=policy.copies,
         zones=None if policy.zones is None else list(policy.zones),
-        warnings=list(_policy_warnings(policy, nodes, table)),
+        warnings=[
+            *_policy_warnings(policy, nodes, table),
+            *await _connection_warnings(call, policy, names, table),
+        ],
         keep_versions=(
             None if policy.keep_versions is None else duration_text(policy.keep_versions)
         ),

@@ -9,7 +9,7 @@ import pytest
 from aeorsync.api.state.backups import BackupStatus
 from aeorsync.api.state.node import Node
 from aeorsync.storage.records.node_metadata import NodeMetadata
-from tests.support.api.nodes import NodeClient, Start
+from tests.support.api.nodes import FakePeerConnections, NodeClient, Start
 
 GONE = 6
 
@@ -26,7 +26,9 @@ def call(start: Start) -> NodeClient:
         ),
     )
     known = {7: "desk", 8: "nas", GONE: "nas"}
-    return start(member=SimpleNamespace(node_id=7, node_names=known.copy, roster=roster))
+    member = SimpleNamespace(node_id=7, node_names=known.copy, roster=roster)
+    member.connections = FakePeerConnections()
+    return start(member=member)
 
 
 def policies(call: NodeClient, field: str = "path") -> list[Any]:

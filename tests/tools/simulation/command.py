@@ -40,6 +40,7 @@ BATCH = {
     "mesh": 10,
     "rotation": 10,
     "overtaking": 10,
+    "safety": 5,
     "placed": 50,
 }
 REPORT_S = 10.0

@@ -22,6 +22,8 @@ from aeorsync.cluster.placement.confirmations import StorageConfirmations
 from aeorsync.cluster.placement.departure import FileHandover
 from aeorsync.cluster.pull import cycle as cycles
 from aeorsync.cluster.rotation import cleanup
+from aeorsync.cluster.safety.inventory import Inventory
+from aeorsync.cluster.safety.table import ReportTable
 from aeorsync.core import hlc, merge
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Entry, Vector, Version, decode_entry
@@ -50,6 +52,10 @@ def _join_by_stamps(ours: Entry | None, theirs: Entry) -> Entry:
         return theirs
     newest = max((*ours.versions, *theirs.versions), key=lambda version: version.stamp)
     return ours if newest in ours.versions else theirs
+
+
+def _latest_forever(table: ReportTable, latest: Any = ReportTable.latest) -> dict[int, Any]:
+    return {node: one._replace(counts=True) for node, one in latest(table).items()}
 
 
 def _join_all(ours: Entry | None, theirs: Entry) -> Entry:
@@ -190,6 +196,10 @@ DEFECTS: dict[str, Defect] = {
     "acknowledges without the waiting paths": _patched(
         WaitingChanges, "waiting_paths", _no_waiting_paths
     ),
+    "reports content that it lacks": _patched(
+        Inventory, "_find_absent_contents", lambda *_: set()
+    ),
+    "counts the copies of a silent node": _patched(ReportTable, "latest", _latest_forever),
     "shows only the winner": lambda: patch(
         "tests.tools.simulation.history.visible_versions",
         lambda entry: merge.VisibleVersions(merge.visible_versions(entry).winner),

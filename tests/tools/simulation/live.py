@@ -9,6 +9,7 @@ from typing import Any
 from blake3 import blake3
 
 from aeorsync.api.app import App
+from aeorsync.api.cluster.node_reports import report_to_peers
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.node import Node as Answering
 from aeorsync.api.web.startup_gate import StartupGate
@@ -51,6 +52,7 @@ class NodeSettings:
     # Whether each event of the statistics wakes all event streams, as in a real node.
     wakes_streams: bool = True
     upload_limits: Mapping[int, int] = field(default_factory=dict)  # in kB/s, by node id
+    replace_after_s: float = PeerConnectionDefaults().replace_after_s
 
 
 class Live:
@@ -60,6 +62,7 @@ class Live:
         place: Identifies the node and the instance.
         member: The cluster membership with its peer connections. None until the node has started.
         app: The application that handles requests. None while the node is not serving.
+        answering: The state that the application works on, once the node has started.
         key: The signing key.
         accounts: The keys and users, once the node has started.
         files: The services of the API, once the node has started.
@@ -72,6 +75,7 @@ class Live:
         self.place: Place = (node.id, node.life)
         self.member: Member | None = None
         self.app: App | None = None
+        self.answering: Answering | None = None
         self.key = KEY
         self.rotations: RotationFollower | None = None
         self.tasks: list[asyncio.Task[Any]] = []
@@ -110,6 +114,7 @@ class Live:
             defaults=PeerConnectionDefaults(
                 detector=DetectorSettings(self._settings.heartbeat_s),
                 upload_limit=self._settings.upload_limits.get(node.id, 0),
+                replace_after_s=self._settings.replace_after_s,
             ),
             rotations=self.rotations,
         )
@@ -137,8 +142,9 @@ class Live:
         gate = StartupGate(wall)
         await member.start()
         gate.open(answering)
-        self.member = member
+        self.member, self.answering = member, answering
         self.app = App(gate, ENDPOINTS)
+        self.tasks.append(asyncio.create_task(report_to_peers(answering)))
 
     async def asked(self, call: Callable[[Member], Coroutine[Any, Any, object]]) -> None:
         """Somebody wants something of its links; it may refuse."""

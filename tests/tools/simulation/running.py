@@ -34,6 +34,7 @@ from tests.tools.simulation.overtaking import Overtaken
 from tests.tools.simulation.placed import Placed
 from tests.tools.simulation.rewrites import claim_rewrites
 from tests.tools.simulation.rotating import Rotating, make_rotating
+from tests.tools.simulation.safety import Watched, make_watched
 from tests.tools.simulation.small import Schedule, Small, inline_workers
 from tests.tools.simulation.steps import STEPS
 from tests.tools.simulation.thresholds import use_thresholds
@@ -80,16 +81,19 @@ _MAKERS: Final = {
     "rotation": make_rotating,
     "placed": make_placed,
     "overtaking": make_overtaking,
+    "safety": make_watched,
 }
 
 _DRIVEN: Final[dict[str, type[Small]]] = {"small": Small, "placed": Placed}
 """Kinds of runs that are driven step by step."""
+_SPECIAL: Final[dict[str, type[Whole]]] = {"overtaking": Overtaken, "safety": Watched}
+"""Kinds of runs of complete nodes that have checks of their own."""
 
 
 def make(size: str, seed: int) -> Schedule:
     """The schedule of a seed."""
     schedule = _MAKERS[size](seed)
-    return schedule if size in {*_DRIVEN, "rotation", "overtaking"} else vary(schedule)
+    return schedule if size in {*_DRIVEN, *_SPECIAL, "rotation"} else vary(schedule)
 
 
 def play(schedule: Schedule) -> Ended:
@@ -144,7 +148,7 @@ def run_whole(schedule: Schedule) -> Whole:
         if schedule.size == "rotation":
             with scratch() as base:
                 return run_complete_nodes(schedule.seed, partial(Rotating, base, schedule), story)
-        kind = Overtaken if schedule.size == "overtaking" else Whole
+        kind = _SPECIAL.get(schedule.size, Whole)
         return run_complete_nodes(schedule.seed, partial(kind, schedule), story)
 
 

@@ -1,0 +1,36 @@
+"""The answer to whether the files are safe is never too good for long, and exact at rest."""
+
+import pytest
+
+from tests.tools.simulation.defects import broken
+from tests.tools.simulation.running import encode, make, play
+from tests.tools.simulation.safety import LAG_S, TOO_GOOD
+from tests.tools.simulation.small import Schedule, Step
+
+PHOTOS: list[Step] = [("put", 1, f"/d/{number}", number) for number in range(6)]
+SCENES: dict[str, list[Step]] = {
+    "reports content that it lacks": [("copies", "/d", 2), ("pass", 20), *PHOTOS],
+    "counts the copies of a silent node": [*PHOTOS, ("pass", 40), ("lose", 1)],
+}
+"""For each defect, the steps that reveal it."""
+
+
+def in_two_homes(steps: list[Step]) -> Schedule:
+    """Return a schedule for two nodes behind NAT and their common peer."""
+    homes: list[Step] = [("behind nat", 1), ("behind nat", 2), ("tie", 1, 0), ("tie", 2, 0)]
+    return Schedule(0, 3, (*homes, ("pass", 20), *steps, ("pass", LAG_S + 40)), size="safety")
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_answers_agree_with_what_the_nodes_store(seed: int) -> None:
+    ended = play(make("safety", seed))
+    assert ended.failure is None, encode(ended.schedule) + ended.where
+
+
+@pytest.mark.parametrize("defect", SCENES)
+def test_simulation_detects_an_answer_that_is_too_good(defect: str) -> None:
+    schedule = in_two_homes(SCENES[defect])
+    ended = play(schedule)
+    assert ended.failure is None, ended.where
+    with broken(defect):
+        assert TOO_GOOD in (play(schedule).failure or "")
