@@ -189,7 +189,7 @@ def test_the_copies_of_a_full_node_go_to_a_node_with_room(tmp_path):
         wait_until(lambda: have_same_tree(nas, desk, attic))
         (disk / "other program").write_bytes(bytes(shutil.disk_usage(disk).free - 1_200_000))
         for number in range(24):
-            nas.put(f"/films/{number}", Random(number).randbytes(100_000))
+            nas.put(f"/films/{number}", seeded_bytes(100_000))
         wait_until(lambda: answer(desk) == "Every file is on 2 servers." + NO_BACKUP, 120)
         wait_until(lambda: answer(nas) == "Every file is on 2 servers." + NO_BACKUP)
         placement = desk.get("/sync/placement")

@@ -95,6 +95,7 @@ def test_idle_mesh_writes_pulls_and_acknowledges_nothing_across_stream_renewals(
         await mesh.change(3, 2, **settings)
         for node_id in (1, 2, 3):
             await mesh.put(node_id, f"/{node_id}")
+        await asyncio.sleep(60)  # trees that stay different may be compared once
         await mesh.settle()
         writes = mesh.disk_writes()
         await asyncio.sleep(320)
