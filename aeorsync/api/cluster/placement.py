@@ -135,7 +135,7 @@ class PlacementReply(ListReply, frozen=True):
     leaving: list[int]
     complete: list[int]
     is_here: bool | None = None
-    full: list[int] = []
+    full: list[int] = msgspec.field(default_factory=list)
 
 
 class NodeWork(msgspec.Struct, frozen=True):

@@ -1,9 +1,9 @@
 """Fetches the content that belongs on this node and is missing.
 
-Content is missing after the placement changes: a node joined, a node was offline or full for so long
-that others take over its copies, or a user changed a folder's number of copies. Content is also
-missing if an entry came from a node that did not have the file, or if a user copied such a file on
-this node.
+Content is missing after the placement changes: a node joined, a node was offline or full for so
+long that others take over its copies, or a user changed a folder's number of copies. Content is
+also missing if an entry came from a node that did not have the file, or if a user copied such a
+file on this node.
 
 `Rebalancer` compares the local content with the placement (`cluster.placement.content_scan`), but
 only after such an event. It then fetches over the peer connections to the nodes that may have the
