@@ -7,6 +7,12 @@ groups:
         for: 1m
         annotations:
           summary: "{{ $labels.instance }} does not respond"
+      # One alert for each entry of the attention list, however many nodes list it.
+      - alert: AeorsyncNeedsAttention
+        expr: max by (job, cause, node) (aeorsync_attention) > 0
+        for: 5m
+        annotations:
+          summary: "{{ $labels.cause }} needs attention; aeorsync status says what to do"
       - alert: AeorsyncPeerFailed
         expr: aeorsync_peer_presence{presence="failed"} * on (instance, peer) group_left (name) aeorsync_peer_info == 1
         for: 5m
@@ -21,28 +27,10 @@ groups:
         expr: aeorsync_peer_lag_seconds * on (instance, peer) group_left (name) aeorsync_peer_info > 300
         annotations:
           summary: "{{ $labels.instance }} is behind {{ $labels.name }}: the peer connection is too slow or stalled"
-      - alert: AeorsyncRefused
-        expr: increase(aeorsync_cycles_total{result="partial"}[1h]) > 0
-        annotations:
-          summary: "{{ $labels.instance }} or one of its peers rejected a change; see GET /sync/history?status=partial"
-      - alert: AeorsyncFileDoesNotFit
-        expr: aeorsync_peer_awaited_bytes > 0
-        annotations:
-          summary: "a file of a peer does not fit on the disk of {{ $labels.instance }}"
-      - alert: AeorsyncCopiesMissing
-        expr: aeorsync_placement_lacking_files > 0
-        for: 1h
-        annotations:
-          summary: "{{ $labels.instance }} is missing {{ $value }} files that it should store; aeorsync cluster status shows why"
       - alert: AeorsyncDiskSoonFull
         expr: aeorsync_room_bytes < 1e9
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free space left"
-      - alert: AeorsyncBackup
-        expr: aeorsync_backup_warning == 1
-        for: 1h
-        annotations:
-          summary: "the backup of {{ $labels.instance }} is missing, old or failing; aeorsync status shows why"
       - alert: AeorsyncConflicts
         expr: max(aeorsync_conflicts) > 0
         for: 1h

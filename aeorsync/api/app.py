@@ -48,6 +48,7 @@ from aeorsync.api.accounts import (
     users,
 )
 from aeorsync.api.attention import listing as attention
+from aeorsync.api.attention import notifications
 from aeorsync.api.cluster import (
     absence,
     addresses,
@@ -174,6 +175,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(deleted_paths, absence, orphans, conflicts, events, peer_events, device_reports),
         *(reading, dav_changes, moving, proppatch, locking),
         *(addresses, port_mapping, public_address, suspensions, attention, safety, node_reports),
+        notifications,
         *(
             metrics,
             stats,

@@ -57,6 +57,7 @@ _WAITING_PLACES: Final = {
     "MissedDeletionGuard.run",
     "NodeSession._announce_online",
     "NodeSession._probe_clock_loop",
+    "Notifier.run",
     "OwnCertificate.renew_periodically",
     "PublicAddress.run",
     "Thumbnails.run",

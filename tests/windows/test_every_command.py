@@ -294,6 +294,7 @@ def manage_devices_and_addresses(run: Commands, data: Path) -> None:
         run(f"addresses remove {address} --profile tls")
         run("addresses map --profile tls", "off")
         run("addresses public --profile tls", "off")
+        run("notify --profile tls", "off")
         run("password --profile tls", "not signed in as a person", Exit.NODE_REFUSED)
         run(f"add {shlex.quote(str(data.with_name('added')))} /notes --no-service --profile tls")
         run(f"remove {shlex.quote(str(data.with_name('added')))}")

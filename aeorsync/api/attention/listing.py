@@ -20,6 +20,7 @@ from aeorsync.api.attention.grant_entries import (
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, json_response
+from aeorsync.core.auth.tokens import ROOT
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.wire.attention import AttentionItem, AttentionReply
@@ -44,6 +45,13 @@ async def list_for_report(call: Call) -> list[AttentionItem]:
     caller = _with_full_access(call.caller)
     grants = await call.node.feature_state(RecentGrantEntries).entries(call.node, caller)
     return await _complete_list(call.node, caller, grants)
+
+
+async def list_for_root(node: Node) -> list[AttentionItem]:
+    """Return all entries that a root key would see, however many there are."""
+    grants = await node.feature_state(RecentGrantEntries).entries(node, Caller(ROOT))
+    entries = await node_entries.list_for_administrator(node)
+    return [*entries, *grants.listed_at(node.wall.now_ms())]
 
 
 def _with_full_access(caller: Caller) -> Caller:

@@ -5,9 +5,11 @@ key-exposed            see `exposure_entries`                                 no
 packs-lost             the node lacks packs that it was started without       yes
 database-damaged       a check since the node started met a damaged record    yes
 files-damaged          a current file needs a chunk that was found damaged    yes
+quorum-lost            writes are rejected for lack of other nodes            yes
 disk-full              the data folder's disk is over 90% full, or read-only  yes
 backup-…               see `api.state.backups`                                yes
 certificate-expiring   the renewal fails, and under 14 days are left          yes
+notify-…               see `notification_entries`                             yes
 copies-…               see `copy_entries`                                     no
 shut-out and others    see `outage_entries`                                   yes
 rejected-…             see `replication_entries`                              no
@@ -28,8 +30,10 @@ from msgspec.structs import replace
 
 from aeorsync.api.attention.copy_entries import list_copy_entries
 from aeorsync.api.attention.exposure_entries import list_exposure_entries
+from aeorsync.api.attention.notification_entries import NotificationHealth
 from aeorsync.api.attention.outage_entries import list_outage_entries
 from aeorsync.api.attention.policy_entries import list_policy_entries
+from aeorsync.api.attention.quorum_entries import find_quorum_entry
 from aeorsync.api.attention.replication_entries import list_replication_entries
 from aeorsync.api.cluster.peers import describe_peers
 from aeorsync.api.state.damaged_files import DamagedFiles
@@ -76,7 +80,9 @@ async def list_own_entries(node: Node) -> list[AttentionItem]:
     damage = _lost_packs(node) or await blocking.run(_damaged_data, node)
     disk = await blocking.run(_full_disk, node)
     backup = await blocking.run(node.backups.find_trouble) if node.backups else None
-    entries = damage, disk, backup, _expiring_certificate(node)
+    quorum = await find_quorum_entry(node)
+    notification = node.feature_state(NotificationHealth).find_entry()
+    entries = damage, quorum, disk, backup, _expiring_certificate(node), notification
     return [*filter(None, entries), *await list_outage_entries(node)]
 
 

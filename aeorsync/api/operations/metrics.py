@@ -7,6 +7,8 @@ from typing import Final
 import msgspec
 from starlette.responses import Response
 
+from aeorsync.api.attention.listing import list_for_root
+from aeorsync.api.cluster.safety import describe_safety
 from aeorsync.api.request import permissions
 from aeorsync.api.state.counters import MEDIA_TYPE, ScrapeValues
 from aeorsync.api.state.node import Node
@@ -78,6 +80,7 @@ async def show_metrics(call: Call) -> Response:
     permissions.require_node_access(call)
     node = call.node
     peers = node.member.peers()
+    is_leader = node.leader.address is None
     values = ScrapeValues(
         node_id=node.member.node_id,
         now_ms=node.wall.now_ms(),
@@ -92,6 +95,8 @@ async def show_metrics(call: Call) -> Response:
         backup=await node.backup_status(),
         moves=node.member.rebalancer.moves,
         search=None if node.search is None else await blocking.run(node.search.state),
+        attention=await list_for_root(node) if is_leader else None,
+        safety=await describe_safety(node) if is_leader else None,
     )
     text = await blocking.run(_render_metrics_text, node, values)
     return Response(text, headers={"Cache-Control": "no-store", "Content-Type": MEDIA_TYPE})

@@ -4,6 +4,7 @@ This module is imported only when metrics are first requested, because its libra
 and would delay the start of the node.
 """
 
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -18,6 +19,7 @@ from prometheus_client.process_collector import ProcessCollector
 from prometheus_client.registry import Collector
 
 from aeorsync import __version__
+from aeorsync.api.attention.troubles import cause_of, node_of
 from aeorsync.api.state.backups import BackupStatus
 from aeorsync.api.state.counters import Counters, ScrapeValues
 from aeorsync.cluster.peers.lag import lag_ms
@@ -30,10 +32,12 @@ from aeorsync.search.service import SearchState
 from aeorsync.storage.records.sync_history import DIRECTIONS, STATUSES
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoreSizes
+from aeorsync.wire.safety import SafetyReply
 
 _CYCLE_RESULTS: Final = tuple(status for status in STATUSES if status != "running")
 
 _PRESENCES: Final = (Presence.ACTIVE, Presence.SUSPECTED, Presence.FAILED)
+_SAFETY_STATES: Final = ("safe", "at-risk", "unknown", "single")
 
 
 def counter_totals(counters: Counters) -> dict[str, float]:
@@ -83,6 +87,8 @@ def render_metrics(
         entries = view.count()
     families = (
         *_node_families(values),
+        *_attention_families(values),
+        *_safety_families(values.safety),
         *_peer_families(values),
         *_replication_families(values),
         *_cycle_families(values),
@@ -137,6 +143,42 @@ def _node_families(values: ScrapeValues) -> Iterator[Metric]:
     yield _gauge(
         "backup_warning", "1 if the backup is missing, old or failing.", bool(backup.warning)
     )
+
+
+def _attention_families(values: ScrapeValues) -> Iterator[Metric]:
+    """Yield the attention list without its texts, which a key for metrics may not read."""
+    if values.attention is None:
+        return
+    yield _gauge("attention_entries", "Entries in the attention list.", len(values.attention))
+    family = GaugeMetricFamily(
+        "aeorsync_attention",
+        "Entries in the attention list, by cause and by the node that they are about, if any.",
+        labels=("kind", "cause", "node"),
+    )
+    counts = Counter(
+        (entry.kind, cause_of(entry.id), str(node_of(entry, values.node_id) or ""))
+        for entry in values.attention
+    )
+    for labels, count in counts.items():
+        family.add_metric(labels, count)
+    yield family
+
+
+def _safety_families(safety: SafetyReply | None) -> Iterator[Metric]:
+    if safety is None:
+        return
+    state = GaugeMetricFamily(
+        "aeorsync_safety_state",
+        "1 for the current answer to whether all files have their copies.",
+        labels=("state",),
+    )
+    for word in _SAFETY_STATES:
+        state.add_metric((word,), int(word == safety.state))
+    yield state
+    yield _gauge("files_at_risk", "Files with too few confirmed copies.", safety.files_at_risk)
+    yield _gauge("bytes_at_risk", "Size of the files at risk.", safety.bytes_at_risk)
+    if safety.copies is not None:
+        yield _gauge("fewest_copies", "The fewest confirmed copies of any file.", safety.copies)
 
 
 def _peer_families(values: ScrapeValues) -> Iterator[Metric]:

@@ -29,6 +29,8 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records.sync_history import Direction
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import StoreSizes
+from aeorsync.wire.attention import AttentionItem
+from aeorsync.wire.safety import SafetyReply
 
 MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 SIZES_CACHE_S: Final = 5.0
@@ -172,3 +174,6 @@ class ScrapeValues:
     moves: Moves = NO_MOVES
     backup: BackupStatus | None = None
     search: SearchState | None = None  # state of the search index; None if there is none
+    # These two are None in a process that is not its node's leader, and has no peer connections.
+    attention: list[AttentionItem] | None = None
+    safety: SafetyReply | None = None

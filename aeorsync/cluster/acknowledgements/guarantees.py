@@ -18,9 +18,10 @@ from aeorsync.cluster.acknowledgements.voters import OwnVote, PeerPositions, Vot
 from aeorsync.cluster.acknowledgements.writers import WaitingWriter, WaitingWriters
 from aeorsync.cluster.connections.context import PeerConnectionContext
 from aeorsync.cluster.connections.peer_connection import PeerConnection
+from aeorsync.cluster.feed import key_matches_filter
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
-from aeorsync.core.paths import TreePath, from_key, to_key
+from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
 from aeorsync.core.replication.consistency import (
     Level,
     is_level_satisfied,
@@ -154,6 +155,27 @@ class ConsistencyGuarantees:
             # The paths of a retried request are no longer known, so use the strictest level.
             least = reduce(strictest_level, stated, self.settings.level)
         return await self.writers.begin(least, path, level_at=self._level_at, is_done=is_done)
+
+    async def is_quorum_lost(self) -> bool:
+        """Return whether a write is rejected now at the level of the settings or of a policy."""
+        if self.is_eventual_everywhere:
+            return False
+        levels = await blocking.run(self._levels_by_folder)
+        voters = self.writers.voters = await self.voters()
+        try:
+            for key, level in levels.items():
+                self.writers.require_quorum(level, voters.exclusions_for_keys([key]))
+        except QuorumError:
+            return True
+        return False
+
+    def _levels_by_folder(self) -> dict[bytes, Level]:
+        """Return the levels of the folders with a policy that this node may write. Blocking."""
+        if self._roles.write_rejection_reason() is not None:
+            return {}
+        writable = PeerScope(*self._rights.writable_paths(self._roster.node_id)).filter
+        keys = map(to_key, (ROOT, *self._policies.table.applied))
+        return {key: self._level_at(key) for key in keys if key_matches_filter(writable, key)}
 
     def requires_acknowledgements(self) -> bool:
         """Whether a setting or a policy makes clients wait for other nodes. Blocking at first."""

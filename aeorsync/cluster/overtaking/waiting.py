@@ -50,6 +50,7 @@ _RECORD_FOLDERS: Final = tuple(
     for name in (
         *("api-keys", "users", "revocations", "passwords", "sso-links", "refresh", "link-uses"),
         *("policies", "members", "nodes", "roles", "addresses", "join-audit", "webdav-reads"),
+        "notifications",
     )
 )
 

@@ -16,9 +16,10 @@ from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.records.node_metadata import NodeMetadataStore
+from aeorsync.storage.records.notifications import reencrypt_target
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.rotation_files import LastRotation, Pin, RotationFiles
-from aeorsync.storage.signing_key import keep_app_secret, replace_folder_key
+from aeorsync.storage.signing_key import keep_app_secret, replace_folder_key, seal_secret
 from aeorsync.storage.store.local_records import LocalRecord, as_json
 from aeorsync.wire.rotation import MAX_ROTATIONS, Succession
 
@@ -45,6 +46,9 @@ def complete_rotation(folder: DataFolder, repository: Repository) -> None:
     record_cleanup(files, repository, new, rotation.cleanup)
     apply_cleanup(repository, rotation.cleanup)
     prepare_for_devices(repository, old, new)
+    if rotation.notice.sender == repository.head.node:
+        # Only here: a node that was off could bring back a URL that has been replaced since.
+        reencrypt_target(repository, seal_secret(old), seal_secret(new))
     notices = NOTICES.read(repository) or []
     if rotation.notice not in notices:
         NOTICES.write(repository, [*notices, rotation.notice][-MAX_ROTATIONS:])

@@ -5,12 +5,14 @@ import re
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 from prometheus_client.parser import text_string_to_metric_families
 
 from aeorsync import __version__
+from aeorsync.api.attention import node_entries
 from aeorsync.api.state.counters import SIZES_CACHE_S, Counters
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
 from aeorsync.cluster.peers.records import PeerState, SyncStatus
@@ -20,8 +22,9 @@ from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.storage.records.sync_history import SyncHistory
 from aeorsync.storage.store.base import StoreSizes
+from aeorsync.wire.attention import AttentionItem
 from tests.api.streams import ServedNode
-from tests.support.api.nodes import NodeClient, Start
+from tests.support.api.nodes import NodeClient, StandaloneMember, Start
 from tests.support.clock import FakeClock
 from tests.support.messages import assert_mentions
 from tests.support.repositories import put
@@ -47,7 +50,7 @@ Samples = dict[tuple[str, frozenset[tuple[str, str]]], float]
 
 
 @dataclass
-class FakePeerMember:
+class FakePeerMember(StandaloneMember):
     """A fake member that provides only the state of its peer connections."""
 
     node_id: int = 7
@@ -282,9 +285,27 @@ def queries() -> dict[str, str]:
     return shown | dict.fromkeys(alerts, "")
 
 
-def test_dashboard_and_alerts_use_only_exported_metrics_and_labels(
-    call: NodeClient, links: FakePeerMember
+def test_the_attention_list_and_the_safety_of_files_are_metrics_without_paths(
+    call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    samples = scrape(call)
+    assert value(samples, "attention_entries") == value(samples, "files_at_risk") == 0
+    assert [value(samples, "safety_state", state=one) for one in ("single", "safe")] == [1, 0]
+    ids = ("files-damaged", "old-key:2", "policy-zones:123456789012", "policy-zones:abcdef")
+    entries = [AttentionItem(id=one, kind="some", text="About /tax.pdf.") for one in ids]
+    monkeypatch.setattr(node_entries, "list_own_entries", AsyncMock(return_value=entries))
+    samples = scrape(call)
+    assert value(samples, "attention_entries") == 4
+    assert value(samples, "attention", kind="some", cause="files-damaged", node="7") == 1
+    assert value(samples, "attention", kind="some", cause="old-key", node="2") == 1
+    assert value(samples, "attention", kind="some", cause="policy-zones", node="") == 2
+    assert "tax.pdf" not in call("GET", "/metrics").text
+
+
+def test_dashboard_and_alerts_use_only_exported_metrics_and_labels(
+    call: NodeClient, links: FakePeerMember, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(node_entries, "disk_used_fraction", lambda _: 0.95)
     links.states = [PEER]
     call("GET", "/files/nothing")
     told: dict[str, list[dict[str, str]]] = {}

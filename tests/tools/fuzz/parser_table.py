@@ -102,6 +102,11 @@ from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.records import dav_reads, node_metadata, purges
 from aeorsync.storage.records import policies as policy_records
 from aeorsync.storage.records.added_addresses import parse_address_record
+from aeorsync.storage.records.notifications import (
+    parse_sealed_record,
+    parse_sent_record,
+    parse_target,
+)
 from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.records.roles import parse_role
 from aeorsync.storage.snapshots import snapshots as version_names
@@ -1715,6 +1720,24 @@ PARSERS: Final[tuple[Parser, ...]] = (
         lines('{"name":"a.example.","type":"A","value":"::1","ttl":1.50}', '{"x":[1,{}]}'),
         ("adapters.dnsplane.records:parse_record",),
         encode=lambda record: record[0],
+    ),
+    Parser(
+        "notification target",
+        parse_target,
+        lines('{"url":"json://localhost","service":"JSON","set_at":1,"node_id":7}'),
+        ("storage.records.notifications:parse_target", "storage.records.notifications:_decode"),
+    ),
+    Parser(
+        "record of the notification target",
+        parse_sealed_record,
+        lines('{"sealed":"AAAA"}'),
+        ("storage.records.notifications:parse_sealed_record",),
+    ),
+    Parser(
+        "record of the sent notifications",
+        parse_sent_record,
+        lines('{"target_set_at":1,"troubles":[{"id":"a:7","kind":"disk","sentence":"Full."}]}'),
+        ("storage.records.notifications:parse_sent_record",),
     ),
     Parser(
         "record of a node's role",
