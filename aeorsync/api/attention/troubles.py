@@ -42,6 +42,7 @@ _SENTENCES_BY_CAUSE: Final = {
     "backup-partial": "The backup lacks some files.",
     "disk-failing": "The disk has failed to store data, so the node refuses changes.",
     "versions-fill-disk": "Old versions fill the disk, so uploads are refused.",
+    "bucket-shared": "Another copy of the database may use the bucket, so no data is removed.",
     "shut-out": "The cluster rejects this node, so it accepts no changes.",
     "long-absence": "The node has stopped syncing after a long absence.",
     "key-exposed": "A stored file contains a key that opens the cluster.",
