@@ -169,9 +169,9 @@ def test_limiting_copies_warns_if_nodes_cannot_reach_each_other(nas, tmp_path):
         nas.start_peer(tmp_path / "home", "--name", "home", *behind_nat()) as home,
         nas.start_peer(tmp_path / "cabin", "--name", "cabin", *behind_nat()) as cabin,
     ):
-        await_answer("There are no files yet." + NO_BACKUP, nas, home, cabin)
+        wait_until(lambda: have_same_tree(nas, home, cabin))
+        wait_until(lambda: "cabin cannot reach home, home cannot reach cabin" in str(warnings(2)))
         [warning] = warnings(2)
-        assert "cabin cannot reach home, home cannot reach cabin" in warning
         assert "--copies all" in warning
         assert warnings(3) == warnings("all") == []
 

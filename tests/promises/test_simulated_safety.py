@@ -34,3 +34,9 @@ def test_simulation_detects_an_answer_that_is_too_good(defect: str) -> None:
     assert ended.failure is None, ended.where
     with broken(defect):
         assert TOO_GOOD in (play(schedule).failure or "")
+
+
+def test_no_copies_are_claimed_while_a_silent_node_may_have_files_of_its_own() -> None:
+    steps: list[Step] = [*PHOTOS, ("pass", 40), ("cut", 2, 0), ("put", 2, "/e/0", 9)]
+    ended = play(in_two_homes(steps))
+    assert ended.failure is None, ended.where

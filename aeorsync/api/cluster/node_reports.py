@@ -93,7 +93,7 @@ async def _ask_unreachable_peers(node: Node, caller_id: int | None = None) -> No
     table, positions = node.member.reports, node.member.guarantees.positions
     asked = [
         node_id
-        for node_id in table.current().keys() - {table.node_id, caller_id}
+        for node_id in table.members - {table.node_id, caller_id}
         if positions.is_connected(node_id) and not has_connection(table.own, node_id)
     ]
     if not asked:

@@ -70,7 +70,7 @@ async def describe_safety(node: Node) -> SafetyReply:
     return SafetyReply(
         state=state,
         answer=f"{text} {_describe_backup(view, node.wall.now_ms())}",
-        copies=copies,
+        copies=None if view.unknown else copies,  # a silent node may have files of its own
         files_at_risk=0 if shortfall is None else shortfall.files,
         bytes_at_risk=0 if shortfall is None else shortfall.size,
         nodes=[
