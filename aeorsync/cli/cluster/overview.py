@@ -442,9 +442,11 @@ def _describe_problems(reply: Overview, target: TargetNode) -> Iterator[str]:
     for text in filter(None, own_warnings):
         yield f"{display_name(reply['nodes'][0])}: {text}"
     are_writers_listed = any(entry_id.startswith("policy-writers:") for entry_id in listed)
-    unwritten = [] if are_writers_listed else reply.get("unwritten", [])
-    for folder in unwritten:
+    for folder in reply.get("unwritten", ()):
         names = join_printable(folder["writers"])
+        if are_writers_listed:  # the entry says what to do, but names no node
+            yield f"{folder['path']}: its files were last on {names}"
+            continue
         command = node_command(
             target, "policies", "set", _folder_from_glob(folder["path"]), "--writers", "NODE"
         )

@@ -159,7 +159,8 @@ def test_trouble_that_is_on_the_attention_list_is_shown_once() -> None:
         unwritten=[{"path": "/photos/**", "writers": ["nas"]}],
         **dict.fromkeys(fields.values(), "/photos"),
     )
-    assert text.count("/photos") == 4
+    assert text.splitlines()[-1] == "/photos/**: its files were last on nas"  # no entry names it
+    assert text.count("/photos") == 4 + 1
 
 
 def test_conflicts_are_reported_with_the_command_that_lists_them() -> None:
