@@ -206,6 +206,11 @@ def test_sync_runs_are_listed_and_filtered_by_node_and_result(
 def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     page: Page, second: NodeProcess, client: httpx.Client, tmp_path: Path
 ) -> None:
+    def key_labels() -> list[str]:
+        keys = client.get("/auth/keys/admin").raise_for_status().json()["items"]
+        return sorted(key["label"] for key in keys)
+
+    labels_before = key_labels()
     navigate(page, "")
     page.get_by_role("link", name="Add node").click()
     dialog = page.get_by_role("dialog", name="Add node")
@@ -224,8 +229,7 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     finally:
         joined.terminate()
         joined.wait()
-    keys = client.get("/auth/keys/admin").raise_for_status().json()["items"]
-    assert [key["label"] for key in keys] == ["root"]
+    assert key_labels() == labels_before
     links = {one["node_id"] for one in client.get("/sync/peers").json()["items"]}
     (lost,) = links - {second.node_id}
     client.patch(f"/sync/peers/{lost}", json={"label": "Old laptop"}).raise_for_status()

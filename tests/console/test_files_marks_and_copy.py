@@ -161,7 +161,10 @@ def test_rows_do_not_shift_when_a_file_is_selected(
     navigate(page, f"files{folder}")
     box = page.get_by_role("checkbox", name="Select a.txt")
     expect(box).to_be_visible()
-    before = box.bounding_box()
+    # One script finds and measures the box, because the upload's event may redraw the row.
+    selector = '[aria-label="Select a.txt"]'
+    measure = f"document.querySelector('{selector}').getBoundingClientRect().toJSON()"
+    before = page.evaluate(measure)
     box.check()
     expect_text(page, "1 selected")
-    assert box.bounding_box() == pytest.approx(before, abs=2)
+    assert page.evaluate(measure) == pytest.approx(before, abs=2)

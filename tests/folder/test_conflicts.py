@@ -514,5 +514,5 @@ def test_a_conflict_copy_names_its_writer_and_does_not_take_the_node_for_it(
     b.token = b.root_request("POST", "/auth/keys", json={"label": "laptop"}).json()["key"]
     create_conflict(a, b, c)
     origins = {c.read(name): name.partition("(conflict from ")[2].split()[:2] for name in c.copies}
-    assert origins["by a"] == ["root", "via"]
+    assert origins["by a"] == ["root", "on"]
     assert origins["by b"][0] == "laptop"
