@@ -137,6 +137,17 @@ def test_a_large_file_that_the_server_lost_is_uploaded_again(
     assert are_equal(a, b)
 
 
+def test_a_lost_large_file_that_was_saved_just_before_its_upload_is_uploaded_again(
+    a: InProcessPerson, b: Person
+) -> None:
+    content = b"v" * (MAX_REQUEST_BYTES + 1)
+    # On a disk with coarse timestamps, every scan must read such a file again.
+    with patch("aeorsync.folder.model.local.TIMESTAMP_RESOLUTION_NS", 3600 * 10**9):
+        commit_and_lose(a, lambda: a.write("x", content))
+        sync(a, a, b)
+    assert (b.path / "x").read_bytes() == content
+
+
 @pytest.mark.parametrize("another", ["edits", "deletes"])
 def test_an_edit_that_the_server_lost_survives_changes_by_another_client(
     a: Person, b: Person, another: str
