@@ -30,7 +30,7 @@ _AGE_STEP_S: Final = 20
 """Ages are rounded up to steps that are longer than a heartbeat, so that they stay the same."""
 _PART_BYTES_PER_MESSAGE: Final = 48 * KIB
 _REFRESH_WAIT_S: Final = 1.0
-_WITHHELD_TEXT: Final = "Something needs attention. To see what, run aeorsync status on that node."
+_WITHHELD_TEXT: Final = "Something needs attention. To see what, run aeorsync status there."
 
 
 class AgedReport(NamedTuple):
