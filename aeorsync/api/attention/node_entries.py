@@ -77,13 +77,19 @@ async def list_for_administrator(node: Node) -> list[AttentionItem]:
 
 async def list_own_entries(node: Node) -> list[AttentionItem]:
     """Return the entries about this node itself."""
-    damage = _lost_packs(node) or await blocking.run(_damaged_data, node)
-    disk = await blocking.run(_full_disk, node)
-    backup = await blocking.run(node.backups.find_trouble) if node.backups else None
+    damage, disk, backup = await blocking.run(_check_storage, node)
     quorum = await find_quorum_entry(node)
     notification = node.feature_state(NotificationHealth).find_entry()
+    damage = _lost_packs(node) or damage
     entries = damage, quorum, disk, backup, _expiring_certificate(node), notification
     return [*filter(None, entries), *await list_outage_entries(node)]
+
+
+def _check_storage(node: Node) -> tuple[AttentionItem | None, ...]:
+    """Return the entries about damage, the disk and the backup. Blocking."""
+    damage = None if node.repository.placement.has_lost_packs else _damaged_data(node)
+    backup = node.backups.find_trouble() if node.backups else None
+    return damage, _full_disk(node), backup
 
 
 async def _entries_of_peers(node: Node) -> list[AttentionItem]:
