@@ -102,6 +102,8 @@ _NETWORK_WAITS: Final = {
 }
 """The functions that wait for a new connection, or for the other end of an event stream."""
 
+_COUNTED_EVENTS: Final = (b"hello", b"root", b"report")
+
 _PRIMITIVES: Final = (
     "asyncio.",
     "anyio.",
@@ -223,7 +225,7 @@ class _Probe:
                 position = self._outgoing[events] = _StreamPosition(peer_id)
                 try:
                     async for event in events:
-                        if b"event: hello\n" in event or b"event: root\n" in event:
+                        if any(b"event: %s\n" % name in event for name in _COUNTED_EVENTS):
                             self._count(position)
                         yield event
                 finally:
