@@ -11,11 +11,28 @@ from msgspec import Meta
 
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.limits import MAX_MEMBERS
-from aeorsync.wire.safety import Transfer
 
 MAX_WANTED_PARTS: Final = 300
 MAX_ENTRIES: Final = 20
 _Count = Annotated[int, Meta(ge=0, le=1 << 62)]
+
+
+class BatchProgress(msgspec.Struct, frozen=True):
+    """The progress of the files that a node is transferring now. More may follow.
+
+    Attributes:
+        files: Their number. None of them counts as stored until all have arrived.
+        size: Their total size in bytes.
+        files_left: The number of those that have not arrived.
+        bytes_left: The bytes that have not arrived.
+        bytes_per_s: The speed, or 0 if it is not known yet.
+    """
+
+    files: _Count
+    size: _Count
+    files_left: _Count
+    bytes_left: _Count
+    bytes_per_s: _Count
 
 
 class Shortfall(msgspec.Struct, frozen=True):
@@ -63,8 +80,8 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_rejecting: bool = False
     is_stuck: bool = False
     is_partial: bool = False
-    receiving: Transfer | None = None
-    pushing: dict[int, Transfer] = {}
+    receiving: BatchProgress | None = None
+    pushing: dict[int, BatchProgress] = {}
     backup_at: _Count | None = None
     backup_lacks: _Count = 0
     copies: _Count | None = None

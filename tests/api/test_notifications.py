@@ -16,8 +16,7 @@ from aeorsync.errors import DiskFullError
 from aeorsync.remote import notifications
 from aeorsync.storage.records.notifications import NotificationRecords
 from aeorsync.wire.attention import AttentionItem
-from aeorsync.wire.node_reports import NodeReport, Shortfall
-from aeorsync.wire.safety import Transfer
+from aeorsync.wire.node_reports import BatchProgress, NodeReport, Shortfall
 from tests.support.api.nodes import NodeClient
 from tests.support.api.people import sign_in
 from tests.support.inboxes import SECRET, Inbox, http_inbox, mail_inbox
@@ -241,7 +240,7 @@ def test_missing_copies_are_not_fixed_until_they_have_arrived(cluster: Cluster) 
     )
     cluster.listed, cluster.report = (
         [],
-        NodeReport(shortfall=on_the_way, receiving=Transfer(3, 30)),
+        NodeReport(shortfall=on_the_way, receiving=BatchProgress(3, 30, 3, 30, 0)),
     )
     assert cluster.after(20) == []
     cluster.report = NodeReport()

@@ -158,6 +158,13 @@ def test_a_receiving_node_does_not_call_the_file_in_transit_safe(tmp_path):
         wait_until(lambda: answer(attic) == answer(nas) == expected + NO_BACKUP, 30)
         assert states(nas) == {"nas": "ok", "attic": "receiving"}
         assert attention_ids(nas) == attention_ids(attic) == []
+        nas.put("/next film", seeded_bytes(30_000_000))
+
+        def transfer():
+            return nas.get("/sync/safety")["nodes"][1]["transfer"] or {}
+
+        wait_until(lambda: transfer().get("files_left") == 2 and transfer()["seconds_left"])
+        assert 40_000_000 < transfer()["bytes_left"] <= 50_000_000
 
 
 def test_limiting_copies_warns_if_nodes_cannot_reach_each_other(nas, tmp_path):

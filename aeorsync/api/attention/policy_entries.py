@@ -29,7 +29,9 @@ _ZonesByNode: TypeAlias = Mapping[int, str | None]
 async def list_policy_entries(node: Node) -> list[AttentionItem]:
     """Return the entries in the table."""
     policies = node.repository.policies
-    table = await blocking.run(lambda: policies.table)
+    table = policies.cached_table
+    if table is None:
+        table = await blocking.run(lambda: policies.table)
     # A joining node may receive the policies before the records of the members.
     if not table.configured or node.member.is_joining:
         return []

@@ -12,7 +12,6 @@ from aeorsync.api.state.copies import CopyCount, view_cluster
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, integer_header, json_response
 from aeorsync.cluster.connections.peer_connection import PeerConnection
-from aeorsync.cluster.peers.records import CycleProgress
 from aeorsync.cluster.safety.exchange import exchange_reports
 from aeorsync.cluster.safety.inventory import Inventory
 from aeorsync.cluster.safety.table import has_connection
@@ -23,8 +22,7 @@ from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.store.disk_space import NO_SPACE_REASON
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.headers import FROM_HEADER
-from aeorsync.wire.node_reports import MAX_ENTRIES, NodeReport, ReportExchange
-from aeorsync.wire.safety import Transfer
+from aeorsync.wire.node_reports import MAX_ENTRIES, BatchProgress, NodeReport, ReportExchange
 
 _INTERVAL_S: Final = 5.0
 _QUICK_UPDATE_S: Final = 0.5
@@ -34,7 +32,6 @@ _MAX_REST_S: Final = 60.0
 _PEER_WAIT_S: Final = 3.0
 _LISTENER_WAIT_S: Final = 1.5
 _POLL_S: Final = 0.05
-_MIN_SPEED_SAMPLE_S: Final = 2.0
 _SHOWN_DIGITS: Final = 2
 EntryLister = Callable[[Node], Awaitable[list[AttentionItem]]]
 
@@ -161,13 +158,10 @@ async def describe_this_node(node: Node) -> NodeReport:
     connections = list(member.connections.all.values())
     reached = {connection.record.peer_id for connection in member.connections.active()}
     moves = member.rebalancer.moves
-    cycles = {
-        one.record.peer_id: node.sync_stats.progress(one.record.peer_id) for one in connections
-    }
-    pulls = [_transfer(one, now_ms) for one in cycles.values() if one and one.direction == "pull"]
+    pulls = list(node.sync_stats.page_progress("pull", now_ms).values())
     if moves.lacking and moves.problem is None:
-        seconds = moves.lacking_bytes // moves.bytes_per_s if moves.bytes_per_s else None
-        pulls.append(Transfer(moves.lacking, moves.lacking_bytes, seconds))
+        files, size = moves.lacking, moves.lacking_bytes
+        pulls.append(BatchProgress(files, size, files, size, moves.bytes_per_s))
     return replace(
         member.reports.own,
         free=None if free == sys.maxsize else _round_down(free),
@@ -177,11 +171,7 @@ async def describe_this_node(node: Node) -> NodeReport:
         is_stuck=moves.problem is not None,
         is_partial=any(one.record.is_filtered or not one.record.pulls for one in connections),
         receiving=max(pulls, key=lambda one: one.bytes_left, default=None),
-        pushing={
-            peer_id: _transfer(one, now_ms)
-            for peer_id, one in cycles.items()
-            if one and one.direction == "push"
-        },
+        pushing=node.sync_stats.page_progress("push", now_ms),
         backup_at=None if backup is None else backup.last_success_at,
         backup_lacks=0 if backup is None else backup.lacking_files,
     )
@@ -195,13 +185,6 @@ def _has_skipped_a_file(connections: Iterable[PeerConnection], free: int) -> boo
         else NO_SPACE_REASON in (one.rejections.here or "")
         for one in connections
     )
-
-
-def _transfer(cycle: CycleProgress, now_ms: int) -> Transfer:
-    took_s, bytes_left = (now_ms - cycle.started_at) / 1000, cycle.bytes_total - cycle.bytes_done
-    has_speed = took_s >= _MIN_SPEED_SAMPLE_S and cycle.bytes_sent > 0
-    seconds = round(bytes_left * took_s / cycle.bytes_sent) if has_speed else None
-    return Transfer(cycle.files_total - cycle.files_done, bytes_left, seconds)
 
 
 def _round_down(size: int) -> int:

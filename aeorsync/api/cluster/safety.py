@@ -27,7 +27,7 @@ from aeorsync.core.plurals import format_count
 from aeorsync.runtime import blocking
 from aeorsync.storage.repository import Repository
 from aeorsync.wire.node_reports import Shortfall
-from aeorsync.wire.safety import FileAtRisk, FilesAtRiskReply, NodeSafety, SafetyReply
+from aeorsync.wire.safety import FileAtRisk, FilesAtRiskReply, NodeSafety, SafetyReply, Transfer
 
 _PAGE_FILES: Final = 1000
 _MAX_READS_PER_PAGE: Final = 25
@@ -129,9 +129,25 @@ def _describe_node(
         note=note,
         report_age_ms=None if aged is None else round(aged.age_s * 1000),
         free_bytes=None if report is None else report.free,
-        transfer=view.transfer_to(node_id),
+        transfer=_describe_transfer(view, counts, node_id),
         cut_off_from=cut_off_from,
         backup_at=None if aged is None else aged.report.backup_at,
+    )
+
+
+def _describe_transfer(view: ClusterView, counts: Counts, node_id: int) -> Transfer | None:
+    """Return the rest of a node's current batch, and the missing files that will follow it."""
+    batch = view.transfer_to(node_id)
+    if batch is None:
+        return None
+    files, size = 0, 0
+    if node_id in view.compared and not view.current[node_id].is_partial:
+        files, size = counts.missing_on(node_id)
+    bytes_left = batch.bytes_left + max(0, size - batch.size)
+    return Transfer(
+        files_left=batch.files_left + max(0, files - batch.files),
+        bytes_left=bytes_left,
+        seconds_left=bytes_left // batch.bytes_per_s if batch.bytes_per_s else None,
     )
 
 
@@ -140,11 +156,7 @@ def _state_of(view: ClusterView, counts: Counts, node_id: int) -> tuple[str, str
     report = view.current.get(node_id)
     if report is None:
         return "unknown", view.describe_silence(node_id)
-    lacking = sum(
-        files
-        for group, files in counts.files.items()
-        if not group.policy_copies and node_id not in group.holders
-    )
+    lacking, _ = counts.missing_on(node_id)
     is_compared = node_id in view.compared or len(view.members) == 1
     states = (
         (report.is_full, "full", "full"),

@@ -38,11 +38,13 @@ from aeorsync.storage.records.sync_history import (
     Status,
     SyncHistory,
 )
+from aeorsync.wire.node_reports import BatchProgress
 from aeorsync.wire.peers import ReportedCycle
 
 MAX_EVENTS: Final = 256
 MAX_PEERS: Final = 256
 """Maximum number of (peer, direction) pairs with totals; the oldest is dropped first."""
+_MIN_SPEED_SAMPLE_MS: Final = 2000
 
 T = TypeVar("T")
 
@@ -174,6 +176,7 @@ class CycleProgressTracker:
         self.sent = 0  # bytes of the chunks that were transferred, as they were sent
         self.on_transfer: Callable[[], None] = lambda: None  # called by `start_files`
         self.total_bytes = 0  # of all files planned so far
+        self._page_bytes = 0
         self._has_line = asyncio.Event()
         self._has_line.set()
         self._before = 0
@@ -187,7 +190,7 @@ class CycleProgressTracker:
         self._before += len(self._keys)
         self._keys = list(files.values())
         _, *self._ends = accumulate((file.size for file in files), initial=self.total_bytes)
-        self.remaining_bytes = sum(file.size for file in files)
+        self.remaining_bytes = self._page_bytes = sum(file.size for file in files)
         self.total_bytes += self.remaining_bytes
 
     def record_transfer(self, size: int, sent: int) -> None:
@@ -224,6 +227,19 @@ class CycleProgressTracker:
             path=None if is_system(path) else path,
             started_at=started_at,
             bytes_sent=self.sent,
+        )
+
+    def page_progress(self, took_ms: int) -> BatchProgress | None:
+        """Return the progress of the current page; None while there is nothing to transfer."""
+        if not self._keys:
+            return None
+        files_done = bisect_right(self._ends, self.total_bytes - self.remaining_bytes)
+        return BatchProgress(
+            files=len(self._keys),
+            size=self._page_bytes,
+            files_left=len(self._keys) - files_done,
+            bytes_left=self.remaining_bytes,
+            bytes_per_s=self.sent * 1000 // took_ms if took_ms >= _MIN_SPEED_SAMPLE_MS else 0,
         )
 
     async def run(self, cycle: Callable[[], Awaitable[T]]) -> T:
@@ -314,6 +330,15 @@ class SyncStats:
             if (run := self._running.get((peer, direction)))
         )
         return next(filter(None, told), None)
+
+    def page_progress(self, direction: Direction, now_ms: int) -> dict[int, BatchProgress]:
+        """Return the progress of the pages that are being pulled or pushed, by peer."""
+        pages = {
+            peer: tracker.page_progress(now_ms - started_at)
+            for (peer, its_direction), (started_at, tracker) in self._running.items()
+            if its_direction == direction
+        }
+        return {peer: page for peer, page in pages.items() if page is not None}
 
     def is_idle(self) -> bool:
         """Return whether no cycle is running. Safe from any thread."""

@@ -66,6 +66,13 @@ class Counts:
         """The fewest copies of any file; None if there are no files."""
         return min((len(group.holders) for group in self.files), default=None)
 
+    def missing_on(self, node_id: int) -> tuple[int, int]:
+        """Return the number and the size of the files for all nodes that one node lacks."""
+        groups = [
+            one for one in self.files if not one.policy_copies and node_id not in one.holders
+        ]
+        return sum(self.files[one] for one in groups), sum(self.sizes[one] for one in groups)
+
     def severity(self, members: int) -> tuple[bool, int]:
         """Return a value that is higher if the files are less safe."""
         fewest = members if self.fewest_copies is None else self.fewest_copies

@@ -13,8 +13,7 @@ from aeorsync.cluster.safety.table import AgedReport, has_connection
 from aeorsync.cluster.safety.tally import Counts, Tally
 from aeorsync.core.plurals import format_count, join_first
 from aeorsync.storage.store.disk_space import format_size
-from aeorsync.wire.node_reports import NodeReport, Shortfall
-from aeorsync.wire.safety import Transfer
+from aeorsync.wire.node_reports import BatchProgress, NodeReport, Shortfall
 
 _MAX_NAMES: Final = 3
 _UNITS: Final = (("day", 86_400, 2), ("hour", 3600, 1), ("minute", 60, 1))
@@ -78,7 +77,7 @@ class ClusterView:
         """Return the name of a node, or else its id."""
         return self.names.get(node_id) or f"node {node_id}"
 
-    def transfer_to(self, node_id: int) -> Transfer | None:
+    def transfer_to(self, node_id: int) -> BatchProgress | None:
         """Return the largest transfer to a node. A push is reported by its sender."""
         if node_id not in self.current:
             return None
