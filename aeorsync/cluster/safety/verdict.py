@@ -89,7 +89,7 @@ class ClusterView:
         """Return why nothing is known about a node, as words that can follow "is"."""
         if node_id in self.current:
             return "still counting its files"
-        if node_id in self.outdated:
+        if node_id in self.outdated and node_id not in self.latest:
             return "too old to report, and needs an upgrade"
         if node_id in self.latest:
             return f"silent (last heard {format_age(self.latest[node_id].age_s)} ago)"
