@@ -44,6 +44,7 @@ class Shortfall(msgspec.Struct, frozen=True):
         text: Where they are and why, without file names.
         is_certain: False if a node that does not report may have them.
         needs_attention: False for the first minute, and if they are in transfer or filtered out.
+        holders: The nodes that store the files which the text describes.
     """
 
     files: _Count
@@ -51,6 +52,7 @@ class Shortfall(msgspec.Struct, frozen=True):
     text: str
     is_certain: bool
     needs_attention: bool
+    holders: Annotated[tuple[int, ...], Meta(max_length=MAX_MEMBERS)] = ()
 
 
 class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -64,6 +66,8 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         is_rejecting: Whether it rejects changes of a peer.
         is_stuck: Whether it lacks content that belongs on it, and cannot fetch it.
         is_partial: Whether a filter or a one-way connection keeps some changes from it.
+        is_paused: Whether automatic sync is off, or a connection is paused.
+        is_replica: Whether it sends no files to other nodes.
         receiving: What it is pulling or fetching.
         pushing: What it is pushing, by the id of the receiver.
         backup_at: When its last good backup began, in milliseconds since the Unix epoch.
@@ -80,6 +84,8 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     is_rejecting: bool = False
     is_stuck: bool = False
     is_partial: bool = False
+    is_paused: bool = False
+    is_replica: bool = False
     receiving: BatchProgress | None = None
     pushing: dict[int, BatchProgress] = {}
     backup_at: _Count | None = None

@@ -202,3 +202,28 @@ def test_the_copies_of_a_full_node_go_to_a_node_with_room(tmp_path):
         placement = desk.get("/sync/placement")
         assert (len(placement["full"]), placement["failed"]) == (1, [])
         assert states(desk)["attic"] == "full"
+
+
+def test_files_that_only_a_lost_node_knew_are_named_before_it_is_removed(nas, tmp_path):
+    with nas.start_peer(tmp_path / "attic", "--name", "attic", "--replica-only", "on") as attic:
+        await_answer("There are no files yet." + NO_BACKUP, nas, attic)
+        attic.put("/video", b"1" * 4000)
+        reason = "because attic is a read-only copy, which sends no files."
+        await_answer(f"1 file (4.0 kB) is only on attic, {reason}{NO_BACKUP}", nas)
+        attic_id = nas.link(attic)["node_id"]
+        attic.kill()
+        last_report = "attic last reported 1 file (4.0 kB) with too few copies."
+        wait_until(lambda: last_report in answer(nas))
+        lines = nas.get(f"/sync/members/{attic_id}/orphans")["lines"]
+        assert lines == [f"{last_report} Those that only it has will be lost."]
+
+
+def test_a_folder_for_a_zone_of_one_node_needs_one_copy(nas, tmp_path):
+    with nas.start_peer(tmp_path / "attic", "--name", "attic", "--zone", "roof") as attic:
+        wait_until(lambda: have_same_tree(nas, attic))
+        nas.request_json("PUT", "/sync/policies", json={"path": "/films", "zones": ["roof"]})
+        wait_until(lambda: have_same_tree(nas, attic))
+        attic.put("/films/one")
+        expected = "Some files are on only 1 server, as their folder's policy says."
+        await_answer(expected + NO_BACKUP, nas, attic)
+        assert states(nas) == {"nas": "ok", "attic": "ok"}

@@ -120,7 +120,7 @@ class Notifier:
         )
         return {trouble.id: trouble for trouble in listed}
 
-    async def _view(self) -> troubles.ClusterView:
+    async def _view(self) -> troubles.SenderView:
         member = self._node.member
         peers = member.peers()
         # An AeorDB node is a peer, but not in the roster.
@@ -133,7 +133,7 @@ class Notifier:
         reports = member.reports.current()
         lacks_copies = any(report.shortfall for report in reports.values())
         has_transfer = any(report.receiving or report.pushing for report in reports.values())
-        return troubles.ClusterView(
+        return troubles.SenderView(
             member.node_id, known, reports, connected, is_copying=lacks_copies and has_transfer
         )
 

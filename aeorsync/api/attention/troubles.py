@@ -70,7 +70,7 @@ _FALLBACK: Final = "Something needs attention."
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterView:
+class SenderView:
     """What the sending node knows about the others."""
 
     own_id: int
@@ -115,7 +115,7 @@ def describe_trouble(entry: AttentionItem, own_id: int, names: Mapping[int, str]
 
 
 def find_changes(
-    listed: Mapping[str, Trouble], sent: Mapping[str, Trouble], view: ClusterView
+    listed: Mapping[str, Trouble], sent: Mapping[str, Trouble], view: SenderView
 ) -> list[Trouble]:
     """Return the troubles that are listed and not sent, and those that were sent and are gone."""
     new = [trouble for trouble in listed.values() if trouble.id not in sent]
@@ -123,7 +123,7 @@ def find_changes(
     return new + [trouble for trouble in unlisted if _is_gone(trouble, listed.values(), view)]
 
 
-def _is_gone(trouble: Trouble, listed: Iterable[Trouble], view: ClusterView) -> bool:
+def _is_gone(trouble: Trouble, listed: Iterable[Trouble], view: SenderView) -> bool:
     is_away = trouble.node_id in view.member_ids and trouble.node_id not in view.connected_ids
     if is_away and trouble.node_id not in view.reporting_ids:
         return False

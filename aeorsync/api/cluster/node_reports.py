@@ -19,6 +19,7 @@ from aeorsync.errors import BadRequestError, DeniedError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.concurrency.task_group import loop_time, time_limit, wait_for_event
 from aeorsync.storage.commit.writer import Committed
+from aeorsync.storage.records.roles import DEFAULT_ROLE
 from aeorsync.storage.store.disk_space import NO_SPACE_REASON
 from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.headers import FROM_HEADER
@@ -154,6 +155,7 @@ async def describe_this_node(node: Node) -> NodeReport:
     member, now_ms = node.member, node.wall.now_ms()
     free = await blocking.run(node.repository.store.disk_space.available_bytes)
     backup = await node.backup_status()
+    roles = await blocking.run(member.roles.all)
     others = await member.roster.current_ids() - {member.node_id}
     connections = list(member.connections.all.values())
     reached = {connection.record.peer_id for connection in member.connections.active()}
@@ -170,6 +172,10 @@ async def describe_this_node(node: Node) -> NodeReport:
         is_rejecting=any(one.record.pulls and one.rejections.here for one in connections),
         is_stuck=moves.problem is not None,
         is_partial=any(one.record.is_filtered or not one.record.pulls for one in connections),
+        is_paused=not all(
+            one.record.enabled and one.context.defaults.auto_sync for one in connections
+        ),
+        is_replica=roles.get(member.node_id, DEFAULT_ROLE).replica_only,
         receiving=max(pulls, key=lambda one: one.bytes_left, default=None),
         pushing=node.sync_stats.page_progress("push", now_ms),
         backup_at=None if backup is None else backup.last_success_at,

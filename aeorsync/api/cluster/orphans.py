@@ -5,6 +5,7 @@ import msgspec
 from aeorsync.api.cluster.placement import progress_of_all_nodes
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
+from aeorsync.api.state.copies import view_cluster
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.leave import Orphans, describe_orphans, find_orphans
 from aeorsync.errors import NotFoundError
@@ -48,4 +49,8 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
             f"Other nodes still have to fetch {lacking:,} files, which may exist only on "
             f"{name}: see aeorsync cluster status"
         )
+    if node_id != member.node_id and (
+        at_risk := (await view_cluster(node)).describe_last_shortfall(node_id)
+    ):
+        lines.append(f"{at_risk} Those that only it has will be lost.")
     return json_response(OrphansReply(found, lacking, lines))

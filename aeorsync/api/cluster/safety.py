@@ -4,9 +4,11 @@ Each node counts the copies of the files in its own tree. A node that is full or
 entries, so the answer is the worst of this node's result and those in the reports.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
+
+from msgspec import structs
 
 from aeorsync.api.cluster.node_reports import describe_this_node, refresh_reports
 from aeorsync.api.state.copies import CopyCount, view_cluster
@@ -26,7 +28,7 @@ from aeorsync.core.paths import from_key, parse, to_key
 from aeorsync.core.plurals import format_count
 from aeorsync.runtime import blocking
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.node_reports import Shortfall
+from aeorsync.wire.node_reports import NodeReport, Shortfall
 from aeorsync.wire.safety import FileAtRisk, FilesAtRiskReply, NodeSafety, SafetyReply, Transfer
 
 _PAGE_FILES: Final = 1000
@@ -55,8 +57,7 @@ async def describe_safety(node: Node) -> SafetyReply:
     others = [report for node_id, report in view.current.items() if node_id != own_id]
     all_copies = (counts.fewest_copies, *(report.copies for report in others))
     copies = min((one for one in all_copies if one is not None), default=None)
-    shortfalls = filter(None, (view.find_shortfall(counts), *(one.shortfall for one in others)))
-    shortfall = max(shortfalls, key=lambda one: one.files, default=None)
+    shortfall = _worst_shortfall(view.find_shortfall(counts), others)
     if len(view.members) == 1:
         state, text = "single", "This is the only server."
         if node.member.peers():
@@ -67,6 +68,7 @@ async def describe_safety(node: Node) -> SafetyReply:
         copies = shortfall = None
     else:
         state, text = _judge_copies(view, copies, shortfall)
+        text = " ".join((text, *filter(None, map(view.describe_last_shortfall, view.unknown))))
     return SafetyReply(
         state=state,
         answer=f"{text} {_describe_backup(view, node.wall.now_ms())}",
@@ -80,6 +82,17 @@ async def describe_safety(node: Node) -> SafetyReply:
             for one in sorted(view.members, key=lambda one: (one != own_id, view.name(one)))
         ],
     )
+
+
+def _worst_shortfall(own: Shortfall | None, others: Iterable[NodeReport]) -> Shortfall | None:
+    """Return the largest shortfall. It also says if one in another tree is on other nodes."""
+    shortfalls = list(filter(None, (own, *(report.shortfall for report in others))))
+    worst = max(shortfalls, key=lambda one: one.files, default=None)
+    if worst is None or all(
+        set(one.holders) & set(worst.holders) or not one.holders for one in shortfalls
+    ):
+        return worst
+    return structs.replace(worst, text=f"{worst.text} More files may be at risk on other nodes.")
 
 
 def _judge_copies(
@@ -100,12 +113,15 @@ def _judge_copies(
 
 
 def _describe_backup(view: ClusterView, now_ms: int) -> str:
-    newest = max((one.report for one in view.latest.values()), key=lambda one: one.backup_at or 0)
+    node_id = max(view.latest, key=lambda one: view.latest[one].report.backup_at or 0)
+    newest = view.latest[node_id].report
     if not newest.backup_at:
         return "No backup is known." if view.unknown else "There is no backup."
     text = f"Backed up {format_age((now_ms - newest.backup_at) / 1000)} ago"
     if newest.backup_lacks:
         text += f", but that backup lacks {format_count(newest.backup_lacks, 'file')}"
+    elif len(view.members) > 1 and (newest.is_full or newest.is_rejecting or newest.is_partial):
+        text += f", but only the files that {view.name(node_id)} has"
     return f"{text}."
 
 

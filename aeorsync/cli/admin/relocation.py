@@ -20,6 +20,8 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import typer
+
 from aeorsync.cli.admin.maintenance_work import show_progress
 from aeorsync.cli.devices.data_location import reject_whole_disk, switch_data_link
 from aeorsync.cli.devices.local_node import start_service
@@ -125,25 +127,19 @@ def restore(
     is_started = False
     if url and plan.is_default and has_service:
         is_started = start_service(url)
-    shortfall = _describe_shortfall(restored)
-    # An incomplete restore prints no JSON result, because it ends with the error below.
-    _report(backup, new, is_started=is_started, as_json=as_json and not shortfall)
-    if shortfall:
-        raise StartupError(f"the node was restored, but {shortfall}", Exit.DAMAGED)
-
-
-def _describe_shortfall(restored: _Restored) -> str | None:
-    """Return why a restore has not brought back every file, or None if it has."""
+    # A damaged restore prints no JSON result, because it ends with the error below.
+    _report(backup, new, is_started=is_started, as_json=as_json and restored.is_intact)
     lacking = describe_lacking(restored.lacking_files)
     if not restored.is_intact:
         also = f", and lacks {lacking}" if restored.lacking_files else ""
-        return f"the backup is damaged{also}. See the warnings above"
+        text = f"the node was restored, but the backup is damaged{also}. See the warnings above"
+        raise StartupError(text, Exit.DAMAGED)
     if restored.lacking_files:
-        return (
-            f"the backup lacks {lacking}. They can be read once those nodes are connected. If "
-            "those nodes are lost, restore their backups too"
+        print_warning(
+            f"The backup lacks {lacking}. They can be read once those nodes are connected. If "
+            "those nodes are lost, restore their backups too."
         )
-    return None
+        raise typer.Exit(Exit.DAMAGED)
 
 
 def _plan_restore(

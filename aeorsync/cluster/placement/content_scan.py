@@ -42,7 +42,7 @@ class SurveyResult(NamedTuple):
     """The result of one step of a scan."""
 
     # Files that belong on this node and are missing or incomplete, each with a tree key.
-    # It is a key for which this node stands in only if the step found no other.
+    # The key is one that this node holds, if there is any, or else one that it stands in for.
     lacking: dict[Content, bytes]
     surplus: list[SurplusFile]  # files that are here and belong on other nodes
 

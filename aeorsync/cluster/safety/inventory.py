@@ -22,6 +22,8 @@ from aeorsync.wire.sync import KeyedEntry
 ROW: Final = struct.Struct("<8s8sQB?")
 """The path's digest, the file's fingerprint, its size, the copies that its folder's policy sets (0
 for all nodes), and whether this node stores it."""
+DEFAULT_COPIES: Final = 2
+"""A file that should be on all nodes is safe from the loss of one node with this many copies."""
 _ENTRIES_PER_STEP: Final = 2000
 _MAX_FOLLOWED_CHANGES: Final = 50_000
 """After more changes, reading all files takes less memory than collecting the changed ones."""
@@ -79,9 +81,14 @@ def current_files(entries: Iterable[KeyedEntry]) -> list[CurrentFile]:
 
 
 def copies_in_policy(repository: Repository, key: bytes) -> int:
-    """Return the number of copies that a policy sets for a file; 0 if it sets none."""
-    group = repository.placement.group_of(key)
-    return 0 if group is None else min(group.copies or 0, _MAX_COPIES)
+    """Return the number of copies that a file's policy calls for; 0 if all nodes store it."""
+    placement = repository.placement
+    group = placement.group_of(key)
+    if group is None:
+        return 0
+    # A policy with only zones means all nodes in those zones, which may be just one.
+    copies = group.copies or min(DEFAULT_COPIES, len(placement.holders(from_key(key)) or ()))
+    return min(copies, _MAX_COPIES)
 
 
 class Inventory:

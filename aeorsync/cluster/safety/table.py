@@ -26,6 +26,8 @@ MAX_AGE_S: Final = 120.0
 """A relayed report no longer counts at this age."""
 _MAX_REFRESH_S: Final = 600.0
 """A node whose update takes longer, as on a disk that hangs, no longer claims to have any file."""
+_MAX_FETCH_S: Final = 30.0
+"""A node's previous inventory counts this long while the parts of its new one are fetched."""
 _AGE_STEP_S: Final = 20
 """Ages are rounded up to steps that are longer than a heartbeat, so that they stay the same."""
 _PART_BYTES_PER_MESSAGE: Final = 48 * KIB
@@ -73,6 +75,8 @@ class ReportTable:
         self._expired: dict[
             int, tuple[AgedReport, float]
         ] = {}  # with the time at which it was old
+        # The last inventory of each node whose parts were all here, and when it was still current.
+        self._complete: dict[int, tuple[bytes, float]] = {}
         self._next_refresh = asyncio.Event()
         self._refresh_began_at = wall.monotonic()
 
@@ -103,10 +107,19 @@ class ReportTable:
     def inventories(self) -> dict[int, list[bytes | None]]:
         """Return the buckets of each reporting node that has counted its files."""
         return {
-            node_id: self.parts.buckets_of(report.inventory)
-            for node_id, report in self.current().items()
-            if report.inventory
+            node: self.parts.buckets_of(one) for node, one in self._usable_inventories().items()
         }
+
+    def _usable_inventories(self) -> dict[int, bytes]:
+        now, usable = self._wall.monotonic(), {}
+        for node_id, report in self.current().items():
+            if report.inventory is None:
+                continue
+            if not self.parts.missing_from(report.inventory):
+                self._complete[node_id] = report.inventory, now
+            previous, current_at = self._complete.get(node_id, (report.inventory, now))
+            usable[node_id] = previous if now - current_at < _MAX_FETCH_S else report.inventory
+        return usable
 
     def has_heard_since(self, peer_id: int, since: float) -> bool:
         """Return whether a peer has sent its report and its inventory since a monotonic time."""
@@ -147,7 +160,8 @@ class ReportTable:
 
     def drop_unused_parts(self) -> None:
         """Drop the parts of the inventories that no report refers to any more."""
-        self.parts.keep_only({one.inventory for one in self.current().values() if one.inventory})
+        reported = {one.inventory for one in self.current().values() if one.inventory}
+        self.parts.keep_only(reported.union(self._usable_inventories().values()))
 
     # Receiving
 

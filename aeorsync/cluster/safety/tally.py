@@ -1,7 +1,8 @@
 """Counts this node's files by the nodes that store them, from the inventories of all nodes.
 
 A file that was just written has one copy for a moment. Beside the current counts, the tally
-therefore keeps *settled* ones, in which a partition gets worse only after `SETTLE_S`.
+therefore keeps *settled* ones, in which a partition gets worse only after one of its files has
+been short of copies for `SETTLE_S`. A file that is saved every few seconds never is.
 """
 
 from collections import Counter
@@ -9,14 +10,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from aeorsync.cluster.safety.inventory import ROW, Partition
+from aeorsync.cluster.safety.inventory import DEFAULT_COPIES, ROW, Partition
 from aeorsync.cluster.safety.parts import split_digests
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.placement import PARTITIONS
 
 SETTLE_S: Final = 60.0
-_DEFAULT_COPIES: Final = 2
-"""A file that should be on all nodes is safe from the loss of one node with this many copies."""
 Buckets = Mapping[int, bytes | None]
 """The bucket of each reporting node for one partition; None if it has not arrived yet."""
 
@@ -29,11 +28,15 @@ class FileGroup(NamedTuple):
 
     def wanted(self, members: int) -> int:
         """Return the number of copies that these files need in a cluster of ``members``."""
-        return min(self.policy_copies or _DEFAULT_COPIES, members)
+        return min(self.policy_copies or DEFAULT_COPIES, members)
 
     def is_at_risk(self, members: int) -> bool:
         """Return whether these files have too few copies."""
         return len(self.holders) < self.wanted(members)
+
+    def severity(self, members: int) -> tuple[bool, int]:
+        """Return a value that is higher if the files are less safe."""
+        return self.is_at_risk(members), -len(self.holders)
 
 
 @dataclass(slots=True)
@@ -73,11 +76,6 @@ class Counts:
         ]
         return sum(self.files[one] for one in groups), sum(self.sizes[one] for one in groups)
 
-    def severity(self, members: int) -> tuple[bool, int]:
-        """Return a value that is higher if the files are less safe."""
-        fewest = members if self.fewest_copies is None else self.fewest_copies
-        return any(group.is_at_risk(members) for group in self.files), -fewest
-
 
 def find_holders(fingerprints: Sequence[bytes], buckets: Buckets) -> list[frozenset[int]]:
     """Return the nodes that store each of some files in one partition."""
@@ -93,18 +91,17 @@ def find_holders(fingerprints: Sequence[bytes], buckets: Buckets) -> list[frozen
     return holders
 
 
-def _count_files(partition: Partition, buckets: Buckets) -> Counts:
+def _group_files(
+    partition: Partition, buckets: Buckets
+) -> dict[FileGroup, list[tuple[bytes, int]]]:
+    """Return the fingerprint and the size of each file in a partition, by group."""
     rows = list(ROW.iter_unpack(partition.rows))
     holders = find_holders([fingerprint for _, fingerprint, *_ in rows], buckets)
-    sizes_by_group = group_pairs(
-        ((nodes, copies), size)
-        for nodes, (_, _, size, copies, _) in zip(holders, rows, strict=True)
+    groups = group_pairs(
+        ((nodes, copies), (fingerprint, size))
+        for nodes, (_, fingerprint, size, copies, _) in zip(holders, rows, strict=True)
     )
-    counts = Counts()
-    for group, sizes in sizes_by_group.items():
-        counts.files[FileGroup(*group)] = len(sizes)
-        counts.sizes[FileGroup(*group)] = sum(sizes)
-    return counts
+    return {FileGroup(*group): files for group, files in groups.items()}
 
 
 @dataclass(slots=True)
@@ -112,17 +109,34 @@ class _PartitionTally:
     inputs: tuple[Partition, Buckets] | None = None
     current: Counts = field(default_factory=Counts)
     settled: Counts = field(default_factory=Counts)
-    worse_since: float | None = None  # from when `current` has been worse than `settled`
+    # While `current` is worse than `settled`: one file that makes it so, and since when.
+    witness: tuple[bytes, float] | None = None
 
     def update(self, partition: Partition, buckets: Buckets, members: int, now: float) -> None:
         if (partition, buckets) != self.inputs:
-            self.inputs, self.current = (partition, buckets), _count_files(partition, buckets)
-        if self.settled is self.current:
-            return
-        self.worse_since = now if self.worse_since is None else self.worse_since
-        is_worse = self.current.severity(members) > self.settled.severity(members)
-        if not is_worse or now - self.worse_since >= SETTLE_S:
-            self.settled, self.worse_since = self.current, None
+            self.inputs = partition, buckets
+            self._count(_group_files(partition, buckets), members, now)
+        if self.witness is None or now - self.witness[1] >= SETTLE_S:
+            self.settled, self.witness = self.current, None
+
+    def _count(
+        self, groups: Mapping[FileGroup, list[tuple[bytes, int]]], members: int, now: float
+    ) -> None:
+        self.current = Counts(
+            Counter({group: len(files) for group, files in groups.items()}),
+            Counter({group: sum(size for _, size in files) for group, files in groups.items()}),
+        )
+        before = max(
+            (group.severity(members) for group in self.settled.files), default=(False, -members)
+        )
+        worse = {
+            fingerprint
+            for group, files in groups.items()
+            if group.severity(members) > before
+            for fingerprint, _ in files
+        }
+        if self.witness is None or self.witness[0] not in worse:
+            self.witness = (min(worse), now) if worse else None
 
 
 class Tally:
@@ -144,7 +158,7 @@ class Tally:
         now: float,
     ) -> None:
         """Count the partitions that have changed. ``inventories`` has each node's buckets."""
-        is_settled = all(tally.worse_since is None for tally in self._partitions)
+        is_settled = all(tally.witness is None for tally in self._partitions)
         if is_settled and (partitions, inventories) == self._inputs:
             return
         for number, (tally, partition) in enumerate(

@@ -29,11 +29,13 @@ class Cause(IntEnum):
     STUCK = 4
     RECEIVING = 5
     COMPARING = 6
-    PARTIAL = 7
-    UNCONFIRMED = 8
+    PAUSED = 7
+    OVERDUE = 8  # the node is connected to a holder, and nothing explains the missing copy
+    PARTIAL = 9
+    UNCONFIRMED = 10
 
 
-_PASSING_CAUSES: Final = {Cause.UNKNOWN, Cause.COMPARING, Cause.UNCONFIRMED}
+_PASSING_CAUSES: Final = {Cause.UNKNOWN, Cause.COMPARING, Cause.OVERDUE, Cause.UNCONFIRMED}
 """Causes that the next heartbeat may end, although no file has moved."""
 
 
@@ -103,6 +105,17 @@ class ClusterView:
             text += f", and nothing is known of {self._join_names(others)}"
         return text
 
+    def describe_last_shortfall(self, node_id: int) -> str | None:
+        """Return a sentence about the files at risk in a node's last report, if it had any.
+
+        The other nodes may not know these files.
+        """
+        shortfall = self.latest[node_id].report.shortfall if node_id in self.latest else None
+        if shortfall is None or node_id not in shortfall.holders:
+            return None
+        files = f"{format_count(shortfall.files, 'file')} ({format_size(shortfall.size)})"
+        return f"{self.name(node_id)} last reported {files} with too few copies."
+
     def find_shortfall(self, counts: Counts) -> Shortfall | None:
         """Describe the files with too few copies; None if there are none."""
         by_holders: dict[frozenset[int], tuple[int, int]] = {}
@@ -123,7 +136,9 @@ class ClusterView:
         if others := total_files - by_holders[worst][0]:
             text += f" Copies of {format_count(others, 'other file')} are missing too."
         needs_attention = not causes <= {Cause.RECEIVING, Cause.PARTIAL}
-        return Shortfall(total_files, total_size, text, is_certain, needs_attention)
+        return Shortfall(
+            total_files, total_size, text, is_certain, needs_attention, tuple(sorted(worst))
+        )
 
     def shortfall_to_report(self, tally: Tally) -> Shortfall | None:
         """Return the shortfall that has lasted, or else a new one that a node's state explains."""
@@ -132,6 +147,10 @@ class ClusterView:
         at_risk = (one for one in tally.current.files if one.is_at_risk(len(self.members)))
         if all(self._explain(group.holders).cause in _PASSING_CAUSES for group in at_risk):
             return None
+        if not self.compared >= self.members - set(self.unknown):
+            return None  # the number would be too high
+        if any(one not in self.latest and one not in self.outdated for one in self.members):
+            return None  # likewise: this node has just started, and has not heard from all others
         shortfall = self.find_shortfall(tally.current)
         return shortfall and replace(shortfall, needs_attention=False)
 
@@ -171,6 +190,14 @@ class ClusterView:
             yield Explanation(Cause.COMPARING, f"{name} is {self.describe_silence(node_id)}")
         elif node_id not in self.compared:
             yield Explanation(Cause.COMPARING, f"the files of {name} are still being compared")
+        if report.is_paused:
+            yield Explanation(Cause.PAUSED, f"{name} has paused syncing")
+        senders = [one for one in holders if one in self.current]
+        if senders and all(self.current[one].is_replica for one in senders):
+            sender = self.name(min(senders))
+            yield Explanation(Cause.PAUSED, f"{sender} is a read-only copy, which sends no files")
         if report.is_partial:
             yield Explanation(Cause.PARTIAL, f"{name} is set to sync only some files")
+        elif any(has_connection(report, one) for one in holders):
+            yield Explanation(Cause.OVERDUE, f"{name} has not reported a copy yet")
         yield Explanation(Cause.UNCONFIRMED, f"{name} has not reported a copy yet")

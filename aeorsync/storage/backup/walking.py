@@ -79,7 +79,7 @@ class BackupWalk:
         self.has_current_trees = True  # whether no node of the live or tombstone tree is missing
         self.damaged_pieces: set[bytes] = set()  # manifest pieces that are missing or damaged
         self.is_complete = True  # whether both the backup and the source have everything
-        self.lacking_files = 0  # current files that the backup may lack, and does
+        self.lacking_files = 0  # current files that were left to other nodes, and are missing
 
     def run(self) -> None:
         """Walk the live tree, the tombstones, and the trees of snapshots and forks."""

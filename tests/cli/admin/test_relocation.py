@@ -8,6 +8,7 @@ from functools import partial
 from unittest.mock import Mock
 
 import pytest
+import typer
 
 from aeorsync.cli.admin import backup_work, relocation
 from aeorsync.config.target import stored_key
@@ -453,12 +454,13 @@ def test_a_restore_says_so_if_it_cannot_store_a_root_key(data, tmp_path, capsys)
 
 @pytest.mark.parametrize("target", ["restored", "usb"])
 def test_a_restore_that_lacks_files_counts_them_and_does_not_report_success(
-    data, tmp_path, target
+    data, tmp_path, target, capsys
 ):
     write_files(data, {"/films/here": b"here", "/films/away": b"away"})
     leave_to_other_nodes(data, "/films/away")
     backup_work.run(str(data), tmp_path / "usb", force=False, as_json=False)
-    with pytest.raises(StartupError, match="restored, but the backup lacks 1 file") as failure:
+    with pytest.raises(typer.Exit) as failure:
         restore(tmp_path / "usb", str(tmp_path / target))
+    assert "The backup lacks 1 file" in read_warnings(capsys)
     assert failure.value.exit_code == 20
     assert startable(tmp_path) == {target}

@@ -2,10 +2,12 @@
 
 import asyncio
 
+from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.versions import Content
 from tests.support.placement import Story
 from tests.support.repositories import put
+from tests.support.seeded import seeded_bytes
 from tests.tools.simulation.disk import LimitedSpace
 from tests.tools.simulation.placed import REPLACE_S, PlacedNode
 
@@ -84,6 +86,18 @@ async def test_stand_in_is_no_holder_and_so_counts_for_no_quorum(it: Story) -> N
     for node in it.run.up():
         assert {*node.placement.holders(it.path)} == {one.id for one in it.keepers}
         assert not node.placement.failed
+
+
+async def test_stand_in_without_room_for_a_large_file_still_collects_garbage(it: Story) -> None:
+    stand_in = idle_node(it)
+    put(it.keepers[1].repository, it.path, seeded_bytes(8_000_000))
+    await it.run.round()
+    content = visible_versions(stand_in.entry(it.key)).winner.content
+    stand_in.disk.disk_space = LimitedSpace(available=100, total=1000)
+    await report(it, it.keepers[:1], [it.writer], REPLACE_S + 1)
+    assert content.depth
+    assert not stand_in.holds(content)
+    assert stand_in.collector.run().held_back is None
 
 
 async def test_stand_in_leaves_a_tenth_of_its_disk_for_new_files(it: Story) -> None:

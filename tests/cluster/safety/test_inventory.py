@@ -75,3 +75,12 @@ def test_an_older_version_is_no_copy_and_counts_as_missing_only_after_a_minute()
     pull(attic, nas)
     count(161)
     assert tally.settled.fewest_copies == 2
+
+
+def test_a_file_that_is_saved_every_few_seconds_never_counts_as_missing():
+    nas, attic, tally = memory_repository(1), memory_repository(2), Tally()
+    for now in range(0, 300, 5):
+        pull(attic, nas)
+        put(nas, "/log", b"line\n" * (now + 1))
+        tally.update(updated(Inventory(nas)), {1: buckets(nas), 2: buckets(attic)}, 2, now)
+        assert (tally.current.fewest_copies, tally.settled.fewest_copies) == (1, None)
