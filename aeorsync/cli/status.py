@@ -124,8 +124,8 @@ def _require_no_attention(
 
 def _cannot_check(node: TargetNode) -> CommandError:
     return CommandError(
-        f"{node.request_url} cannot tell whether anything needs attention. If it is older than "
-        "0.6.0, upgrade it"
+        f"{node.request_url} cannot tell whether anything needs attention. Use a root key or a "
+        "login. If the node is older than 0.6.0, upgrade it"
     )
 
 

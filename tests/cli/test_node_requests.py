@@ -30,7 +30,11 @@ USER = {"user_id": "u", "username": TEXT, "email": None, "tags": [], "rules": []
 USER |= {"is_active": True, "is_duplicate": False, **NEWER}
 KEY = {"key": TEXT, **NEWER}
 DIVERGED = {"path": TEXT, "deleted": False, "updated_at": 1, **NEWER}
+ROW = {"node_id": 1, "name": TEXT, "is_self": True, "version": TEXT, "state": "a new state"}
+ROW |= {"note": TEXT, "free_bytes": None, "transfer": None, "cut_off_from": [], **NEWER}
+SAFETY = {"state": "a new state", "answer": TEXT, "files_at_risk": 0, "nodes": [ROW], **NEWER}
 RESPONSES = {
+    "/sync/safety": SAFETY,
     "/sync/status": STATUS,
     "/sync/conflicts": {"items": [], "more": False},
     "/sync/peers": {"items": [PEER], **NEWER},
@@ -45,7 +49,13 @@ RESPONSES = {
 }
 """Each response lacks fields that the current server sends, and has one that it does not know."""
 OUTPUTS = {
-    "status": {**STATUS, "url": REFUSING_URL, "conflict_count": 0, "more_conflicts": False},
+    "status": {
+        **STATUS,
+        "url": REFUSING_URL,
+        "conflict_count": 0,
+        "more_conflicts": False,
+        "safety": SAFETY,
+    },
     "peers list": RESPONSES["/sync/peers"],
     "policies diverged": {"items": [DIVERGED], "count": 1},
     "users add ada": USER,

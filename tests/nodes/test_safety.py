@@ -227,3 +227,22 @@ def test_a_folder_for_a_zone_of_one_node_needs_one_copy(nas, tmp_path):
         expected = "Some files are on only 1 server, as their folder's policy says."
         await_answer(expected + NO_BACKUP, nas, attic)
         assert states(nas) == {"nas": "ok", "attic": "ok"}
+
+
+def test_files_that_went_with_a_removed_node_still_need_attention(nas, tmp_path):
+    with nas.start_peer(tmp_path / "attic", "--name", "attic", "--zone", "roof") as attic:
+        wait_until(lambda: have_same_tree(nas, attic))
+        nas.request_json("PUT", "/sync/policies", json={"path": "/films", "zones": ["roof"]})
+        wait_until(lambda: have_same_tree(nas, attic))
+        attic.put("/films/one", seeded_bytes(300_000))
+        wait_until(lambda: have_same_tree(nas, attic))
+        attic_id = nas.link(attic)["node_id"]
+        attic.kill()
+    nas.request_json("DELETE", f"/sync/members/{attic_id}")
+    expected = "1 file (300.0 kB) is confirmed on no server, because nas cannot fetch the content."
+    await_answer(expected + NO_BACKUP, nas)
+    assert at_risk(nas) == {"/films/one": []}
+    wait_until(lambda: "copies-missing" in attention_ids(nas))
+    nas.delete("/films/one")
+    await_answer("This is the only server." + NO_BACKUP, nas)
+    assert "copies-missing" not in attention_ids(nas)

@@ -4,7 +4,7 @@ copies-missing   files have had too few copies for a minute, and none is on its 
 copies-unknown   a member has not reported for a minute, or is too old to report
 """
 
-from aeorsync.api.state.copies import CopyCount, view_cluster
+from aeorsync.api.state.copies import CopyCount, counts_copies, view_cluster
 from aeorsync.api.state.node import Node
 from aeorsync.cluster.safety.tally import SETTLE_S
 from aeorsync.runtime.command_lines import command_line
@@ -13,8 +13,7 @@ from aeorsync.wire.attention import AttentionItem
 
 async def list_copy_entries(node: Node) -> list[AttentionItem]:
     """Return the entry about the copies in the whole cluster, if there is one."""
-    table = node.member.reports
-    if not await node.member.roster.current_ids() - {table.node_id}:
+    if not await counts_copies(node):
         return []
     view, now = await view_cluster(node), node.wall.monotonic()
     unknown_since = node.feature_state(CopyCount).unknown_since

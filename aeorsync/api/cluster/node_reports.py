@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from aeorsync.api.request.credentials import caller_node_id
-from aeorsync.api.state.copies import CopyCount, view_cluster
+from aeorsync.api.state.copies import CopyCount, counts_copies, view_cluster
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, integer_header, json_response
 from aeorsync.cluster.connections.peer_connection import PeerConnection
@@ -67,7 +67,7 @@ async def exchange_node_reports(call: Call) -> Json[ReportExchange]:
 async def refresh_reports(node: Node) -> None:
     """Get new reports from all peers and count the copies, while a user waits."""
     member, table = node.member, node.member.reports
-    if not await member.roster.current_ids() - {member.node_id}:
+    if not await counts_copies(node):
         return
     await table.refresh_own()
     exchanges = (
@@ -114,7 +114,7 @@ async def report_to_peers(node: Node, list_entries: EntryLister | None = None) -
         while True:
             began, finished = loop_time(), table.begin_refresh()
             table.members = await node.member.roster.current_ids() | {table.node_id}
-            if len(table.members) > 1:
+            if await counts_copies(node):
                 entries = await list_entries(node) if list_entries else []
                 table.own = replace(table.own, attention=tuple(entries[:MAX_ENTRIES]))
                 await _update_report(node, inventory)

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec import structs
 
 from aeorsync.api.cluster.node_reports import describe_this_node, refresh_reports
-from aeorsync.api.state.copies import CopyCount, view_cluster
+from aeorsync.api.state.copies import CopyCount, counts_copies, view_cluster
 from aeorsync.api.state.node import Node
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response, text_parameter
 from aeorsync.cluster.safety.inventory import (
@@ -58,7 +58,7 @@ async def describe_safety(node: Node) -> SafetyReply:
     all_copies = (counts.fewest_copies, *(report.copies for report in others))
     copies = min((one for one in all_copies if one is not None), default=None)
     shortfall = _worst_shortfall(view.find_shortfall(counts), others)
-    if len(view.members) == 1:
+    if len(view.members) == 1 and not (shortfall and await counts_copies(node)):
         state, text = "single", "This is the only server."
         if node.member.peers():
             text = "No other server reports copies of the files."
@@ -192,7 +192,7 @@ def _state_of(view: ClusterView, counts: Counts, node_id: int) -> tuple[str, str
     parameters=(text_parameter("after", "The value of next in the previous page."),),
 )
 async def list_files_at_risk(call: Call) -> Json[FilesAtRiskReply]:
-    """List the files that have too few confirmed copies. With only one server, none are listed."""
+    """List the files that have too few confirmed copies. A sole server needs only its own."""
     node, after = call.node, call.query.text("after")
     after_key = b"" if after is None else to_key(parse(after))
     if after is None:
@@ -207,7 +207,7 @@ async def list_files_at_risk(call: Call) -> Json[FilesAtRiskReply]:
     )
     items: list[FileAtRisk] = []
     last_key = None
-    if own_files and len(view.members) > 1:
+    if own_files and await counts_copies(node):
         inventories = table.inventories()
         items, last_key = await call.run_queued(
             lambda: _find_files_at_risk(node.repository, view, inventories, after_key)

@@ -86,7 +86,7 @@ class BackupMonitor:
         if state.lacking_files and not state.allows_partial:
             text = (
                 f"The backup lacks {describe_lacking(state.lacking_files)}. To include them, let "
-                "this node store all copies of their folders, and then update the backup. If you "
+                "this node store all copies of their folders, and then run a backup again. If you "
                 "back up the other nodes too, or accept the risk, run on the server:"
             )
             choices = {"--same-disk": state.allows_any_disk, "--manual": not state.is_automatic}

@@ -19,6 +19,12 @@ class CopyCount:
     unknown_since: dict[int, float] = field(default_factory=dict)
 
 
+async def counts_copies(node: Node) -> bool:
+    """Return whether there is anything to count. A sole node usually has all of its files."""
+    others = await node.member.roster.current_ids() - {node.member.node_id}
+    return bool(others) or not node.member.rebalancer.moves.is_complete
+
+
 async def view_cluster(node: Node) -> ClusterView:
     """Return what this node knows about all members now."""
     table = node.member.reports
