@@ -223,8 +223,8 @@ def _finish(world: World) -> None:
         if not differences:
             if MOUNTED in world.laptops:
                 _perform(world, ["read", MOUNTED])
-            _check_the_past(world)
             _require_safe_answer(world)
+            _check_the_past(world)
             return
     raise InvariantError("convergence", "the laptops never become equal", "; ".join(differences))
 
