@@ -135,7 +135,10 @@ def _render_cluster(
     """Render the answer and the nodes. An older node knows only its own peer connections."""
     lines = [*render_answer(safety, node), Text()]
     if safety:
-        notes = connection_notes(reply["peers"], node_names(safety))
+        absence = reply.get("absence")
+        # While a decision is due, each connection only repeats what the notice below explains.
+        awaits_decision = absence is not None and absence["files"] is not None
+        notes = [] if awaits_decision else connection_notes(reply["peers"], node_names(safety))
         lines.append(Group(render_nodes(safety), *notes))
     elif reply["peers"]:
         lines.append(peers_table(reply["peers"]))

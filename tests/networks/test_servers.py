@@ -6,6 +6,7 @@ advice fails the test until a step follows it.
 
 import itertools
 import re
+import sys
 from typing import Final
 
 import pytest
@@ -35,6 +36,20 @@ REPLIES: Final = {
     "Enter skips": "",
     "Keep your files": "n",
 }
+MESSAGE_RECEIVER = """
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        print(self.rfile.read(int(self.headers["Content-Length"])), flush=True)
+        self.send_response(200)
+        self.end_headers()
+
+server = HTTPServer(("127.0.0.1", 0), Handler)
+print(server.server_port, flush=True)
+server.serve_forever()
+"""
+"""A program that prints its port, and then each message that it receives."""
 
 
 class Home:
@@ -132,6 +147,7 @@ def test_servers_are_added_rebooted_lost_replaced_and_removed(internet: Internet
     page = Recipe(internet, None, "servers.md", home["laptop"], {"NAME": "nas"})
     back_up_the_only_server(home)
     add_two_servers(home, page)
+    send_a_test_message(home, page)
     reboot_each_server(home)
     lose_the_first_server(home, page)
     removal = replace_the_first_server(home, page)
@@ -162,6 +178,17 @@ def add_two_servers(home: Home, page: Recipe) -> None:
     assert "Every file is on 3 servers" in page.run("cluster at-risk")
     page.run("status --check")
     assert home.advice() == set()
+
+
+def send_a_test_message(home: Home, page: Recipe) -> None:
+    nas = home["nas"]
+    nas.write("receiver.py", MESSAGE_RECEIVER)
+    nas.start(f"{sys.executable} ~/receiver.py", "receiver")
+    nas.wait_until(lambda: "\n" in nas.log("receiver"))
+    page.replies |= {"Apprise URL:": f"json://127.0.0.1:{nas.log('receiver').strip()}"}
+    page.run("notify -")
+    assert "This is a test from nas" in nas.log("receiver")
+    home.type("nas", "aeorsync notify --off")
 
 
 def reboot_each_server(home: Home) -> None:
