@@ -274,8 +274,9 @@ async def running(
     usual = StandaloneMember()
     usual.guarantees = standalone_guarantees(repository, clock)
     usual.roster = getattr(member, "roster", None) or Roster(repository)
+    usual.roles = Roles(repository)
     usual.reports = ReportTable(member.node_id, clock)
-    shared = ("roster", "guarantees", "reports")
+    shared = ("roster", "guarantees", "reports", "roles")
     for name in (*shared, "write_rejection_reason", "write_rejection_reason_at"):
         if not hasattr(member, name):
             setattr(member, name, getattr(usual, name))
