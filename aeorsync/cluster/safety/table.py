@@ -95,15 +95,6 @@ class ReportTable:
         """Return the reports that count. Silent nodes and older releases have none."""
         return {node_id: one.report for node_id, one in self.latest().items() if one.counts}
 
-    def full_nodes(self) -> frozenset[int]:
-        """Return the nodes that report having no space."""
-        return frozenset(node_id for node_id, report in self.current().items() if report.is_full)
-
-    def reaches(self, node_id: int, other_id: int) -> bool | None:
-        """Return whether a node is connected to another; None if it does not report."""
-        report = self.current().get(node_id)
-        return None if report is None else has_connection(report, other_id)
-
     def inventories(self) -> dict[int, list[bytes | None]]:
         """Return the buckets of each reporting node that has counted its files."""
         return {
