@@ -42,7 +42,7 @@ class Disk:
         path: The mount point, which is an empty folder while the disk is unmounted.
     """
 
-    def __init__(self, kind: str, base: Path) -> None:
+    def __init__(self, kind: str, base: Path, size: int | None = None) -> None:
         """Create an unmounted disk.
 
         Raises:
@@ -65,7 +65,7 @@ class Disk:
             self._source.mkdir()
             return
         with self._source.open("wb") as image:
-            image.truncate(SIZES[kind])
+            image.truncate(size or SIZES[kind])
         run(f"mkfs.{kind}", *MKFS_FLAGS[kind], self._source)
 
     def plug_in(self) -> None:
@@ -125,9 +125,9 @@ class Disk:
 
 
 @contextmanager
-def disk(kind: str, base: Path) -> Iterator[Disk]:
+def disk(kind: str, base: Path, size: int | None = None) -> Iterator[Disk]:
     """Yield a mounted disk, and always unmount it afterward."""
-    made = Disk(kind, base)
+    made = Disk(kind, base, size)
     try:
         made.plug_in()
         yield made

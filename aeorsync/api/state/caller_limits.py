@@ -74,6 +74,8 @@ class Limits:
         self.logins = RateLimit(limits.MAX_LOGINS, limits.LOGIN_WINDOW_S)  # by API key
         self.rotation_requests = RateLimit(120, 60)  # by address, in a minute
         self.sso_requests = RateLimit(120, 60)  # steps of single sign-on by address, in a minute
+        self.clone_requests = RateLimit(limits.MAX_CLONE_REQUESTS, 1)  # by caller, in a second
+        self.clones = WalkLimit("requests to clone files")
         self.walks = WalkLimit()
         self.thumbnails = WalkLimit("thumbnails")
 

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from aeorsync.runtime.system.interface.changes import Changes
+    from aeorsync.runtime.system.interface.clones import Clones
     from aeorsync.runtime.system.interface.desktop import Desktop
     from aeorsync.runtime.system.interface.files import Files
     from aeorsync.runtime.system.interface.fuse import Fuse
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from aeorsync.runtime.system.interface.volumes import Volumes
 
 changes: "Changes"
+clones: "Clones"
 desktop: "Desktop"
 files: "Files"
 fuse: "Fuse"
@@ -44,6 +46,7 @@ volumes: "Volumes"
 _PARTS: Final = frozenset(
     {
         "changes",
+        "clones",
         "desktop",
         "files",
         "fuse",

@@ -3,6 +3,7 @@
 import sys
 
 from aeorsync.runtime.system.interface.changes import Changes
+from aeorsync.runtime.system.interface.clones import Clones
 from aeorsync.runtime.system.interface.desktop import Desktop
 from aeorsync.runtime.system.interface.files import Files
 from aeorsync.runtime.system.interface.fuse import Fuse
@@ -16,6 +17,7 @@ from aeorsync.runtime.system.interface.volumes import Volumes
 
 if sys.platform == "win32":
     import aeorsync.runtime.system.windows.changes as _changes
+    import aeorsync.runtime.system.windows.clones as _clones
     import aeorsync.runtime.system.windows.desktop as _desktop
     import aeorsync.runtime.system.windows.files as _files
     import aeorsync.runtime.system.windows.fuse as _fuse
@@ -28,6 +30,7 @@ if sys.platform == "win32":
     import aeorsync.runtime.system.windows.volumes as _volumes
 elif sys.platform == "darwin":
     import aeorsync.runtime.system.macos.changes as _changes
+    import aeorsync.runtime.system.macos.clones as _clones
     import aeorsync.runtime.system.macos.desktop as _desktop
     import aeorsync.runtime.system.macos.files as _files
     import aeorsync.runtime.system.macos.fuse as _fuse
@@ -40,6 +43,7 @@ elif sys.platform == "darwin":
     import aeorsync.runtime.system.macos.volumes as _volumes
 else:
     import aeorsync.runtime.system.linux.changes as _changes
+    import aeorsync.runtime.system.linux.clones as _clones
     import aeorsync.runtime.system.linux.desktop as _desktop
     import aeorsync.runtime.system.linux.files as _files
     import aeorsync.runtime.system.linux.fuse as _fuse
@@ -52,6 +56,7 @@ else:
     import aeorsync.runtime.system.linux.volumes as _volumes
 
 changes: Changes = _changes
+clones: Clones = _clones
 desktop: Desktop = _desktop
 files: Files = _files
 fuse: Fuse = _fuse
