@@ -81,6 +81,26 @@ def test_signing_out_opens_no_page_while_the_console_reloads(
     assert 401 not in requested
 
 
+def test_signing_out_stops_the_refreshes_that_are_due_while_the_console_reloads(
+    signed_out: Page, node: NodeProcess, client: httpx.Client
+) -> None:
+    page, statuses = signed_out, []
+    sign_in(page, node, place="history")
+    expect(page.get_by_role("heading", level=1)).to_be_visible()
+
+    def reload_after_the_refreshes(route) -> None:
+        page.wait_for_timeout(3000)
+        route.continue_()
+
+    page.route("**/console/", reload_after_the_refreshes, times=1)
+    page.on("response", lambda response: statuses.append(response.status))
+    client.put("/files/before signing out.txt", content=b"new").raise_for_status()
+    page.wait_for_timeout(200)
+    press(page, "Sign out")
+    expect(page.get_by_label("Key or invitation code")).to_be_visible(timeout=15_000)
+    assert 401 not in statuses
+
+
 def test_sign_in_link_works_once_and_is_removed_from_the_url(
     signed_out: Page, node: NodeProcess, client: httpx.Client, browser_errors: PageErrors
 ) -> None:
