@@ -85,6 +85,7 @@ _WAITING_PLACES: Final = {
     "backup_loop",
     "exchange_with_peers",
     "exposed_keys_loop",
+    "free_replaced_copies",
     "maintain_chunk_index",
     "report_to_peers",
     "rewrite_future_versions_once",

@@ -15,7 +15,7 @@ from aeorsync.runtime.system import files, volumes
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
 from aeorsync.storage.store.compression import is_intact
-from aeorsync.storage.store.database import SCHEMA_VERSION, sql_id_batches
+from aeorsync.storage.store.database import CLONES_VERSION, SCHEMA_VERSION, sql_id_batches
 from aeorsync.storage.store.movable import MovableStoreState
 from aeorsync.storage.store.startup_checks import require_own_log
 from aeorsync.storage.store.tables import HEAD, RETAINED_SEQ, EmbeddedRecords
@@ -170,7 +170,8 @@ class FolderReader(EmbeddedRecords):
         self._connection.executescript(_COMPARE)
         head = HEAD.read(self)
         retained_seq = RETAINED_SEQ.read(self)
-        if head is None or self.rows("PRAGMA user_version") != [(SCHEMA_VERSION,)]:
+        ((version,),) = self.rows("PRAGMA user_version")
+        if head is None or version not in {SCHEMA_VERSION, CLONES_VERSION}:
             raise CorruptError(f"{self.folder} is damaged or needs another version of aeorsync")
         # The inherited `metadata` reads these two attributes.
         self._head = head

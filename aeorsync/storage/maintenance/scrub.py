@@ -53,7 +53,7 @@ def scrub(
     found = ScrubResult()
     total = repository.store.sizes().chunks
     after = BEFORE_ALL
-    # A chunk moved to another pack meanwhile was checked by `storage.store.compaction`.
+    # A chunk that moves meanwhile goes to the newest pack, which is read last.
     while locations := repository.store.chunk_positions(after, _LOCATIONS_PER_PAGE):
         after = locations[-1]
         for _, _, name, stored in locations:

@@ -17,6 +17,8 @@ from aeorsync.runtime import databases
 from aeorsync.runtime.system import files
 
 SCHEMA_VERSION = 3
+CLONES_VERSION = 4
+"""The same schema, once a pack may hold a clone record, which older versions cannot handle."""
 _PAGE_SIZE = 8192
 _BUSY_MS = 10_000
 _TRANSIENT_ERRORS: Final = {
@@ -292,7 +294,7 @@ class Database:
             self.writer.execute(f"PRAGMA page_size={_PAGE_SIZE}")
             self.writer.execute("PRAGMA journal_mode=WAL")
             self._migrate(_SCHEMA + _ADDED_TABLES, SCHEMA_VERSION)
-        elif version > SCHEMA_VERSION:
+        elif version > CLONES_VERSION:
             raise CorruptError(f"{self._path} was written by a newer aeorsync; upgrade this one")
         else:
             for old in range(version, SCHEMA_VERSION):
