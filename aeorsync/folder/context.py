@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec import UNSET
@@ -33,6 +33,9 @@ from aeorsync.folder.saves.bases import SaveBases
 from aeorsync.folder.transfers import RequestSizer, TransferManager
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.blobs import CommitReply
+
+if TYPE_CHECKING:
+    from aeorsync.folder.lending.lender import Lender
 
 MAX_TRIES: Final = 5
 """A path that changes during this many consecutive passes is reported as changing."""
@@ -197,6 +200,7 @@ class PassContext(msgspec.Struct):
         refilled_paths: The paths whose synced files are in another synced folder now. The files
             that have taken their place are new items.
         unsent_renames: See `SyncPair.unsent_renames`.
+        lender: See `SyncPair.lender`.
     """
 
     root: SafeRoot
@@ -217,6 +221,7 @@ class PassContext(msgspec.Struct):
     missing_directories: frozenset[str] | None = None
     refilled_paths: set[str] = set()
     unsent_renames: dict[str, str] = {}
+    lender: "Lender | None" = None
 
     @property
     def request_sizer(self) -> RequestSizer:
@@ -236,6 +241,7 @@ class PassContext(msgspec.Struct):
             PassStats(transfers_began=self.request_sizer.start_time()),
             tries=self.tries,
             missing_directories=self.missing_directories,
+            lender=self.lender,
         )
 
     def without_progress(self) -> "PassContext":

@@ -40,6 +40,7 @@ _PHASE_LABELS: Final = {
     Phase.LISTING: "listing",
     Phase.PULL: "downloading",
     Phase.PUSH: "uploading",
+    Phase.LEND: "freeing space",
 }
 
 

@@ -32,6 +32,7 @@ class Phase(Enum):
     LISTING = "listing"
     PULL = "pull"
     PUSH = "push"
+    LEND = "lend"
 
 
 class ProblemReason(Enum):
