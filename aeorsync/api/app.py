@@ -33,7 +33,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
-from aeorsync.api import blobs, commits, device_reports, events
+from aeorsync.api import blobs, clones, commits, device_reports, events
 from aeorsync.api.accounts import (
     device_revocation,
     devices,
@@ -162,6 +162,7 @@ API_ENDPOINTS: tuple[Endpoint, ...] = tuple(
         *(
             purge,
             blobs,
+            clones,
             commits,
             snapshots,
             forks,

@@ -54,7 +54,7 @@ def test_routes_without_an_idempotency_key_are_read_only_or_safe_to_repeat() -> 
     logins |= {"/console/qr", "/console/archives", "/console/markdown", "/auth/logins"}
     logins |= {f"/invitations{rest}" for rest in ("", "/{number}/hello", "/{number}/take")}
     sending = {"/blobs/check", "/blobs/chunks", "/blobs/parts", "/blobs/recipes"}
-    sending |= {"/blobs/stretches", "/devices/reports"}
+    sending |= {"/blobs/stretches", "/blobs/clones", "/devices/reports"}
     of_peers = {"diff", "seen", "chunks", "offer", "offer/chunks", "nodes", "clock", "wake"}
     of_peers |= {"search", "join", "leave", "repair", "trigger", "stop", "exposure", "sources"}
     of_peers |= {"cycles", "joining", "holding", "locate", "trash", "fetch-past", "device-reports"}

@@ -20,6 +20,7 @@ from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import clones, files
+from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.storage.store.base import Store
 from aeorsync.storage.store.clone_records import MAX_CHUNKS, ChunkRun, block_size
 from aeorsync.storage.store.clone_totals import CloneTotals
@@ -94,6 +95,12 @@ class Clones:
     def cloned_bytes(self) -> int:
         """The size of the chunks in clone records, including garbage that awaits compaction."""
         return self._totals.cloned_bytes()
+
+    def try_clone(self, source: int) -> None:
+        """Raise `OSError` if the system refuses to clone from a file that is not empty."""
+        with FileDescriptor(clones.open_unnamed(self._folder)) as own:
+            size = min(files.fstat(source).st_size, block_size(own))
+            clones.clone_range(source, 0, size, own, 0)
 
     def verify(self, source: int, start: int, chunks: Sequence[tuple[bytes, int]]) -> ChunkRun:
         """Return a private clone of the chunks, given by id and size, at an offset of a file.

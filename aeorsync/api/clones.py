@@ -1,0 +1,210 @@
+"""Lets a client on the node's machine lend its files, so that the node shares their blocks.
+
+The node opens no path: it receives open files from the caller's process. A caller is credited only
+with chunks that the node has hashed in its own clone of the file. Nothing in the response, or in
+its timing, depends on whether the node has a chunk that the caller may not use.
+"""
+
+import errno
+import os
+import struct
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from aeorsync.api.request import permissions
+from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import Audience, Call, Json, Routes, json_response
+from aeorsync.errors import (
+    BadRequestError,
+    ConflictError,
+    CorruptError,
+    OverloadedError,
+    RateLimitedError,
+    TooLargeError,
+)
+from aeorsync.runtime import blocking
+from aeorsync.runtime.concurrency import threads
+from aeorsync.runtime.concurrency.task_group import loop_time
+from aeorsync.runtime.system import clones
+from aeorsync.runtime.system.interface.clones import SECRET_SIZE
+from aeorsync.storage.store.clone_records import ChunkRun
+from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.wire import limits
+from aeorsync.wire.clones import (
+    CHUNK,
+    MAX_BYTES,
+    MAX_CHUNKS,
+    MAX_PIECES,
+    ClonePiece,
+    CloneReply,
+    CloneRequest,
+    PieceResult,
+    PieceState,
+)
+
+_MAX_BODY_BYTES: Final = limits.MIB
+_MAX_OFFSET: Final = 1 << 62
+_REFUSALS: Final = {
+    errno.EXDEV: "the folder and the server's data are on different file systems or mounts",
+    errno.EINVAL: "copy-on-write is turned off for the file or for the server's data",
+    errno.EOPNOTSUPP: "the file system cannot share blocks between files",
+}
+
+routes = Routes()
+
+
+@dataclass(frozen=True, slots=True)
+class _Piece:
+    """A `ClonePiece` that is within the limits."""
+
+    start: int
+    chunks: Sequence[tuple[bytes, int]]  # ids and sizes
+
+    @property
+    def ids(self) -> set[bytes]:
+        return {name for name, _ in self.chunks}
+
+    @property
+    def size(self) -> int:
+        return sum(size for _, size in self.chunks)
+
+
+def can_clone(node: Node) -> bool:
+    """Whether the disk of the node's data can share blocks with other files. Blocking."""
+    store = node.repository.store
+    return isinstance(store, EmbeddedStore) and store.clones.is_supported
+
+
+@routes.add(
+    "POST",
+    "/blobs/clones",
+    access=Audience.USER,
+    request=CloneRequest,
+    errors=(ConflictError, OverloadedError, RateLimitedError),
+)
+async def clone_files(call: Call) -> Json[CloneReply]:
+    """Store chunks by sharing the blocks of files that a client on the node's machine lends."""
+    permissions.require_login(call)
+    node, caller = call.node, call.caller
+    node.limits.clone_requests.count_attempt(caller.owner.hex(), loop_time())
+    request = call.parse(await call.bytes(_MAX_BODY_BYTES), CloneRequest)
+    pieces = _parse_pieces(request)
+    store = node.repository.store
+    if not (isinstance(store, EmbeddedStore) and await blocking.run(can_clone, node)):
+        raise ConflictError("the disk of the server's data cannot share blocks between files")
+    named = set[bytes]().union(*(piece.ids for piece in pieces))
+    usable = await node.files.chunk_access.filter_committable(caller.owner, caller.access, named)
+    borrower = _Borrower(store, usable, may_add=caller.access.may_write_somewhere())
+    reply = await node.limits.clones.run(partial(borrower.answer, request, pieces), caller.owner)
+    await node.files.chunk_access.record_uploads(
+        caller.owner, caller.access, borrower.verified - usable
+    )
+    return json_response(reply)
+
+
+def _parse_pieces(request: CloneRequest) -> list[_Piece]:
+    if len(request.secret) != SECRET_SIZE:
+        raise BadRequestError(f"the secret must have {SECRET_SIZE} bytes")
+    chunk_count = sum(len(piece.chunks) for piece in request.pieces) // CHUNK.size
+    if len(request.pieces) > MAX_PIECES or chunk_count > MAX_CHUNKS:
+        raise TooLargeError(f"a request may have {MAX_PIECES} pieces and {MAX_CHUNKS} chunks")
+    pieces = [_parse_piece(piece) for piece in request.pieces]
+    if sum(piece.size for piece in pieces) > MAX_BYTES:
+        raise TooLargeError(f"the pieces of a request may cover {MAX_BYTES} bytes")
+    if not (request.dry_run or all(piece.chunks for piece in pieces)):
+        raise BadRequestError("only in a dry run may a piece have no chunks")
+    return pieces
+
+
+def _parse_piece(piece: ClonePiece) -> _Piece:
+    try:
+        chunks = list(CHUNK.iter_unpack(piece.chunks))
+    except struct.error as error:
+        raise BadRequestError(f"each chunk of a piece takes {CHUNK.size} bytes") from error
+    if not all(0 < size <= limits.MAX_CHUNK for _, size in chunks):
+        raise BadRequestError(f"a chunk must have 1 to {limits.MAX_CHUNK} bytes")
+    if not 0 <= piece.start < _MAX_OFFSET:
+        raise BadRequestError("a piece starts outside any file")
+    return _Piece(piece.start, chunks)
+
+
+class _Borrower:
+    """Answers one request. Blocking.
+
+    Attributes:
+        verified: The chunks that the lent files were found to contain, and that are now stored.
+    """
+
+    def __init__(self, store: EmbeddedStore, usable: set[bytes], *, may_add: bool) -> None:
+        """Prepare for a caller that may commit the ``usable`` chunks, and perhaps add others."""
+        self._store = store
+        self._usable = usable
+        self._may_add = may_add
+        self._runs: list[ChunkRun] = []
+        self.verified: set[bytes] = set()
+
+    def answer(self, request: CloneRequest, pieces: Sequence[_Piece]) -> CloneReply:
+        """Borrow the files, and clone or examine each piece."""
+        handle = self._examine if request.dry_run else self._clone
+        try:
+            # The lender decides how long this takes, so it must not hold up other work.
+            with threads.waiting_for_remote(), clones.borrow(request.secret, len(pieces)) as lent:
+                results = list(map(handle, lent, pieces))
+        except ConnectionRefusedError as error:
+            text = "the server runs on another machine, or in a container with its own network"
+            raise ConflictError(text) from error
+        except OSError as error:
+            text = f"the server could not borrow the files: {error.strerror or error}"
+            raise ConflictError(text) from error
+        records = self._store.clones
+        if self._runs:
+            records.put(self._runs)
+            self.verified = {name for run in self._runs for name, _ in run.chunks}
+        return CloneReply(
+            results, records.folder_id, records.has_records, records.reclaimable_bytes
+        )
+
+    def _examine(self, source: int, piece: _Piece) -> PieceResult:
+        separate_bytes = self._count_separate(source, piece)
+        if piece.chunks and not separate_bytes:
+            return PieceResult(PieceState.SHARED)
+        try:
+            self._store.clones.try_clone(source)
+        except OSError as error:
+            return _refusal(error, separate_bytes)
+        return PieceResult(PieceState.SEPARATE, separate_bytes)
+
+    def _clone(self, source: int, piece: _Piece) -> PieceResult:
+        separate_bytes = self._count_separate(source, piece)
+        if not separate_bytes:
+            return PieceResult(PieceState.SHARED)
+        if not (self._may_add or self._has_usable(piece.ids)):
+            return PieceResult(PieceState.REFUSED, separate_bytes, "this key may only read")
+        try:
+            self._runs.append(self._store.clones.verify(source, piece.start, piece.chunks))
+        except CorruptError:
+            return PieceResult(PieceState.CHANGED, separate_bytes)
+        except OSError as error:
+            return _refusal(error, separate_bytes)
+        return PieceResult(PieceState.SHARED)
+
+    def _has_usable(self, ids: Collection[bytes]) -> bool:
+        return self._usable.issuperset(ids) and not self._store.missing(ids)
+
+    def _count_separate(self, source: int, piece: _Piece) -> int:
+        """Return the size of the chunks that the caller can be told are not shared."""
+        if not self._usable.issuperset(piece.ids):
+            return piece.size
+        try:
+            shared = self._store.clones.find_shared(source, piece.start, piece.chunks)
+        except OSError:  # the file system does not say where its blocks are
+            return piece.size
+        return sum(size for name, size in piece.chunks if name not in shared)
+
+
+def _refusal(error: OSError, separate_bytes: int) -> PieceResult:
+    number = error.errno or errno.EIO
+    reason = _REFUSALS.get(number) or f"the system reports: {os.strerror(number)}"
+    return PieceResult(PieceState.REFUSED, separate_bytes, reason)
