@@ -21,7 +21,7 @@ def main() -> int:
     service_environment.load()
     try:
         words = sys.argv[1:]
-        if words[:1] in (["start"], ["sync"]):
+        if words[:1] in (["start"], ["sync"], ["mount"]):
             if not faulthandler.is_enabled():
                 faulthandler.enable(2)  # a native crash prints each thread's traceback to stderr
             if terminal.is_all_output_discarded():

@@ -137,6 +137,13 @@ def stored_key(url: str, environment: Mapping[str, str] = os.environ) -> str | N
     return next((one.key for one in _all_profiles(environment) if one.url == url), None)
 
 
+def service_key(url: str, profile: str | None) -> str | None:
+    """Return the key that a service finds for a server, without the variables of this shell."""
+    own = (KEY_VARIABLE, URL_VARIABLE)
+    environment = {name: text for name, text in os.environ.items() if not name.startswith(own)}
+    return resolve_target(url, None, environment, profile=profile).key
+
+
 def stored_ca_file(url: str, profile: str | None) -> Path | None:
     """Return the CA file that a server's login trusts, or None for the system's CAs."""
     others = {name: text for name, text in os.environ.items() if name != CA_VARIABLE}

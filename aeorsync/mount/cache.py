@@ -78,6 +78,11 @@ class BlockCache:
         return self._size
 
     @property
+    def limit(self) -> int:
+        """The most bytes that the blocks and the unpinned local files may occupy together."""
+        return self._limit
+
+    @property
     def oldest_use_ns(self) -> int | None:
         """When the least recently used block was used, or None if the cache is empty."""
         return next((segment.used_ns for segment in self._segments.values()), None)
@@ -94,6 +99,11 @@ class BlockCache:
         while self._size > self._allowed:
             self.evict_oldest()
             await asyncio.sleep(0)
+
+    def disable(self) -> None:
+        """Lower the limit to 0, which removes all blocks."""
+        self._limit = self._allowed = 0
+        self._trim()
 
     def reserve(self, size: int) -> None:
         """Leave ``size`` bytes of the limit, but at most half of it, to other files."""

@@ -56,7 +56,7 @@ class Evictor:
         self._on_demand = on_demand
         self._last_opened_ns = last_opened_ns
 
-    async def run(self, limit: int) -> None:
+    async def run(self) -> None:
         """Evict after each pass and whenever there is too much on the disk, until cancelled."""
         pass_ended = self._on_demand.pass_ended
         await pass_ended.wait()
@@ -66,26 +66,26 @@ class Evictor:
             candidates = await self._find_candidates()
             work_s = loop_time() - began
             try:
-                await self._evict(candidates, limit)
+                await self._evict(candidates)
             except OSError as error:
                 _log.warning("a file could not be evicted", reason=str(error))
             self._cache.reserve(self._space.file_bytes)
             ended = loop_time()
-            while not self._is_due(loop_time() - ended, work_s, limit):  # noqa: ASYNC110  # no event tells of a full disk
+            while not self._is_due(loop_time() - ended, work_s):  # noqa: ASYNC110  # no event tells of a full disk
                 await asyncio.sleep(_POLL_S)
 
-    def _is_due(self, idle_s: float, work_s: float, limit: int) -> bool:
+    def _is_due(self, idle_s: float, work_s: float) -> bool:
         if self._on_demand.is_out_of_space:
             return idle_s >= max(_URGENT_INTERVAL_S, 2 * work_s)
         if idle_s < max(_MIN_INTERVAL_S, _INTERVAL_TO_WORK_RATIO * work_s):
             return False
         return self._on_demand.pass_ended.is_set() or (
-            idle_s >= _BLOCKED_RETRY_S and self._space.file_bytes > 0 and self._excess(limit) > 0
+            idle_s >= _BLOCKED_RETRY_S and self._space.file_bytes > 0 and self._excess() > 0
         )
 
-    def _excess(self, limit: int) -> int:
+    def _excess(self) -> int:
         space = self._space
-        return max(space.file_bytes + self._cache.size - limit, space.bytes_to_evict())
+        return max(space.file_bytes + self._cache.size - self._cache.limit, space.bytes_to_evict())
 
     async def _find_candidates(self) -> list[tuple[int, str, int]]:
         """Return the last use, path and size of each unpinned local file, oldest first."""
@@ -101,13 +101,13 @@ class Evictor:
         self._space.file_bytes = sum(size for _, _, size in candidates)
         return candidates
 
-    async def _evict(self, candidates: list[tuple[int, str, int]], limit: int) -> None:
+    async def _evict(self, candidates: list[tuple[int, str, int]]) -> None:
         cache, space = self._cache, self._space
-        if not candidates or self._excess(limit) <= 0:
+        if not candidates or self._excess() <= 0:
             return
         async with self._between_passes():
             # Counted down, because some disks report freed space only after a while.
-            excess = self._excess(limit)
+            excess = self._excess()
             for used_ns, path, size in candidates:
                 while excess > 0 and (
                     (oldest := cache.oldest_use_ns) is not None and oldest <= used_ns

@@ -22,7 +22,7 @@ from aeorsync.folder.on_demand.state import MountBridge, to_remote_state
 from aeorsync.mount.content import ContentReader
 from aeorsync.mount.local_copies import LocalCopier
 from aeorsync.mount.namespace import Namespace, make_directory
-from aeorsync.mount.nodes import DIRECTORY, Node, NodeTable, OpenHandle, attributes_of, identity_of
+from aeorsync.mount.nodes import DIRECTORY, Node, NodeTable, OpenHandle, identity_of
 from aeorsync.mount.overlay import Entry, Overlay, backing_mode
 from aeorsync.mount.saves import Saves
 from aeorsync.mount.space import DiskSpace
@@ -110,19 +110,20 @@ class MountedFolder:
     def get_attributes(self, node: int) -> Attributes:
         found = self._nodes[node]
         if not (handles := self._nodes.handles_of(found)):
-            return attributes_of(found, self._current_entry(found))
+            return self._nodes.attributes_of(found, self._current_entry(found))
         if (descriptor := handles[0].descriptor) is not None:
-            return attributes_of(found, files.fstat(descriptor))
+            return self._nodes.attributes_of(found, files.fstat(descriptor))
         state = to_remote_state(self._copier.online_state(found))
         row = "", state.size, state.mtime_ns, state.executable, state.closed, b"", ""
-        return attributes_of(found, row)
+        return self._nodes.attributes_of(found, row)
 
     async def set_attributes(self, node: int, changes: AttributeChanges) -> Attributes:
         found = self._nodes[node]
         if changes == AttributeChanges():
             return self.get_attributes(node)
         if changes.mode is not None:
-            mode = backing_mode(changes.mode, is_directory=found.identity == DIRECTORY)
+            mode = self._nodes.access.mode_to_store(changes.mode)
+            mode = backing_mode(mode, is_directory=found.identity == DIRECTORY)
             changes = replace(changes, mode=mode)
         if found.is_online and changes.size is not None:
             await self._copier.make_local(found, is_emptied=changes.size == 0)
@@ -164,7 +165,7 @@ class MountedFolder:
             return files.read_symlink(found.name, folder)
 
     def make_directory(self, parent: int, name: str, mode: int) -> Awaitable[NodeEntry]:
-        make = partial(make_directory, name, stat.S_IMODE(mode))
+        make = partial(make_directory, name, self._nodes.access.mode_to_store(mode))
         return self._namespace.create(self._nodes[parent], name, make)
 
     def make_symlink(self, parent: int, name: str, target: str) -> Awaitable[NodeEntry]:
@@ -195,6 +196,7 @@ class MountedFolder:
         self, parent: int, name: str, mode: int, flags: OpenFlags, pid: int
     ) -> tuple[NodeEntry, OpenFile]:
         created: list[int] = []
+        mode = self._nodes.access.mode_to_store(mode)
 
         def make(folder: int) -> None:
             created.append(files.create(name, folder, private=True))

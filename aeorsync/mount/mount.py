@@ -11,6 +11,7 @@ from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.mount import serving
+from aeorsync.mount.access import Access
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.content import RemoteFile
 from aeorsync.mount.eviction import Evictor
@@ -36,12 +37,14 @@ class Mount:
         remote_path: str,
         cache_size: int,
         connect: Connect,
+        *,
+        access: Access,
     ) -> None:
         self.on_demand = MountBridge()
         self._backing = backing
         self._ledger = ledger
         self._cache = BlockCache(cache, cache_size)
-        self._cache_size = cache_size
+        self._access = access
         self._scope = RemoteScope.from_path(remote_path)
         self._connect = connect
         self._space: DiskSpace | None = None
@@ -50,6 +53,10 @@ class Mount:
     def cache_bytes(self) -> int:
         """The size of the cached blocks, and of the local files that may be evicted."""
         return self._cache.size + (self._space.file_bytes if self._space else 0)
+
+    def disable_cache(self) -> None:
+        """From now on, keep only the files that are pinned, open or unsent."""
+        self._cache.disable()
 
     async def serve(self, directory: Path, on_mounted: Callable[[], None]) -> None:
         """Serve until the directory is unmounted. Cancellation unmounts it.
@@ -61,7 +68,13 @@ class Mount:
             LedgerLostError: The ledger was deleted.
         """
         async with serving.assemble(
-            self._backing, self._ledger, self._cache, self._connect, self._locate, self.on_demand
+            self._backing,
+            self._ledger,
+            self._cache,
+            self._connect,
+            self._locate,
+            self.on_demand,
+            access=self._access,
         ) as parts:
             last_opened = parts.file_system.last_opened_ns
             self._space, ledger = parts.space, parts.overlay.ledger
@@ -72,7 +85,7 @@ class Mount:
                 parts,
                 directory,
                 on_mounted,
-                partial(evictor.run, self._cache_size),
+                evictor.run,
                 parts.space.maintain,
                 partial(copy_pinned_from_cache, ledger.online, parts.copier, self.on_demand),
                 partial(_require_ledger_forever, ledger),

@@ -16,6 +16,7 @@ import msgspec
 
 from aeorsync.core.hashing import content_hash
 from aeorsync.folder.model.local import SyncedState
+from aeorsync.mount.access import OWNER_ONLY, Access
 from aeorsync.mount.cold_nodes import ColdNode, ColdNodes
 from aeorsync.mount.content import FileReader
 from aeorsync.mount.overlay import Entry, online_mode
@@ -89,8 +90,7 @@ def identity_of(entry: Entry) -> int:
     return 2 * entry.st_ino + 1 + stat.S_ISLNK(entry.st_mode)
 
 
-def attributes_of(node: Node, entry: Entry) -> Attributes:
-    """Return the attributes of a node's entry."""
+def _stored_attributes(node: Node, entry: Entry) -> Attributes:
     if isinstance(entry, os.stat_result):
         times = entry.st_mtime_ns, entry.st_ctime_ns
         return Attributes(node.inode, entry.st_mode, entry.st_size, *times)
@@ -103,10 +103,12 @@ class NodeTable:
     """All nodes and open files of a mount. Belongs to one event loop.
 
     Attributes:
+        access: Who may use the mount.
         opening: The paths that programs are about to open for writing. They count as open.
     """
 
-    def __init__(self, root_inode: int, cold: ColdNodes) -> None:
+    def __init__(self, root_inode: int, cold: ColdNodes, access: Access = OWNER_ONLY) -> None:
+        self.access = access
         self._cold = cold
         self._limit = MAX_NODES_IN_MEMORY
         self._root = Node(ROOT_NODE, None, "", root_inode, DIRECTORY, lookups=1)
@@ -151,7 +153,11 @@ class NodeTable:
                 self._move_to_disk()
             node = self._add(Node(next(self._numbers), parent, name, inode, identity))
         node.lookups += 1
-        return NodeEntry(node.number, attributes_of(node, entry))
+        return NodeEntry(node.number, self.attributes_of(node, entry))
+
+    def attributes_of(self, node: Node, entry: Entry) -> Attributes:
+        """Return the attributes that programs see for a node's entry."""
+        return self.access.show(_stored_attributes(node, entry), is_top=node is self._root)
 
     def forget(self, number: int, lookups: int) -> None:
         """Subtract lookups, and drop a node that has none left."""

@@ -18,6 +18,7 @@ from aeorsync.folder.model.local import SyncedState
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.on_demand.state import MountBridge, to_online_state
 from aeorsync.mount import serving
+from aeorsync.mount.access import Access
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.content import RemoteFile
 from aeorsync.mount.overlay import Overlay
@@ -37,6 +38,7 @@ async def serve_past(  # noqa: PLR0913 - the options of one command
     at: int | None,
     snapshot: str | None,
     cache_size: int,
+    access: Access,
     on_problem: OnProblem,
     on_mounted: Callable[[], None],
 ) -> None:
@@ -66,7 +68,9 @@ async def serve_past(  # noqa: PLR0913 - the options of one command
         return RemoteFile(source, synced.version, synced.content, size, snapshot)
 
     cache = BlockCache(scratch / "cache", cache_size)
-    async with serving.assemble(backing, ledger, cache, connect, locate, MountBridge()) as parts:
+    async with serving.assemble(
+        backing, ledger, cache, connect, locate, MountBridge(), access=access
+    ) as parts:
         await serving.serve(parts, directory, on_mounted, is_read_only=True)
 
 

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from aeorsync.folder.on_demand.state import MountBridge
+from aeorsync.mount.access import Access
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.cold_nodes import ColdNodes
 from aeorsync.mount.content import ContentReader
@@ -44,13 +45,15 @@ async def assemble(
     connect: Connect,
     locate: Locator,
     on_demand: MountBridge,
+    *,
+    access: Access,
 ) -> AsyncIterator[MountParts]:
     """Open the parts of a file system during the block."""
     async with AsyncExitStack() as stack:
         overlay = await blocking.run(Overlay, backing, ledger)
         stack.callback(overlay.close)
         cold = stack.enter_context(closing(ColdNodes(backing.with_name(f"{backing.name}.nodes"))))
-        nodes = NodeTable(files.stat(backing).st_ino, cold)
+        nodes = NodeTable(files.stat(backing).st_ino, cold, access)
         content = ContentReader(connect, cache)
         stack.push_async_callback(content.close)
         staging = backing.with_name(f"{backing.name}.incoming")
@@ -76,7 +79,12 @@ async def serve(
     is_read_only: bool = False,
 ) -> None:
     """Serve until the file system is unmounted, or one of the ``background`` tasks ends."""
-    mounted = await fuse.mount(directory, parts.file_system, is_read_only=is_read_only)
+    mounted = await fuse.mount(
+        directory,
+        parts.file_system,
+        is_read_only=is_read_only,
+        admits_others=not parts.nodes.access.is_owner_only,
+    )
     works = mounted.serve(), _load_cache(parts.cache), *(one() for one in background)
     tasks = [asyncio.create_task(one) for one in works]
     try:

@@ -1,9 +1,11 @@
 """Checks and claims the directory of a mount, and finds the mount that contains a path."""
 
 import os
+import re
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from typing import Final
 
 import msgspec
 
@@ -19,18 +21,24 @@ from aeorsync.runtime.system import fuse
 from aeorsync.runtime.system.interface.fuse import MountError
 from aeorsync.service.mounts import MountPoint, MountState, mount_points, mount_states, remove_tree
 
+DEFAULT_CACHE_SIZE: Final = 10 * 10**9
+
 
 class MountRequest(msgspec.Struct, frozen=True, kw_only=True):
     """The arguments of ``aeorsync mount``.
 
     Attributes:
         directory: The mount point, without symlinks.
+        cache_size: None for the default, which depends on where the node runs.
+        write_group: The id of the group of ``--write-group``.
         options: The options that advice repeats, as they were typed.
     """
 
     remote: RemoteLocation
     directory: Path
-    cache_size: int
+    cache_size: int | None
+    allows_others: bool
+    write_group: int | None
     max_delete: DeleteLimit
     private: bool
     profile: str | None
@@ -38,6 +46,15 @@ class MountRequest(msgspec.Struct, frozen=True, kw_only=True):
     as_json: bool
     quiet: bool
     options: tuple[str, ...]
+
+    def require_owner_only(self) -> None:
+        """Refuse to show the plaintext of a private folder to other users."""
+        if self.allows_others or self.write_group is not None:
+            text = (
+                f"{self.remote.path} is a private folder, which only you may read. Nothing was"
+                " mounted. Mount it without --allow-other and --write-group"
+            )
+            raise StartupError(text, Exit.USAGE)
 
 
 def parse_real_path(text: str, origin: str) -> Path:
@@ -47,6 +64,20 @@ def parse_real_path(text: str, origin: str) -> Path:
     if MountPoint.at(app_directory("XDG_STATE_HOME"), path).is_claimed:
         return path
     return Path(os.path.realpath(path))
+
+
+def parse_group(text: str) -> int:
+    """Return the id of a group. A number need not have a name, as for a container's group."""
+    if re.fullmatch(r"[0-9]{1,9}", text):
+        return int(text)
+    try:
+        group = fuse.find_group(text)
+    except MountError as error:
+        raise config_error(error.strerror or str(error)) from error
+    if group is None:
+        reason = f"--write-group: this computer has no group {text!r}. Nothing was mounted"
+        raise StartupError(reason, Exit.USAGE)
+    return group
 
 
 def find_mount(text: str, origin: str) -> tuple[MountState, str]:

@@ -13,7 +13,7 @@ from aeorsync.config.target import TargetNode
 from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, machine
 from aeorsync.runtime.concurrency.task_group import loop_time
 
 _RETRY_TIMEOUT_S: Final = 1.0
@@ -29,6 +29,7 @@ class ReadConnection:
         self._record = record
         self._node: TargetNode | None = None
         self._client: BaseClient | None = None
+        self._plain_client: AsyncClient | None = None  # the same, without decryption
         self._checked_at = -math.inf
         self._lock = asyncio.Lock()
         self._opened = AsyncExitStack()  # replaced clients too, which reads may still be using
@@ -49,13 +50,19 @@ class ReadConnection:
                 self._client, self._node = await self._create_client(node), node
             return self._client
 
+    async def is_node_on_this_machine(self) -> bool:
+        """Ask the node where it runs. Raises an `AeorError` if it cannot be reached."""
+        await self.connect()
+        config = self._plain_client and await self._plain_client.blob_config()
+        return config is not None and machine.is_this_machine(config.machine)
+
     async def close(self) -> None:
         """Close all connections."""
         await self._opened.aclose()
 
     async def _create_client(self, node: TargetNode) -> BaseClient:
         # Reads name a version, so any node of the cluster may serve them.
-        client = await self._opened.enter_async_context(
+        client = self._plain_client = await self._opened.enter_async_context(
             AsyncClient(
                 node.url,
                 node.key,

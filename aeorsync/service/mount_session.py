@@ -23,6 +23,7 @@ from msgspec.structs import replace
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.values import Exit
+from aeorsync.errors import AeorError
 from aeorsync.folder.ledger.database import LedgerLostError
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.model.options import Options
@@ -47,6 +48,7 @@ if TYPE_CHECKING:
 
 _FINAL_UPLOAD_S: Final = 10.0
 _CACHE_REPORT_INTERVAL_S: Final = 1.0
+_NODE_RETRY_S: Final = 5.0
 
 
 class FileSystem(Protocol):
@@ -57,6 +59,9 @@ class FileSystem(Protocol):
     @property
     def cache_bytes(self) -> int:
         """The current size of the cache."""
+
+    def disable_cache(self) -> None:
+        """From now on, keep only the files that are pinned, open or unsent."""
 
     async def serve(self, directory: Path, on_mounted: Callable[[], None], /) -> None:
         """Serve a mount point until it is unmounted."""
@@ -131,8 +136,8 @@ class MountSession:
         # The exit code of the last sync that ended by itself. A cancelled sync has none.
         self._sync_code: int | None = None
 
-    async def run(self) -> int:
-        """List, serve and upload what is left; return the exit code."""
+    async def run(self, *, is_trial: bool) -> int:
+        """List, serve and upload what is left; return the exit code. A trial does not serve."""
         signals = StopSignals()
         if not await blocking.run(self._is_ready):
             await run_until_first_done(self._sync(watch=False), signals.wait())
@@ -143,14 +148,20 @@ class MountSession:
                 return self._end(self._sync_code or Exit.PROBLEMS, reason)
         is_private = await blocking.run(read_key, self._state.record.folder) is not None
         if is_private:  # mark the whole state, because the cache and the ledger hold plaintext too
+            self._request.require_owner_only()
             await blocking.run(private_marker.mark, self._state.folder)
         else:
             await blocking.run(require_outside_private_folders, self._state.directory)
+        if is_trial:
+            serving = self._mount.serve(self._state.directory, self._is_mounted.set)
+            await run_until_first_done(serving, self._is_mounted.wait())
+            return Exit.INTERRUPTED if signals.is_received else Exit.OK
         try:
             await run_until_first_done(
                 self._mount.serve(self._state.directory, self._on_mounted),
                 self._watch_once_mounted(),
                 self._report_cache_size(),
+                self._disable_cache_beside_node(),
                 signals.wait(),
             )
         except LedgerLostError:
@@ -186,6 +197,18 @@ class MountSession:
         runner = _BackingRunner(self._folder, options, self._state, self._sync_screen, self._mount)
         runner.retire()  # only a killed process counts as a crash
         self._sync_code = await runner.run()
+
+    async def _disable_cache_beside_node(self) -> None:
+        """On the node's own machine, a cache would only be a second copy on the same disks."""
+        await self._is_mounted.wait()
+        while self._request.cache_size is None:
+            try:
+                if await self._reads.is_node_on_this_machine():
+                    self._mount.disable_cache()
+                break
+            except AeorError:  # after a reboot, the node may start later than the mount
+                await asyncio.sleep(_NODE_RETRY_S)
+        await asyncio.Event().wait()
 
     async def _report_cache_size(self) -> None:
         await self._is_mounted.wait()

@@ -14,6 +14,7 @@ from aeorsync.wire.limits import KIB, MIB
 from tests.mount.places import Place, error_of, names_in, place_on
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, wait_until
+from tests.support.probed_client import SAME_MACHINE_VARIABLE
 from tests.support.small_disk import fill_disk, tmpfs
 
 DISK_SIZE = 32 * MIB
@@ -144,3 +145,46 @@ def test_a_pin_displaces_the_cache_but_not_the_reserve(place, disk):
     assert os.statvfs(top).f_bavail * os.statvfs(top).f_frsize < free_bytes(disk)
     (top / "note").write_bytes(b"note")
     wait_until(lambda: place.read("note") == b"note")
+
+
+# On the node's own machine
+
+
+def cached_bytes(place: Place) -> int:
+    return sum(file.stat().st_size for file in place.mount.state.cache.iterdir())
+
+
+@pytest.mark.parametrize("place", ["plain", "private"], indirect=True)
+def test_a_mount_beside_its_node_keeps_only_pinned_files_and_streams_more_than_the_disk_holds(
+    place: Place,
+) -> None:
+    place.mount.environment[SAME_MACHINE_VARIABLE] = "1"
+    film, photo = random.Random(1).randbytes(2 * DISK_SIZE), random.Random(2).randbytes(MIB)
+    top = place.start({"film": film, "pinned": photo})
+    place.mount.run("mount", "pin", top / "pinned")
+    (top / "written").write_bytes(photo)
+    wait_until(lambda: not place.is_local("written"))
+    assert (top / "film").read_bytes() == film
+    assert (top / "written").read_bytes() == place.read("written") == photo
+    assert cached_bytes(place) == 0
+    assert place.is_local("pinned")
+
+
+def test_a_mount_that_starts_before_its_node_drops_an_earlier_explicit_cache(place: Place) -> None:
+    place.mount.environment[SAME_MACHINE_VARIABLE] = "1"
+    photo = random.Random(1).randbytes(MIB)
+    top = place.start({"photo": photo}, "--cache-size", "10M")
+    assert (top / "photo").read_bytes() == photo
+    assert place.mount.stop() == 0
+    place.relay.cut()
+    place.start({})
+    assert cached_bytes(place) >= MIB
+    place.relay.restore()
+    wait_until(lambda: not any(place.mount.state.cache.iterdir()))
+
+
+def test_a_mount_through_a_tunnel_on_a_loopback_address_keeps_its_cache(place: Place) -> None:
+    top = place.start({"photo": random.Random(1).randbytes(MIB)})
+    (top / "photo").read_bytes()
+    await_idle(place.mount)
+    assert cached_bytes(place) >= MIB

@@ -11,10 +11,13 @@ from collections.abc import Coroutine
 from contextlib import closing
 from typing import Any
 
+from aeorsync.runtime import machine
 from aeorsync.runtime.system import processes
 from tests.support.idle import Activity
 
 MODULE = "tests.support.probed_client"
+SAME_MACHINE_VARIABLE = "TEST_SAME_MACHINE"
+"""Unless this is set, the client takes its nodes for those of another machine."""
 _TIMEOUT_S = 30
 
 
@@ -58,6 +61,8 @@ async def _with_probe(work: Coroutine[Any, Any, object]) -> object:
 
 def main() -> None:
     """Run the command, and serve the socket from its event loop."""
+    if SAME_MACHINE_VARIABLE not in os.environ:
+        machine.machine_name = lambda: "a laptop"
     run = processes.run
     processes.run = lambda work: run(_with_probe(work))
     runpy.run_module("aeorsync", run_name="__main__", alter_sys=True)

@@ -3,14 +3,21 @@
 The first service manager that works is used; `runtime.system.interface.services` lists them.
 """
 
+import os
+from contextlib import suppress
 from functools import cache
+from pathlib import Path
 from typing import Final
+
+import msgspec
+from blake3 import blake3
 
 from aeorsync.cli.printing import print_escaped_warning, print_text
 from aeorsync.config import service_environment
 from aeorsync.config.services import location_variables
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
+from aeorsync.runtime import durable
 from aeorsync.runtime.system import services, user
 from aeorsync.runtime.system.interface.services import (
     ManagerKind,
@@ -19,6 +26,7 @@ from aeorsync.runtime.system.interface.services import (
 )
 
 _SYNC_FINAL_CODES: Final = (Exit.USAGE, Exit.CONFIG, Exit.LOCKED)
+_MOUNT_FINAL_CODES: Final = (Exit.USAGE, Exit.LOCKED)
 _NODE_FINAL_CODES: Final = (
     Exit.USAGE,
     Exit.CONFIG,
@@ -31,7 +39,65 @@ _NODE_FINAL_CODES: Final = (
 
 def sync_service() -> ServiceDefinition:
     """Return the service that syncs all folders in ``aeorsync.toml``."""
-    service = _define("aeorsync-sync", ("sync", "--all", "--watch"), _SYNC_FINAL_CODES)
+    return _define_client("aeorsync-sync", ("sync", "--all", "--watch"), _SYNC_FINAL_CODES)
+
+
+class MountService(msgspec.Struct, frozen=True):
+    """The service of one mount. It is stored, because managers find a service by its command.
+
+    Attributes:
+        directory: The mount point, without symlinks.
+        arguments: The words that follow ``aeorsync``.
+    """
+
+    directory: str
+    arguments: tuple[str, ...]
+
+    @staticmethod
+    def find(directory: Path) -> "MountService | None":
+        """Return the service of a mount point, if it has one."""
+        return next((one for one in mount_services() if one.directory == str(directory)), None)
+
+    def definition(self) -> ServiceDefinition:
+        """Return the definition by which the managers find the service."""
+        service = _define_client(self._name, self.arguments, _MOUNT_FINAL_CODES)
+        return service._replace(template="aeorsync-mount")
+
+    def save(self) -> None:
+        """Add the service to `mount_services`."""
+        durable.make_folders(_mount_services_folder(), mode=0o700)
+        durable.write_atomically(self._file, msgspec.json.encode(self))
+
+    def delete(self) -> None:
+        """Remove the service from `mount_services`."""
+        self._file.unlink(missing_ok=True)
+
+    @property
+    def _name(self) -> str:
+        return f"aeorsync-mount-{blake3(os.fsencode(self.directory)).hexdigest(4)}"
+
+    @property
+    def _file(self) -> Path:
+        return _mount_services_folder() / f"{self._name}.json"
+
+
+def mount_services() -> list[MountService]:
+    """Return the services of all mounts, ordered by mount point."""
+    found = []
+    for file in _mount_services_folder().glob("aeorsync-mount-*.json"):
+        with suppress(OSError, msgspec.DecodeError):
+            found.append(msgspec.json.decode(file.read_bytes(), type=MountService))
+    return sorted(found, key=lambda one: one.directory)
+
+
+def _mount_services_folder() -> Path:
+    return app_directory("XDG_STATE_HOME") / "services"
+
+
+def _define_client(
+    name: str, arguments: tuple[str, ...], codes: tuple[int, ...]
+) -> ServiceDefinition:
+    service = _define(name, arguments, codes)
     if not (file := service_environment.file_path()).exists():
         return service
     variables = (*service.variables, f"{service_environment.FILE_VARIABLE}={file}")

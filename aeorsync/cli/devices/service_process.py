@@ -8,7 +8,7 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 
-from aeorsync.cli.devices.service import node_service, sync_service
+from aeorsync.cli.devices.service import mount_services, node_service, sync_service
 from aeorsync.errors import StartupError
 from aeorsync.runtime.service_log import BoundedLog, log_file
 from aeorsync.runtime.system import services
@@ -39,7 +39,8 @@ def run_unattended(words: Sequence[str], run: Callable[[Sequence[str]], int]) ->
 def _find_service(words: Sequence[str]) -> ServiceDefinition | None:
     """Return the service whose arguments these begin with. A user may have added options."""
     with suppress(StartupError):  # there is no home directory
-        for service in (sync_service(), node_service(), node_service(has_tls=False)):
+        mounts = [one.definition() for one in mount_services()]
+        for service in (sync_service(), node_service(), node_service(has_tls=False), *mounts):
             if tuple(words[: len(service.arguments)]) == service.arguments:
                 return service
     return None

@@ -1,6 +1,7 @@
 """``aeorsync mount``: shows a path on a server as a folder, and downloads files on demand.
 
     aeorsync mount URL/path DIR                 mounts it (`running`)
+    aeorsync mount URL/path DIR --service       lets a service mount it (`installing`)
     aeorsync mount URL/path DIR --at WHEN       mounts its past, read-only (`past`)
     aeorsync mount status [DIR]                 shows the status of mounts (`status`)
     aeorsync mount pin|unpin PATH...            keeps paths on this disk, or stops that (`pins`)
@@ -9,7 +10,11 @@
 This module defines the arguments and the help. It loads each implementation only when needed.
 """
 
+import os
+import stat
 from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
 from typing import Annotated, Final
 
 import typer
@@ -20,11 +25,12 @@ from aeorsync.cli.file_client import AtOption, SnapshotOption, parse_at_option
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.node_requests import KeyOption, ProfileOption
+from aeorsync.cli.printing import print_escaped_warning
 from aeorsync.cli.sync_options import JsonEventsOption, MaxDeleteOption, PrivateOption, QuietOption
 from aeorsync.config.values import RawValue
 from aeorsync.core.dicts import without_keys
 
-_DEFAULT_CACHE_SIZE: Final = "10G"
+_OPEN_UMASK: Final = 0o022
 _SUBCOMMANDS: Final = ("status", "pin", "unpin", "release", "restore", "forget")
 
 EPILOG: Final = """\
@@ -35,6 +41,8 @@ aeorsync mount https://files.example:6830/photos ~/photos
 aeorsync mount https://files.example:6830/photos ~/photos --cache-size 50G
 
 aeorsync mount https://files.example:6830/docs ~/then --at yesterday
+
+aeorsync mount https://localhost:6830/films /srv/films --allow-other --service
 
 aeorsync mount pin ~/photos/2026
 
@@ -72,8 +80,21 @@ def mount(  # noqa: PLR0913  # one parameter a flag
     *,
     cache_size: Annotated[
         str | None,
-        option("--cache-size SIZE", "Disk space for files that are not pinned. (default 10G)"),
+        option(
+            "--cache-size SIZE",
+            "Disk space for files that are not pinned. (default 10G, or 0 on the server itself)",
+        ),
     ] = None,
+    allow_other: Annotated[
+        bool, flag("--allow-other", "Let all users of this computer read the files.")
+    ] = False,
+    write_group: Annotated[
+        str | None,
+        option("--write-group GROUP", "Let a group's members read, change and delete all files."),
+    ] = None,
+    service: Annotated[
+        bool, flag("--service", "Mount in the background, and again after each reboot.")
+    ] = False,
     private: PrivateOption = False,
     max_delete: MaxDeleteOption = None,
     at: AtOption = None,
@@ -121,6 +142,9 @@ def mount(  # noqa: PLR0913  # one parameter a flag
     """
     flags: dict[str, object] = {
         "--cache-size": cache_size,
+        "--allow-other": allow_other,
+        "--write-group": write_group,
+        "--service": service,
         "--private": private,
         "--max-delete": max_delete,
         "--at": at,
@@ -146,22 +170,29 @@ def mount(  # noqa: PLR0913  # one parameter a flag
         raise UsageError(text)
     is_past = at is not None or snapshot is not None
     if is_past:
-        reject_incompatible_flags("a read-only mount", {"--max-delete": max_delete})
+        reject_incompatible_flags(
+            "a read-only mount",
+            {"--max-delete": max_delete, "--service": service, "--write-group": write_group},
+        )
+    if private:
+        reject_incompatible_flags(
+            "--private", {"--allow-other": allow_other, "--write-group": write_group}
+        )
     moment = parse_at_option(at, snapshot=snapshot)
     with loading_modules():
         from aeorsync.config import folders  # noqa: PLC0415
         from aeorsync.service import mount_point  # noqa: PLC0415  # loads the registry
 
-    options = ["--private"] * private
-    for name in ("--cache-size", "--max-delete"):
+    options = ["--private"] * private + ["--allow-other"] * allow_other
+    for name in ("--cache-size", "--max-delete", "--write-group"):
         if flags[name] is not None:
             options += [name, str(flags[name])]
     request = mount_point.MountRequest(
         remote=folders.parse_remote(RawValue(source, "REMOTE_URL")),
         directory=mount_point.parse_real_path(paths[0], "DIR"),
-        cache_size=parse_size(
-            _DEFAULT_CACHE_SIZE if cache_size is None else cache_size, "--cache-size"
-        ),
+        cache_size=None if cache_size is None else parse_size(cache_size, "--cache-size"),
+        allows_others=allow_other,
+        write_group=None if write_group is None else mount_point.parse_group(write_group),
         max_delete=folders.parse_max_delete(RawValue(max_delete or "50%", "--max-delete")),
         private=private,
         profile=profile,
@@ -170,6 +201,13 @@ def mount(  # noqa: PLR0913  # one parameter a flag
         quiet=quiet,
         options=tuple(options),
     )
+    if allow_other:
+        _prepare_for_others(request.directory)
+    if service:
+        with loading_modules():
+            from aeorsync.cli.mount import installing  # noqa: PLC0415  # loads HTTP
+
+        raise typer.Exit(installing.install_mount(request))
     with mount_point.prepared(request.directory) as point:
         with loading_modules():
             from aeorsync.cli.mount import past, running  # noqa: PLC0415  # loads HTTP
@@ -180,6 +218,19 @@ def mount(  # noqa: PLR0913  # one parameter a flag
             else running.run_mount(request, point)
         )
     raise typer.Exit(code)
+
+
+def _prepare_for_others(directory: Path) -> None:
+    # Otherwise a strict umask would close every directory that the mount creates or downloads.
+    os.umask(_OPEN_UMASK)
+    for parent in reversed(directory.parents):
+        with suppress(OSError):  # it is created later, or reported then
+            if not parent.stat().st_mode & stat.S_IXOTH:
+                print_escaped_warning(
+                    f"Not all users may enter {parent}, so they cannot reach the mount."
+                    " A directory in /srv or /mnt avoids that."
+                )
+                return
 
 
 def _run_subcommand(

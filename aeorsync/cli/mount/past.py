@@ -1,18 +1,19 @@
 """``aeorsync mount --at`` and ``--snapshot``: mounts an earlier state, read-only."""
 
 from aeorsync.cli.commands import UsageError
-from aeorsync.cli.file_client import ServerPath
+from aeorsync.cli.file_client import ServerPath, run_with_client
 from aeorsync.cli.private.opening import read_path
 from aeorsync.cli.sync.screen import JsonScreen, LineScreen
 from aeorsync.client.base import BaseClient
-from aeorsync.config.target import resolve_target
+from aeorsync.config.target import TargetNode, resolve_target
 from aeorsync.config.values import Exit, config_error
 from aeorsync.folder.model import events
+from aeorsync.mount.access import Access
 from aeorsync.mount.past_mount import serve_past
-from aeorsync.runtime import blocking, durable, private_marker
+from aeorsync.runtime import blocking, durable, machine, private_marker
 from aeorsync.runtime.system.interface.fuse import MountError
 from aeorsync.service.folder_group import run_until_first_done
-from aeorsync.service.mount_point import MountRequest
+from aeorsync.service.mount_point import DEFAULT_CACHE_SIZE, MountRequest
 from aeorsync.service.mounts import MountPoint, remove_tree
 from aeorsync.service.signals import StopSignals
 
@@ -37,6 +38,7 @@ def mount_past(
         if request.private and not client.is_private:
             raise UsageError(f"{remote.path} is not a private folder. Nothing was mounted")
         if client.is_private:  # its cache holds plaintext
+            request.require_owner_only()
             await blocking.run(private_marker.mark, point.scratch)
         serving = serve_past(
             request.directory,
@@ -45,7 +47,8 @@ def mount_past(
             remote.path,
             at=at,
             snapshot=snapshot,
-            cache_size=request.cache_size,
+            cache_size=cache_size,
+            access=Access(request.allows_others, request.write_group),
             on_problem=on_problem,
             on_mounted=on_mounted,
         )
@@ -55,6 +58,7 @@ def mount_past(
             raise config_error(error.strerror or str(error)) from error
 
     node = resolve_target(remote.url, request.key, profile=request.profile)
+    cache_size = _default_cache_size(node) if request.cache_size is None else request.cache_size
     durable.make_folders(point.scratch, mode=0o700)
     try:
         read_path(ServerPath(node, remote.path, is_folder=True), serve)
@@ -63,3 +67,8 @@ def mount_past(
     code = Exit.OK if is_mounted else Exit.INTERRUPTED
     screen.show_ended(name, "unmounted", code, "")
     return code
+
+
+def _default_cache_size(node: TargetNode) -> int:
+    config = run_with_client(node, lambda client: client.blob_config())
+    return 0 if machine.is_this_machine(config.machine) else DEFAULT_CACHE_SIZE

@@ -8,6 +8,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
+from aeorsync.cli.devices.service import MountService
 from aeorsync.cli.sync.records import release_in_record
 from aeorsync.cli.sync.release_withheld import release_withheld_in
 from aeorsync.config.values import Exit
@@ -90,6 +91,10 @@ def forget(text: str, *, may_discard: bool, keeps_files: bool, as_json: bool) ->
     directory = parse_real_path(text, "DIR")
     point = MountPoint.at(app_directory("XDG_STATE_HOME"), directory)
     states = point.states() if point.scratch.exists() else _mounts_at(text)
+    if MountService.find(directory) is not None:
+        remove = command_lines.command_line("service", "remove", directory)
+        reason = f"a service mounts {directory}. Nothing was forgotten. First run `{remove}`"
+        raise StartupError(reason, Exit.DATA_LOCKED)
     with ExitStack() as stack:
         try:
             stack.enter_context(point.claim())

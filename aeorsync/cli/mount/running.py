@@ -12,6 +12,7 @@ from aeorsync.config.values import Exit
 from aeorsync.errors import AeorError, CorruptError, StartupError
 from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.mount.access import Access
 from aeorsync.mount.cached_files import read_cached_file
 from aeorsync.mount.mount import Mount
 from aeorsync.runtime.clock import SystemClock
@@ -22,15 +23,18 @@ from aeorsync.runtime.resources import (
 )
 from aeorsync.runtime.system import files, processes
 from aeorsync.runtime.system.interface.files import FileDescriptor
-from aeorsync.service.mount_point import MountRequest
+from aeorsync.service.mount_point import DEFAULT_CACHE_SIZE, MountRequest
 from aeorsync.service.mount_reads import ReadConnection
 from aeorsync.service.mount_session import MountSession
 from aeorsync.service.mounts import MountPoint, MountSettings, MountState
 from aeorsync.service.runner import find_node
 
 
-def run_mount(request: MountRequest, point: MountPoint) -> int:
-    """Mount a path until it is unmounted or the process is stopped; return the exit code."""
+def run_mount(request: MountRequest, point: MountPoint, *, is_trial: bool = False) -> int:
+    """Mount a path until it is unmounted or the process is stopped; return the exit code.
+
+    A trial ends as soon as the directory is mounted.
+    """
     state = _select_state(request, point)
     state.create()
     _adopt_backing_folder(state)
@@ -42,8 +46,9 @@ def run_mount(request: MountRequest, point: MountPoint) -> int:
             state.record.ledger,
             state.cache,
             request.remote.path,
-            request.cache_size,
+            DEFAULT_CACHE_SIZE if request.cache_size is None else request.cache_size,
             reads.connect,
+            access=Access(request.allows_others, request.write_group),
         )
         mount.on_demand.read_cached = partial(read_cached_file, state.cache)
         return mount
@@ -53,7 +58,9 @@ def run_mount(request: MountRequest, point: MountPoint) -> int:
             limit_malloc_arenas()
             retain_freed_memory()
             reduce_gc_frequency()
-            return processes.run(MountSession(request, state, screen, create_file_system).run())
+            return processes.run(
+                MountSession(request, state, screen, create_file_system).run(is_trial=is_trial)
+            )
     except CorruptError as error:
         raise StartupError(state.names.hide_backing(error.message), Exit.DAMAGED) from error
     finally:

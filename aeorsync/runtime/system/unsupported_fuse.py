@@ -19,7 +19,12 @@ async def mount(
     file_system: FileSystem,
     *,
     is_read_only: bool = False,
+    admits_others: bool = False,
 ) -> NoReturn:
+    require_support()
+
+
+def find_group(name: str) -> NoReturn:
     require_support()
 
 

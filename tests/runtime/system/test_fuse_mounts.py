@@ -387,6 +387,10 @@ async def main():
     await mounted.unmount()
     await task
     assert not list(place.iterdir())
+    try:
+        await fuse.mount(place, MemoryFileSystem(), admits_others=True)
+    except OSError as error:
+        print(error)
 
 sys.executable = os.path.realpath(sys.executable)
 os.setgroups([]), os.setgid(65534), os.setuid(65534)
@@ -396,13 +400,15 @@ asyncio.run(main())
     # The namespace gets its own /dev, so the permissions of the real device stay as they are.
     script = """
         mount -t tmpfs -o mode=755 none /dev && mknod -m 666 /dev/fuse c 10 229 &&
-        mknod -m 666 /dev/null c 1 3 && mkdir -m 777 /dev/own && exec "$0" -c "$1"
+        mknod -m 666 /dev/null c 1 3 && mkdir -m 777 /dev/own &&
+        { [ ! -e /etc/fuse.conf ] || mount --bind /dev/null /etc/fuse.conf; } && exec "$0" -c "$1"
     """
     command = ["unshare", "--mount", "sh", "-c", script, sys.executable, program]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
-    content, owner, mount = done.stdout.splitlines()
+    content, owner, mount, refusal = done.stdout.splitlines()
     assert (content, owner) == ("data", "65534")
     assert mount.startswith("fuse.aeorsync aeorsync ")
     assert "default_permissions" in mount
     assert "allow_other" not in mount
+    assert "add the line user_allow_other to /etc/fuse.conf" in refusal

@@ -44,6 +44,7 @@ class Attributes(msgspec.Struct, gc=False):
     size: int
     mtime_ns: int  # also shown as the access time
     ctime_ns: int
+    group: int | None = None  # None for the group of this process
 
 
 class NodeEntry(msgspec.Struct, gc=False):
@@ -176,9 +177,20 @@ class Fuse(Protocol):
         """Raise `MountError` if this user cannot mount, saying what to install or use instead."""
 
     async def mount(
-        self, directory: Path, file_system: FileSystem, *, is_read_only: bool = False
+        self,
+        directory: Path,
+        file_system: FileSystem,
+        *,
+        is_read_only: bool = False,
+        admits_others: bool = False,
     ) -> Mounted:
-        """Mount a file system for this user only, or raise `MountError`. Calls await `serve`."""
+        """Mount a file system, or raise `MountError`. Calls await `serve`.
+
+        Only this user can access it, unless it ``admits_others`` as far as its modes allow.
+        """
+
+    def find_group(self, name: str) -> int | None:
+        """Return the id of the group with a name, or None if there is none."""
 
     def clear_stale_mount(self, directory: Path) -> bool:
         """Unmount what a killed aeorsync left at a directory; return whether there was one."""

@@ -36,6 +36,7 @@ class ServiceDefinition(NamedTuple):
         state_directory: The directory of aeorsync's state.
         final_exit_codes: The failures after which a restart cannot help.
         prints_secrets: Whether its standard output must stay out of log files.
+        template: The name of the unit that its own is a copy of, if that is not ``name``.
     """
 
     name: str
@@ -45,6 +46,7 @@ class ServiceDefinition(NamedTuple):
     state_directory: Path
     final_exit_codes: tuple[int, ...] = ()
     prints_secrets: bool = False
+    template: str | None = None
 
 
 class ServiceError(Exception):

@@ -1,6 +1,7 @@
 """Mounted file systems on Linux: creates mounts, and removes those whose process has ended."""
 
 import errno
+import grp
 import os
 import shlex
 import subprocess
@@ -60,14 +61,22 @@ class _Mount:
 _own_mounts: Final[set[_Mount]] = set()
 
 
-async def mount(directory: Path, file_system: FileSystem, *, is_read_only: bool = False) -> _Mount:
+async def mount(
+    directory: Path,
+    file_system: FileSystem,
+    *,
+    is_read_only: bool = False,
+    admits_others: bool = False,
+) -> _Mount:
     require_support()
     attached: list[tuple[int, str, str]] = []
 
     def attach() -> None:
         try:
             _, mount_point = _locate(directory)
-            descriptor = fusermount.mount(mount_point, is_read_only=is_read_only)
+            descriptor = fusermount.mount(
+                mount_point, is_read_only=is_read_only, admits_others=admits_others
+            )
         except MountError:
             raise
         except OSError as error:
@@ -106,6 +115,13 @@ def clear_stale_mount(directory: Path) -> bool:
             )
         was_cleared = True
     return was_cleared
+
+
+def find_group(name: str) -> int | None:
+    try:
+        return grp.getgrnam(name).gr_gid
+    except KeyError:
+        return None
 
 
 def program_name(pid: int) -> str:

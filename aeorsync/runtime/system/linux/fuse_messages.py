@@ -178,6 +178,6 @@ def _pack_attributes(attributes: Attributes) -> bytes:
         attributes.mode,
         1,
         USER,
-        GROUP,
+        GROUP if attributes.group is None else attributes.group,
         _PREFERRED_IO_BYTES,
     )

@@ -83,10 +83,11 @@ def _forget_batch(system: FileSystem, request: Request) -> None:
 
 def _set_attributes(system: FileSystem, request: Request) -> Result[Attributes]:
     fields, size, seconds, ns, mode, user, group = messages.SETATTR.unpack_from(request.body)
-    # Groups are not stored. As on other disks, programs may choose any that the user is in.
-    if (fields & messages.SET_USER and user != messages.USER) or (
-        fields & messages.SET_GROUP and group not in {messages.GROUP, *os.getgroups()}
-    ):
+    if fields & messages.SET_USER and user != messages.USER:
+        _refuse(errno.EPERM)
+    # Groups are not stored. As on other disks, programs may choose the file's or the user's.
+    is_foreign = fields & messages.SET_GROUP and group not in {messages.GROUP, *os.getgroups()}
+    if is_foreign and group != system.get_attributes(request.node).group:
         _refuse(errno.EPERM)
     changes = AttributeChanges(
         size=size if fields & messages.SET_SIZE else None,

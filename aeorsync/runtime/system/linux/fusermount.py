@@ -36,9 +36,11 @@ def require_support() -> None:
         ) from error
 
 
-def mount(mount_point: str, *, is_read_only: bool) -> int:
+def mount(mount_point: str, *, is_read_only: bool, admits_others: bool = False) -> int:
     """Mount at an absolute path, and return the descriptor of the connection to the kernel."""
     options = f"{_OPTIONS},{'ro' if is_read_only else 'rw'}"
+    if admits_others:
+        options += ",allow_other"
     ours, theirs = socket.socketpair()
     with ours:
         with theirs:
@@ -47,6 +49,11 @@ def mount(mount_point: str, *, is_read_only: bool) -> int:
         # the connection open.
         _, received, _, _ = ours.recvmsg(
             1, socket.CMSG_SPACE(_DESCRIPTOR_BYTES), socket.MSG_CMSG_CLOEXEC | socket.MSG_DONTWAIT
+        )
+    if not received and "user_allow_other" in problem:
+        raise MountError(
+            "this system lets only root open a mount to other users. Nothing was mounted. Ask an"
+            " administrator to add the line user_allow_other to /etc/fuse.conf, and try again"
         )
     if not received:
         raise MountError(

@@ -36,7 +36,7 @@ class Systemd(ServiceManager):
             return False
         file = _unit_file(service)
         command = _exec_line(service_commands.service_command(service))
-        if not _write_unit(file, command) and start:
+        if not _write_unit(file, command, _template_name(service)) and start:
             warn(service_commands.describe_edited_file(file, command))
         self.update_restart_rules(service)
         steps = [("daemon-reload",), ("enable", str(file)), *[("restart", service.name)] * start]
@@ -76,7 +76,7 @@ class Systemd(ServiceManager):
         file = _unit_file(service)
         if file.exists():
             old = os.fsdecode(file.read_bytes())
-            if (new := _upgrade_restart_rules(old, file.name)) != old:
+            if (new := _upgrade_restart_rules(old, _template_name(service))) != old:
                 service_commands.write_keeping_mode(file, os.fsencode(new))
                 service_commands.command_succeeds(*_SYSTEMCTL, "daemon-reload")
 
@@ -111,17 +111,21 @@ def _unit_file(service: ServiceDefinition) -> Path:
     return service.config_directory.parent / "systemd/user" / f"{service.name}.service"
 
 
+def _template_name(service: ServiceDefinition) -> str:
+    return f"{service.template or service.name}.service"
+
+
 def _read_unit_template(name: str) -> str:
     return (files("aeorsync.runtime.system.linux") / name).read_text("utf-8")
 
 
-def _write_unit(file: Path, command: str) -> bool:
+def _write_unit(file: Path, command: str, template: str) -> bool:
     """Set a unit's command. Returns False if the user has customized the command.
 
     The rest of the file is preserved, and so is its mode, since it may contain a passphrase.
     """
     is_new = not file.exists()
-    unit = _read_unit_template(file.name) if is_new else os.fsdecode(file.read_bytes())
+    unit = _read_unit_template(template) if is_new else os.fsdecode(file.read_bytes())
     found = re.search(r"^ExecStart=([^\r\n]*)", unit, re.MULTILINE)
     if found is None or not (
         is_new
