@@ -22,6 +22,7 @@ from aeorsync.storage.data_folder import open_repository as open_folder
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import approve_key, load_or_create_key
+from tests.support.cloned_chunks import clone_contents
 from tests.support.cycles import random_bytes, remove
 from tests.support.messages import assert_mentions
 from tests.support.repositories import files, get, open_repository, put, take_snapshot
@@ -37,6 +38,10 @@ def fill(folder: Path) -> dict[str, bytes]:
     for number in range(25):
         put(repository, f"/d{number % 4}/f{number}", random_bytes(300 + number * 150, number))
     put(repository, "/big", random_bytes(400_000, 99))
+    lent = {"/lent/large": random_bytes(300_000, 98), "/lent/small": random_bytes(9000, 97)}
+    clone_contents(repository, *lent.values())
+    for path, body in lent.items():
+        put(repository, path, body)
     put(repository, "/gone", b"deleted")
     remove(repository, "/gone")
     put(repository, "/both", b"one", base=())

@@ -1,9 +1,10 @@
 """Puts chunks into a store as clones, on a disk that can clone or with a fake that copies."""
 
 import os
+import sqlite3
 import tempfile
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import cast
@@ -53,9 +54,18 @@ def clone_file(store: EmbeddedStore, file: Path, chunks: Sequence[bytes]) -> Non
     store.clones.put([verify_file(store, file, chunks)])
 
 
-def clone_content(repository: Repository, data: bytes) -> None:
-    """Store the chunks of a file's content in a clone record. Needs `copying_clones`."""
-    store = cast("EmbeddedStore", repository.store)
-    bounds = pairwise(accumulate(PLAIN.lengths(data), initial=0))
-    with tempfile.TemporaryDirectory() as folder:
-        clone_file(store, Path(folder, "lent"), [data[start:end] for start, end in bounds])
+def clone_contents(repository: Repository, *contents: bytes) -> None:
+    """Store the chunks of some files in one clone record, on any disk."""
+    chunks = [
+        data[start:end]
+        for data in contents
+        for start, end in pairwise(accumulate(PLAIN.lengths(data), initial=0))
+    ]
+    with copying_clones(), tempfile.TemporaryDirectory() as folder:
+        clone_file(cast("EmbeddedStore", repository.store), Path(folder, "lent"), chunks)
+
+
+def format_version(folder: Path) -> int:
+    """Return the format of a data folder."""
+    with closing(sqlite3.connect(folder / "meta.sqlite3")) as db:
+        return db.execute("PRAGMA user_version").fetchone()[0]

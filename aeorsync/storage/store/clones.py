@@ -75,8 +75,10 @@ class Clones:
         self._has_reclaim_failed = False
         self.has_records = database.rows("PRAGMA user_version") == [(CLONES_VERSION,)]
         """Whether the data folder has the format that its first clone record gives it."""
-        identity = b"%d " % store.head().node + (COPY_MARK.read(store) or b"")
-        self.folder_id = content_hash(identity)[:16].hex()
+        # A move keeps the copy mark, but not the place.
+        place = str(folder.resolve()), files.stat(folder, follow_symlinks=True).st_ino
+        identity = ascii((store.head().node, COPY_MARK.read(store), place))
+        self.folder_id = content_hash(identity.encode())[:16].hex()
         """Changes when the data is moved, copied or restored, which ends the sharing."""
         self.on_put: Callable[[], object] = lambda: None
         """Called after each `put`, in its thread."""

@@ -3,7 +3,6 @@
 import mmap
 import os
 import shutil
-import sqlite3
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from pathlib import Path
@@ -14,7 +13,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, DiskFullError
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import HEAD, chunk, has_all_chunks, pack_files, put_durable_chunks
-from tests.support.cloned_chunks import clone_file, verify_file
+from tests.support.cloned_chunks import clone_file, format_version, verify_file
 from tests.support.cycles import random_bytes
 from tests.support.mounts import disk, run
 
@@ -80,11 +79,6 @@ def fill_disk(place: Path, left: int) -> None:
         while (excess := free_bytes(place) - left) > 0:
             size = os.fstat(filler.fileno()).st_size
             os.posix_fallocate(filler.fileno(), size, max(excess // 2, MIB))
-
-
-def format_version(folder: Path) -> int:
-    with closing(sqlite3.connect(folder / "meta.sqlite3")) as db:
-        return db.execute("PRAGMA user_version").fetchone()[0]
 
 
 def test_a_cloned_file_takes_almost_no_space(store: EmbeddedStore, place: Path) -> None:

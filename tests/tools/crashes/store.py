@@ -43,6 +43,7 @@ from aeorsync.storage.store.base import Commit
 from aeorsync.storage.transfer.exporting import export
 from aeorsync.storage.transfer.importing import import_archive
 from tests.support.clock import FakeClock
+from tests.support.cloned_chunks import clone_contents, copying_clones
 from tests.support.cycles import cycle, put_large, random_bytes, remove
 from tests.support.no_history import keep_no_versions
 from tests.support.peer import FakePeer
@@ -353,6 +354,41 @@ def _collect_on_a_full_disk(wall: FakeClock) -> Act:
     return collect
 
 
+def _clones(store: Store) -> None:
+    """Clones add chunks and replace copies. Compaction frees the copies, and clones again."""
+    keep_no_versions(store.repository)
+    contents = [random_bytes(6000, number) for number in range(8)]
+
+    def reclaim(repository: Repository) -> None:
+        with copying_clones(), patch("aeorsync.storage.store.clones._MIN_RECLAIMED", 1):
+            repository.store.clones.reclaim()  # type: ignore[attr-defined]
+
+    for number in range(4):
+        store.do(_put(f"/f{number}", contents[number]))
+    store.do(lambda repository: clone_contents(repository, *contents[1:4]))
+    store.do(lambda repository: clone_contents(repository, *contents[4:]))
+    for number in range(4, 8):
+        store.do(_put(f"/f{number}", contents[number]))
+    store.do(reclaim)
+    for number in (1, 2, 5):
+        store.do(_put(f"/f{number}", b"replaced"))
+    store.wall.now += 2 * GRACE_MS
+    with copying_clones():
+        store.do(_collect_on_a_full_disk(store.wall))
+
+
+def _has_format_of_its_packs(repository: Repository, folder: Path) -> None:
+    """No older version can open a folder with a clone record, even one that is not indexed."""
+    packs = repository.store._packs  # type: ignore[attr-defined]
+    if any(packs.list_clone_records(number) for number in packs.sizes()):
+        assert repository.store.clones.has_records  # type: ignore[attr-defined]
+    before = files(repository)
+    with copying_clones():
+        GarbageCollector(repository, FakeClock(2_000_000_000_000)).run(erase_all=True)
+    assert files(repository) == before
+    _require_sound(repository)
+
+
 def _people(store: Store) -> None:
     """Users, keys, chains of refresh tokens, members, tasks and the timetable."""
     now = store.wall.now_ms()
@@ -415,4 +451,5 @@ STORIES = (
     StoreStory("past", _past),
     StoreStory("care", _care, _gives_back),
     StoreStory("people", _people),
+    StoreStory("clones", _clones, _has_format_of_its_packs),
 )

@@ -111,6 +111,7 @@ from aeorsync.storage.records.public_links import LinkUsage
 from aeorsync.storage.records.roles import parse_role
 from aeorsync.storage.snapshots import snapshots as version_names
 from aeorsync.storage.store.base import StoredChunk
+from aeorsync.storage.store.packs import BorrowedPacks
 from aeorsync.storage.transfer import archive, importing
 from aeorsync.storage.tree import snapshot_records
 from aeorsync.wire import (
@@ -510,6 +511,16 @@ def read_export(data: bytes) -> object:
                 elif kind is framing.Kind.ENTRIES:
                     importing._parse(payload)
     return None
+
+
+def read_pack(data: bytes) -> object:
+    """The chunks that the records of a pack name. None may lie outside it."""
+    with tempfile.TemporaryDirectory(prefix="aeorsync-fuzz-") as folder:
+        Path(folder, "00000001.pack").write_bytes(data)
+        with contextlib.closing(BorrowedPacks(Path(folder, "own"), Path(folder), 0, 0)) as packs:
+            found = list(packs.records(1))
+    assert all(at.at + at.stored <= len(data) for _, at in found)
+    return found
 
 
 def export_header(data: bytes) -> object:
@@ -1501,6 +1512,19 @@ PARSERS: Final[tuple[Parser, ...]] = (
         read_export,
         [export(), export()[:60]],
         ("storage.transfer.importing:_parse", "storage.transfer.archive:ArchiveReader.frames"),
+    ),
+    Parser(
+        "pack",
+        read_pack,
+        [
+            b"aeorsync pack 1\n"
+            + (bytes(32) + bytes.fromhex("02 0000005a 00000002"))
+            + (b"a" * 32 + bytes.fromhex("00 00000054 00000002"))
+            + (b"b" * 32 + bytes.fromhex("00 00000056 00000004"))
+            + b"\0\0cloned"
+            + (b"c" * 32 + bytes.fromhex("00 00000005 00000005") + b"plain")
+        ],
+        ("storage.store.packs:Packs._scan", "storage.store.clone_records:read_rows"),
     ),
     Parser(
         "export header",
