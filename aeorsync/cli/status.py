@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Final
 
+import msgspec
 import typer
 from rich.console import Group, RenderableType
 from rich.text import Text
@@ -21,10 +22,11 @@ from aeorsync.cli.output.text import format_size, format_time, print_lines
 from aeorsync.cli.printing import print_text
 from aeorsync.cli.server_options import RequestOptions
 from aeorsync.cli.suggested_commands import node_command
+from aeorsync.config.folders import SyncFolder, find_config_file, load_if_exists
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count
-from aeorsync.errors import DeniedError
+from aeorsync.errors import DeniedError, StartupError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.attention import NO_BACKUP_ADVICE
 
@@ -79,7 +81,9 @@ def status(
     safety = fetch_safety(node)
     attention = fetch_attention(node)
     expiring = list_expiring(node)
+    storage, storage_lines = _check_storage(caller, node)
     extra_fields = {
+        **({"storage": storage} if storage else {}),
         **({"attention": attention} if attention else {}),
         **({"expiring": expiring} if expiring else {}),
         **({"suspensions": suspensions} if suspensions else {}),
@@ -102,6 +106,7 @@ def status(
             *_render_cluster(printable, escape_json(safety), node),
             Text(),
             *_render_status(printable, conflicts, warnings, expiring, node),
+            *storage_lines,
         ],
     )
     if check:
@@ -110,6 +115,24 @@ def status(
             raise _cannot_check(node)
         if safety["state"] == "unknown":  # the list gives a silent node some time to return
             raise CommandError("it is not known yet whether the files are safe; check again soon")
+
+
+def _check_storage(caller: RequestOptions, node: TargetNode) -> tuple[list[object], list[Text]]:
+    """Return the JSON and the lines about the folders here that share blocks with a node."""
+    listed: Sequence[SyncFolder] = ()
+    with suppress(StartupError):  # `sync status` reports broken settings
+        listed = load_if_exists(find_config_file())
+    if not listed:
+        return [], []
+    # Imported here: they load the sync client.
+    from aeorsync.cli.devices import shared_blocks  # noqa: PLC0415
+    from aeorsync.cli.devices.logins import is_on_server  # noqa: PLC0415
+
+    if caller.url or caller.profile:
+        listed = [folder for folder in listed if is_on_server(folder, node)]
+    measured = shared_blocks.measure_lending_folders(listed)
+    lines = [line for storage in measured for line in shared_blocks.render_storage(storage)]
+    return msgspec.to_builtins(measured), lines
 
 
 def _require_no_attention(
@@ -197,7 +220,10 @@ def _show_folders_instead(caller: RequestOptions, node: TargetNode, *, check: bo
             Exit.NODE_REFUSED,
         )
     print_text(f"{node.request_url} responds. Only an administrator may see its status.", "dim")
-    return show_status(None, as_json=False, with_attention=False)  # it was printed above
+    code = show_status(None, as_json=False, with_attention=False)  # it was printed above
+    _, storage_lines = _check_storage(caller, node)
+    print_lines(*storage_lines)
+    return code
 
 
 def _render_status(

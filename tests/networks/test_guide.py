@@ -804,3 +804,31 @@ def test_a_new_installation_passes_its_checks_and_prints_a_link_to_the_console(
     page = Recipe(internet, "Check your machine", "install.md", laptop, {"FOLDER": "~/notes"})
     page.run("check-system")
     assert list(laptop.path("notes").iterdir()) == []
+
+
+def test_files_on_the_server_are_stored_once_or_uploaded_in_parts(
+    internet: Internet, nas: Machine, laptop: Machine
+) -> None:
+    programs.require("mkfs.btrfs")
+    nas.run("truncate -s 400M image && mkfs.btrfs -q image && mkdir disk")
+    nas.run("mount -o loop image disk && mkdir -p disk/Media/Films Media")
+    nas.run("mount --bind disk/Media Media")
+    nas.path("film.mkv").write_bytes(seeded_bytes(3_000_000))
+    nas.run("cp film.mkv Media/Films")
+    invitation = nas.aeorsync("invite --person Ada --admin -D ~/disk/data")
+    sign_in(laptop, invitation["code"])
+    # The server's own commands reach it by its address in the home network.
+    sign_in(nas, nas.aeorsync("invite --person Ada")["code"])
+    page = Recipe(internet, None, "existing-files.md", nas)
+    page.replies["Store the files once?"] = ""
+    [promised] = re.findall(r"```text\n(These files.*)", section(None, "existing-files.md"))
+    assert_mentions(page.run("add"), "format 4", promised)
+    nas.run("cat film.mkv > Media/Films/film.mkv")
+    assert "stored once" in page.run("status")
+    assert promised in page.run("add")
+    assert "shared" in nas.run("filefrag -sv Media/Films/film.mkv").stdout
+    page.run("put")
+
+    laptop.write("notes/plan.txt", "the plan")
+    output = laptop.run("aeorsync add ~/notes --no-service")
+    assert not re.search("copy|once|format", output.stdout + output.stderr)

@@ -6,7 +6,7 @@
 
 import asyncio
 import shutil
-from typing import Any, Final
+from typing import Any, Final, Literal
 from weakref import WeakKeyDictionary
 
 import msgspec
@@ -31,13 +31,18 @@ routes = Routes()
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """The identity of the node. Times are milliseconds since the Unix epoch."""
+    """The identity of the node. Times are milliseconds since the Unix epoch.
+
+    Attributes:
+        store: With ``shared``, the chunks are in a bucket, and not on the node's disk.
+    """
 
     node_id: int
     version: str
     database: str
     started_at: int
     uptime_ms: int
+    store: Literal["embedded", "shared"]
 
 
 class Counts(msgspec.Struct, frozen=True):
@@ -178,6 +183,7 @@ async def collect_stats(node: Node) -> StatsReply:
                 database=str(repository.database_id),
                 started_at=node.started_ms,
                 uptime_ms=max(0, now_ms - node.started_ms),
+                store="shared" if repository.store.is_shared else "embedded",
             ),
             counts=Counts(
                 entries=entries,

@@ -40,6 +40,11 @@ _UNTRANSLATABLE: Final = {
 """Each ignore file, and a regex for its lines that would mean something else in ours."""
 
 
+def is_other_ignore_file(path: str) -> bool:
+    """Whether a relative path is that of another tool's ignore file."""
+    return any(f"/{path}".endswith(f"/{name}") for name in _UNTRANSLATABLE)
+
+
 def offer_ignore_rules(folder: Path, *, assume_yes: bool) -> None:
     """Ask about each ignore file in a folder that has not been taken over yet."""
     for directory, subdirectories, _ in os.walk(folder):

@@ -1,0 +1,123 @@
+"""Refuses a new folder on the server whose second copy cannot fit, and asks about one that can."""
+
+import sys
+from collections.abc import Sequence
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from aeorsync.cli.devices import needed_space
+from aeorsync.cli.devices.needed_space import SizedFile, total_size, without_cloned
+from aeorsync.cli.devices.nesting import folders_on
+from aeorsync.cli.file_client import ServerPath, run_with_client
+from aeorsync.cli.node_requests import send_request
+from aeorsync.cli.output.confirm import ask_yes_no
+from aeorsync.cli.output.text import format_size, make_console
+from aeorsync.cli.printing import print_notice
+from aeorsync.config.settings import TargetNode
+from aeorsync.config.values import CommandError
+from aeorsync.core.paths import ROOT, TreePath
+from aeorsync.errors import AeorError
+from aeorsync.folder.disk.reserve import disk_reserve
+from aeorsync.runtime.command_lines import command_line
+from aeorsync.runtime.system import volumes
+
+if TYPE_CHECKING:
+    from aeorsync.api.operations.stats import StatsReply
+    from aeorsync.remote.admin import JsonOf
+
+_GUIDE_PAGE: Final = "docs/guide/existing-files.md"
+_SAME_DISK_TOLERANCE: Final = 64 << 20
+"""How much the free space of one disk may change between the node's reading and ours."""
+
+
+class _NodeDisk(NamedTuple):
+    """The disk of the node's data folder. Sizes are in bytes."""
+
+    total: int
+    free: int
+    has_folder: bool
+
+    def holds(self, size: int) -> bool:
+        """Whether so many bytes fit, and leave the node room to work."""
+        return size <= max(0, self.free - disk_reserve(self.total))
+
+
+def check_space(target: ServerPath, local: Path, *, can_clone: bool, may_ask: bool) -> None:
+    """Raise `CommandError` if a new folder cannot fit, or the user declines. Changes nothing."""
+    disk = _find_node_disk(target.node, local, can_clone=can_clone)
+    if disk is None:
+        return
+    try:
+        with make_console(err=True).status("Measuring the folder"):
+            uploads, downloads = _list_transfers(target, local, disk, can_clone=can_clone)
+            most = least = total_size(uploads) + downloads
+            if not disk.holds(most):
+                least = needed_space.least_stored_size(local, uploads) + downloads
+    except AeorError:  # the sync reports a folder that it cannot read
+        return
+    free = format_size(disk.free)
+    if least > disk.free:
+        need = f"{local} needs about {format_size(least)} on the server's disk, which has {free}"
+        raise CommandError(f"{need} free; nothing was changed. {_advise(target)}")
+    if not disk.holds(most):
+        print_notice(
+            f"{local} may not fit: it needs up to {format_size(most)} of {free} free. A full disk "
+            f"stops everyone's uploads. {_advise(target)}"
+        )
+        _ask("Try it anyway?", may_ask=may_ask, default=False)
+    elif most and not can_clone:
+        print_notice(f"The second copy takes up to {format_size(most)} of {free} free.")
+        _ask("Continue?", may_ask=may_ask, default=True)
+
+
+def _ask(question: str, *, may_ask: bool, default: bool) -> None:
+    if may_ask and sys.stdin.isatty() and not ask_yes_no(question, default=default):
+        raise CommandError("nothing was changed")
+
+
+def _advise(target: ServerPath) -> str:
+    url = target.node.url + target.path
+    mount = command_line("mount", url, "DIR", "--allow-other", "--service")
+    return (
+        "To keep the files only in the node, upload them in parts with `aeorsync put`, and delete "
+        f"each part here once it is on the server. Then give programs a mount: `{mount}`. "
+        f"See {_GUIDE_PAGE}"
+    )
+
+
+def _find_node_disk(node: TargetNode, local: Path, *, can_clone: bool) -> _NodeDisk | None:
+    """Return the disk that stores the node's chunks; None if its free space is unknown."""
+    here = volumes.space(next(path for path in (local, *local.parents) if path.exists()))
+    if can_clone:
+        return _NodeDisk(here.total, here.free, has_folder=True)
+    try:
+        stats: JsonOf[StatsReply] = send_request(node, "GET", "/system/stats")
+    except CommandError:  # only an administrator may ask
+        return None
+    total, free = stats["sizes"]["disk_total"], stats["sizes"]["disk_free"]
+    if not total or stats["identity"].get("store") == "shared":
+        return None
+    is_same = total == here.total and abs(free - here.free) <= _SAME_DISK_TOLERANCE
+    return _NodeDisk(total, free, has_folder=is_same)
+
+
+def _list_transfers(
+    target: ServerPath, local: Path, disk: _NodeDisk, *, can_clone: bool
+) -> tuple[list[SizedFile], int]:
+    """Return the uploads that need space on the node's disk, and the size of such downloads."""
+    remote = _list_server_files(target.node, target.path)
+    downloads: Sequence[SizedFile] = ()
+    if disk.has_folder and target.path != ROOT:  # there, the user may still decline large shares
+        elsewhere = [folder.remote.path for folder in folders_on(target.node)]
+        downloads = needed_space.find_downloads(local, target.path, remote, elsewhere)
+    download_size = total_size(without_cloned(downloads, can_clone=can_clone))
+    files = without_cloned(needed_space.list_local_files(local), can_clone=can_clone)
+    uploads = needed_space.without_stored(files, remote)
+    if not disk.holds(total_size(uploads) + download_size):  # only now is a full listing worth it
+        uploads = needed_space.without_stored(files, _list_server_files(target.node, ROOT))
+    return uploads, download_size
+
+
+def _list_server_files(node: TargetNode, path: TreePath) -> list[SizedFile]:
+    return run_with_client(node, partial(needed_space.list_server_files, path=path))
