@@ -130,9 +130,10 @@ def test_ci_runs_the_checks_and_both_test_suites() -> None:
     commands = {
         "./scripts/check",
         "./scripts/test --windows",
-        # The last command runs every test that the one before it omits.
+        # Each of these commands runs the tests that the other two omit.
         'TEST_WORKERS=$(nproc) nice ./scripts/test "${in_process[@]}" || exit_code=$?',
-        './scripts/test "${in_process[@]/#/--ignore=}"',
+        './scripts/test "${in_process[@]/#/--ignore=}" --ignore=tests/folder',
+        './scripts/test tests/folder --basetemp="$disks/xfs/tests"',
     }
     lines = (ROOT / ".ci/run").read_text().splitlines()
     assert commands <= {line.partition(" > ")[0] for line in lines}

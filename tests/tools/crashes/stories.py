@@ -89,9 +89,9 @@ class Tally:
 
 
 @contextmanager
-def scratch() -> Iterator[Path]:
-    """A folder that is gone afterwards, in memory if there is any to be had."""
-    where = _MEMORY if _MEMORY.is_dir() else None
+def scratch(parent: Path | None = None) -> Iterator[Path]:
+    """A folder that is gone afterwards. By default it is in memory, if there is any to be had."""
+    where = parent or (_MEMORY if _MEMORY.is_dir() else None)
     with tempfile.TemporaryDirectory(prefix="aeorsync-crash-", dir=where) as folder:
         yield Path(folder)
 

@@ -32,6 +32,7 @@ from tests.tools.product.scripts import (
     RELAYS_SEED_OFFSET,
     ROTATION_SEED_OFFSET,
     SETUP,
+    STORED_ONCE,
     Script,
     shrink,
 )
@@ -79,6 +80,12 @@ def _options() -> argparse.Namespace:
         choices=(*FEATURES, *SETUP),
         metavar="NAME",
         help=f"enable only these: {', '.join((*FEATURES, *SETUP))} (default: random)",
+    )
+    parser.add_argument(
+        "--directory",
+        type=Path,
+        metavar="DIR",
+        help=f"work in DIR instead of in memory; {STORED_ONCE} needs btrfs or XFS",
     )
     parser.add_argument("--script", type=Path, help="run this script instead of seeds")
     parser.add_argument(
@@ -144,7 +151,7 @@ def main() -> int:
     os.environ["PYTHONFAULTHANDLER"] = "1"  # a process that crashes logs its stack
     with (
         processes.using_fork_server(),
-        scratch() as base,
+        scratch(options.directory) as base,
         ThreadPoolExecutor(options.jobs) as pool,
     ):
         if options.items:

@@ -32,6 +32,7 @@ from tests.tools.product.scripts import (
     ROTATION_SEED_OFFSET,
     SECRET_NAME,
     SETUP,
+    STORED_ONCE,
     SYSTEMS,
     TOP,
     VAULT,
@@ -58,7 +59,7 @@ _OTHER_OPTIONS: Final = (
 def draw_features(source: random.Random, seed: int) -> frozenset[str]:
     if seed >= FIRST_HOUSEHOLD_SEED:
         return frozenset({HOUSEHOLD, "watching"} if seed % 3 == 0 else {HOUSEHOLD})
-    omitted = ("mount", "apps", *HOMES, "backup", "relays", "overtaking", "rotation")
+    omitted = ("mount", "apps", *HOMES, "backup", "relays", "overtaking", "rotation", STORED_ONCE)
     omitted += LATER_FEATURES if seed < FIRST_FULL_SEED else ()
     omitted += SYSTEMS if seed < FIRST_SYSTEMS_SEED else ()
     omitted += DESKTOP_FEATURES if seed < FIRST_DESKTOP_SEED else ()

@@ -22,6 +22,8 @@ DRAFT_LINES: Final = 4
 _MARKER: Final = re.compile(rb"marker-\d{4}-[0-9a-f]{12}")
 _NOISE: Final = 200
 """Random bytes after a marker. They prevent compression, so a search finds it in a pack."""
+CLONED_BYTES: Final = 100_000
+"""More than the 64 KiB from which a node shares a file's blocks."""
 _LARGE_BYTES: Final = 600_000
 _HUGE_BYTES: Final = 6_000_000
 """More than the 4 MiB from which nodes share a download and relay it (clusters.md)."""
@@ -101,7 +103,8 @@ class ContentRegistry:
         drafts: The text files for merging, by the hash of their first version.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_cloned: bool = False) -> None:
+        self._noise = CLONED_BYTES if is_cloned else _NOISE
         self._hashes: dict[bytes, str] = {}
         self._numbers: dict[str, int] = {}
         self._texts: dict[bytes, str] = {}
@@ -114,7 +117,7 @@ class ContentRegistry:
         number = len(self._numbers) + 1
         source = random.Random(number)
         marker = _draw_marker(number, source)
-        body = b"# " + marker + b"\n" + (text or source.randbytes(_NOISE))
+        body = b"# " + marker + b"\n" + (text or source.randbytes(self._noise))
         self._hashes[marker], self._numbers[digest(body)] = digest(body), number
         self._bodies[digest(body)] = body
         return body
@@ -137,7 +140,7 @@ class ContentRegistry:
         Return None for a draft, and for a large content, which a node may store in pieces.
         """
         start = self._bodies.get(content)
-        if start is None or len(start) > _LARGE_BYTES:
+        if start is None or len(start) > CLONED_BYTES:
             return None
         tail = self.new()
         body = start + tail

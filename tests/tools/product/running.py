@@ -46,6 +46,7 @@ from tests.tools.product import (
     recovery_steps,
     server_steps,
     stale_steps,
+    stored_once,
     subfolder_steps,
     syncing,
 )
@@ -223,6 +224,8 @@ def _finish(world: World) -> None:
         if not differences:
             if MOUNTED in world.laptops:
                 _perform(world, ["read", MOUNTED])
+            if world.lender:
+                stored_once.require_shared_blocks(world.lender)
             _require_safe_answer(world)
             _check_the_past(world)
             return

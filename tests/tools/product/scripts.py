@@ -104,6 +104,8 @@ HOMES: Final = ("own-home", "shared-home")
 """With the first, `TOP` is Ada's own folder and a share of the others. The second swaps that."""
 SHARED_TOP: Final = "Shared with me/docs"
 """Where `TOP` is in the home of a person with whom it is shared."""
+STORED_ONCE: Final = "stored-once"
+"""No seed chooses this, because it needs a disk that can clone. See the module `stored_once`."""
 SETUP: Final = (
     "watching",
     "peer",
@@ -116,6 +118,7 @@ SETUP: Final = (
     "relays",
     "overtaking",
     "rotation",
+    STORED_ONCE,
 )
 """Parts of a run that are costly, and are therefore switched on and off like features."""
 

@@ -18,10 +18,12 @@ from tests.support.command_runner import CommandRunner
 from tests.support.nodes import NodeProcess
 from tests.support.restricted.systems import MACOS, WINDOWS, Capability, System
 from tests.tools.folders.trees import Seen, digest
+from tests.tools.product import stored_once
 from tests.tools.product.apps import AppsRoute
 from tests.tools.product.device import NEVER_GRANTED, SIDE_FILE, SIDE_FOLDERS
 from tests.tools.product.laptop import DEFAULT_LIMIT, Laptop
 from tests.tools.product.model import (
+    ContentRegistry,
     InvariantError,
     Model,
     Placed,
@@ -48,6 +50,7 @@ from tests.tools.product.scripts import (
     MOUNTED,
     NEWEST,
     SHARED_TOP,
+    STORED_ONCE,
     TOP,
     VAULT,
     is_within,
@@ -106,7 +109,7 @@ class World:
     ) -> None:
         self.features = features
         self.site = site = Deployment(base, features, stack, runner)
-        self.model = Model()
+        self.model = Model(contents=ContentRegistry(is_cloned=STORED_ONCE in features))
         self.step_number = 0
         self.log: list[str] = []
         self.marks: list[RestorePoint] = []
@@ -147,6 +150,8 @@ class World:
             laptop.log_in(site, features)
             if laptop.is_home or ("subfolders" in features and laptop.system is None):
                 laptop.write_settings()
+        if self.lender:
+            stored_once.add_folder(self.lender)
         site.await_replication()
         self.trees = {node: site.tree(node) for node in site.nodes}
         self.past_trees = [self.trees[site.nodes[0]]]
@@ -155,6 +160,13 @@ class World:
             self.laptops["cy"].start_watching()
         if "mount" in features:
             self._add_mount()
+
+    @property
+    def lender(self) -> Laptop | None:
+        """The laptop that shares blocks with its node. A node shares each chunk with one file."""
+        if STORED_ONCE not in self.features:
+            return None
+        return self.laptops["cy" if "watching" in self.features else "ada"]
 
     def _account(self, name: str, node: int, *, is_limited: bool) -> tuple[Account, str | None]:
         """Return a new account, and the path of `TOP` in its home if it has one."""
