@@ -32,7 +32,7 @@ from aeorsync.folder.lending.pieces import (
     split_into_pieces,
     split_into_requests,
 )
-from aeorsync.folder.lending.space import Reclaiming, is_space_low
+from aeorsync.folder.lending.space import Reclaiming, find_low_space
 from aeorsync.folder.lending.unlent import UnlentContent, UnlentContents
 from aeorsync.folder.model.events import Noted, Phase, Progress, Report
 from aeorsync.folder.model.local import ChunkRange, chunk_ranges
@@ -148,11 +148,12 @@ class Lender:
 
         The caller must still check that it fits.
         """
-        while await blocking.run(is_space_low, self._root, size):
+        while space := await blocking.run(find_low_space, self._root, size):
             reply = await self.send([])
             if reply is None:
                 return
-            if self._reclaiming.is_under_way(reply.reclaimable_bytes):
+            is_under_way = self._reclaiming.is_under_way(reply.reclaimable_bytes)
+            if is_under_way and space.is_worth_waiting_for(reply.reclaimable_bytes):
                 await asyncio.sleep(_SPACE_POLL_S)
                 continue
             if await blocking.run(self._root.has_free_space, size):

@@ -4,7 +4,7 @@ An arrived file exists twice until the node has compacted its packs. Compaction 
 itself, so downloads must stop well before the disk is full.
 """
 
-from typing import Final
+from typing import Final, NamedTuple
 
 from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.runtime.concurrency.task_group import loop_time
@@ -13,15 +13,32 @@ from aeorsync.runtime.system import volumes
 _LOW_SPACE_BYTES: Final = 2 << 30
 _LOW_SPACE_DIVISOR: Final = 4
 """A small disk is low on space when it has less than this part of its size."""
+_WORTHWHILE_DIVISOR: Final = 8
+"""A download that fits does not wait for less than this part of the free space."""
 MAX_STALL_S: Final = 60.0
 """Downloads continue if the node has freed nothing for so long."""
 
 
-def is_space_low(root: SafeRoot, size: int) -> bool:
-    """Whether little space would be left after writing so many bytes. Blocking."""
+class LowSpace(NamedTuple):
+    """The bytes that a download would leave free, and whether it may be written at all."""
+
+    left: int
+    fits: bool
+
+    def is_worth_waiting_for(self, reclaimable_bytes: int) -> bool:
+        """Whether the download should wait until the node has freed so many bytes."""
+        return not self.fits or reclaimable_bytes >= self.left // _WORTHWHILE_DIVISOR
+
+
+def find_low_space(root: SafeRoot, size: int) -> LowSpace | None:
+    """Return None if plenty of space is left after writing so many bytes. Blocking."""
     with root.open_directory() as top, translate_disk_errors(""):
         space = volumes.space(top.handle)
-    return space.free - size < min(_LOW_SPACE_BYTES, space.total // _LOW_SPACE_DIVISOR)
+        fits = root.has_free_space(size)
+    left = space.free - size
+    if fits and left >= min(_LOW_SPACE_BYTES, space.total // _LOW_SPACE_DIVISOR):
+        return None
+    return LowSpace(left, fits)
 
 
 class Reclaiming:
@@ -32,7 +49,7 @@ class Reclaiming:
         self._progressed_at = 0.0
 
     def is_under_way(self, reclaimable_bytes: int) -> bool:
-        """Take the node's latest figure, and return whether it is worth waiting for."""
+        """Take the node's latest figure, and return whether it is still freeing space."""
         has_begun = not self._reclaimable_bytes
         if has_begun or reclaimable_bytes < self._reclaimable_bytes:
             self._progressed_at = loop_time()
