@@ -28,25 +28,25 @@ IS_LENDABLE: Final = f"kind = 2 AND size >= {MIN_PIECE_BYTES}"
 """The condition for the rows of ``entries`` that can share blocks."""
 _ADD: Final = "INSERT OR REPLACE INTO unlent (content, size)"
 _SCHEMA: Final = (
-    """CREATE TABLE IF NOT EXISTS unlent (
+    """CREATE TABLE unlent (
         id      INTEGER PRIMARY KEY AUTOINCREMENT,  -- new when the content is listed again
         content BLOB NOT NULL UNIQUE,
         size    INTEGER NOT NULL
     )""",
-    f"""CREATE TRIGGER IF NOT EXISTS unlent_replaced BEFORE INSERT ON entries BEGIN
+    f"""CREATE TRIGGER unlent_replaced BEFORE INSERT ON entries BEGIN
         {_ADD} SELECT content, size FROM entries
         WHERE folder = NEW.folder AND name = NEW.name AND {IS_LENDABLE};
     END""",  # noqa: S608 - nothing in it comes from outside
-    f"""CREATE TRIGGER IF NOT EXISTS unlent_recorded AFTER INSERT ON entries
+    f"""CREATE TRIGGER unlent_recorded AFTER INSERT ON entries
     WHEN NEW.kind = 2 AND NEW.size >= {MIN_PIECE_BYTES} BEGIN
         {_ADD} VALUES (NEW.content, NEW.size);
     END""",  # noqa: S608
-    f"""CREATE TRIGGER IF NOT EXISTS unlent_rewritten AFTER UPDATE OF ctime, inode ON entries
+    f"""CREATE TRIGGER unlent_rewritten AFTER UPDATE OF ctime, inode ON entries
     WHEN NEW.kind = 2 AND NEW.size >= {MIN_PIECE_BYTES}
     AND (NEW.ctime != OLD.ctime OR NEW.inode != OLD.inode) BEGIN
         {_ADD} VALUES (NEW.content, NEW.size);
     END""",
-    f"""CREATE TRIGGER IF NOT EXISTS unlent_forgotten AFTER DELETE ON entries
+    f"""CREATE TRIGGER unlent_forgotten AFTER DELETE ON entries
     WHEN OLD.kind = 2 AND OLD.size >= {MIN_PIECE_BYTES} BEGIN
         {_ADD} VALUES (OLD.content, OLD.size);
     END""",
@@ -76,8 +76,10 @@ class UnlentContents:
         ledger = self._ledger
         if ledger.journal.lending_request != request_id:
             with ledger.transaction():
-                for statement in (*_SCHEMA, _SWEEP):
-                    ledger.write(statement, [()])
+                if not ledger.select("SELECT 1 FROM sqlite_master WHERE name = 'unlent'"):
+                    for statement in _SCHEMA:
+                        ledger.write(statement, [()])
+                ledger.write(_SWEEP, [()])
                 ledger.journal.lending_request = request_id
 
     def follow_data_folder(self, data_folder: str) -> None:

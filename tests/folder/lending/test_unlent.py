@@ -29,11 +29,12 @@ def unlent(ledger: Ledger) -> UnlentContents:
 
 
 def test_a_new_request_lists_each_content_once_in_the_order_of_the_files(
-    unlent: UnlentContents,
+    unlent: UnlentContents, ledger: Ledger
 ) -> None:
     unlent.follow_request("first")
     assert listed(unlent) == []
-    unlent.follow_request("second")
+    with Ledger(ledger.path) as reopened:
+        UnlentContents(reopened).follow_request("second")
     assert listed(unlent) == [b"twin", b"other"]
 
 
