@@ -8,7 +8,8 @@ its timing, depends on whether the node has a chunk that the caller may not use.
 import errno
 import os
 import struct
-from collections.abc import Collection, Sequence
+from collections.abc import Container, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Final
@@ -61,6 +62,7 @@ class _Piece:
 
     start: int
     chunks: Sequence[tuple[bytes, int]]  # ids and sizes
+    is_suspect: bool
 
     @property
     def ids(self) -> set[bytes]:
@@ -69,6 +71,9 @@ class _Piece:
     @property
     def size(self) -> int:
         return sum(size for _, size in self.chunks)
+
+    def size_without(self, ids: Container[bytes]) -> int:
+        return sum(size for name, size in self.chunks if name not in ids)
 
 
 def can_clone(node: Node) -> bool:
@@ -127,7 +132,7 @@ def _parse_piece(piece: ClonePiece) -> _Piece:
         raise BadRequestError(f"a chunk must have 1 to {limits.MAX_CHUNK} bytes")
     if not 0 <= piece.start < _MAX_OFFSET:
         raise BadRequestError("a piece starts outside any file")
-    return _Piece(piece.start, chunks)
+    return _Piece(piece.start, chunks, piece.suspect)
 
 
 class _Borrower:
@@ -167,7 +172,13 @@ class _Borrower:
         )
 
     def _examine(self, source: int, piece: _Piece) -> PieceResult:
-        separate_bytes = self._count_separate(source, piece)
+        shared = self._find_shared(source, piece)
+        separate_bytes = piece.size_without(shared)
+        if piece.is_suspect:
+            if shared:
+                self._store.quarantine(shared)  # this reads them, and affects only damaged ones
+            if self._is_damaged(source, piece):
+                return PieceResult(PieceState.DAMAGED, piece.size)
         if piece.chunks and not separate_bytes:
             return PieceResult(PieceState.SHARED)
         try:
@@ -177,31 +188,34 @@ class _Borrower:
         return PieceResult(PieceState.SEPARATE, separate_bytes)
 
     def _clone(self, source: int, piece: _Piece) -> PieceResult:
-        separate_bytes = self._count_separate(source, piece)
+        separate_bytes = piece.size_without(self._find_shared(source, piece))
         if not separate_bytes:
             return PieceResult(PieceState.SHARED)
-        if not (self._may_add or self._has_usable(piece.ids)):
+        if not (self._may_add or (self._is_usable(piece) and not self._store.missing(piece.ids))):
             return PieceResult(PieceState.REFUSED, separate_bytes, "this key may only read")
         try:
             self._runs.append(self._store.clones.verify(source, piece.start, piece.chunks))
-        except CorruptError:
+        except (CorruptError, OSError) as error:
+            if self._is_damaged(source, piece):
+                return PieceResult(PieceState.DAMAGED, separate_bytes)
+            if isinstance(error, OSError):
+                return _refusal(error, separate_bytes)
             return PieceResult(PieceState.CHANGED, separate_bytes)
-        except OSError as error:
-            return _refusal(error, separate_bytes)
         return PieceResult(PieceState.SHARED)
 
-    def _has_usable(self, ids: Collection[bytes]) -> bool:
-        return self._usable.issuperset(ids) and not self._store.missing(ids)
+    def _is_usable(self, piece: _Piece) -> bool:
+        """Whether the caller may learn what the node knows about the piece's chunks."""
+        return self._usable.issuperset(piece.ids)
 
-    def _count_separate(self, source: int, piece: _Piece) -> int:
-        """Return the size of the chunks that the caller can be told are not shared."""
-        if not self._usable.issuperset(piece.ids):
-            return piece.size
-        try:
-            shared = self._store.clones.find_shared(source, piece.start, piece.chunks)
-        except OSError:  # the file system does not say where its blocks are
-            return piece.size
-        return sum(size for name, size in piece.chunks if name not in shared)
+    def _is_damaged(self, source: int, piece: _Piece) -> bool:
+        damage = self._store.clones.damage
+        return self._is_usable(piece) and damage.find_in_file(source, piece.start, piece.chunks)
+
+    def _find_shared(self, source: int, piece: _Piece) -> set[bytes]:
+        if self._is_usable(piece):
+            with suppress(OSError):  # the file system does not say where its blocks are
+                return self._store.clones.find_shared(source, piece.start, piece.chunks)
+        return set()
 
 
 def _refusal(error: OSError, separate_bytes: int) -> PieceResult:

@@ -27,10 +27,13 @@ class ClonePiece(msgspec.Struct, frozen=True):
         start: The offset of the first chunk.
         chunks: For each chunk, its id (32 bytes) and its size (a big-endian u32), in Base64. In a
             dry run it may be empty, to ask only whether the node can clone from the file.
+        suspect: In a dry run, whether the file seems to have other bytes here. The node then reads
+            the blocks that it shares with the file, to find out whether they are damaged.
     """
 
     start: int
     chunks: bytes
+    suspect: bool = False
 
 
 class CloneRequest(RequestBody):
@@ -53,7 +56,7 @@ class PieceState(StrEnum):
     SHARED = "shared"  # they are the same blocks on the disk
     SEPARATE = "separate"  # only in a dry run: they are not, and the node could clone the file
     CHANGED = "changed"  # the file does not contain these chunks
-    DAMAGED = "damaged"  # they shared blocks in which the disk has damaged a chunk
+    DAMAGED = "damaged"  # the disk has damaged a chunk in blocks that they shared
     REFUSED = "refused"  # the system does not clone from this file
 
 

@@ -5,6 +5,7 @@ key-exposed            see `exposure_entries`                                 no
 packs-lost             the node lacks packs that it was started without       yes
 database-damaged       a check since the node started met a damaged record    yes
 files-damaged          a current file needs a chunk that was found damaged    yes
+ordinary-files-damaged see `clone_entries`                                    yes
 quorum-lost            writes are rejected for lack of other nodes            yes
 disk-full              the data folder's disk is over 90% full, or read-only  yes
 backup-…               see `api.state.backups`                                yes
@@ -28,6 +29,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from aeorsync.api.attention.clone_entries import find_clone_entry
 from aeorsync.api.attention.copy_entries import list_copy_entries
 from aeorsync.api.attention.exposure_entries import list_exposure_entries
 from aeorsync.api.attention.notification_entries import NotificationHealth
@@ -77,11 +79,11 @@ async def list_for_administrator(node: Node) -> list[AttentionItem]:
 
 async def list_own_entries(node: Node) -> list[AttentionItem]:
     """Return the entries about this node itself."""
-    damage, disk, backup = await blocking.run(_check_storage, node)
+    damage, ordinary, disk, backup = await blocking.run(_check_storage, node)
     quorum = await find_quorum_entry(node)
     notification = node.feature_state(NotificationHealth).find_entry()
     damage = _lost_packs(node) or damage
-    entries = damage, quorum, disk, backup, _expiring_certificate(node), notification
+    entries = damage, ordinary, quorum, disk, backup, _expiring_certificate(node), notification
     return [*filter(None, entries), *await list_outage_entries(node)]
 
 
@@ -89,7 +91,7 @@ def _check_storage(node: Node) -> tuple[AttentionItem | None, ...]:
     """Return the entries about damage, the disk and the backup. Blocking."""
     damage = None if node.repository.placement.has_lost_packs else _damaged_data(node)
     backup = node.backups.find_trouble() if node.backups else None
-    return damage, _full_disk(node), backup
+    return damage, find_clone_entry(node), _full_disk(node), backup
 
 
 async def _entries_of_peers(node: Node) -> list[AttentionItem]:

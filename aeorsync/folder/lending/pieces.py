@@ -43,6 +43,7 @@ class Piece(NamedTuple):
 
     path: str
     chunks: list[ChunkRange]
+    is_suspect: bool = False  # see `ClonePiece`
 
     @property
     def size(self) -> int:
@@ -51,14 +52,14 @@ class Piece(NamedTuple):
 
 
 def split_into_pieces(
-    files: Iterable[tuple[str, Iterable[ChunkRange]]], piece_bytes: int = PIECE_BYTES
+    files: Iterable[tuple[str, Iterable[ChunkRange]]], piece_bytes: int = PIECE_BYTES, *, min_bytes: int = MIN_PIECE_BYTES
 ) -> Iterator[Piece]:
     """Yield pieces for some chunks of each path, without repeats and runs that are too short."""
     seen: set[bytes] = set()
     for path, chunks in files:
         for run in _split_into_runs(_skip_repeats(chunks, seen), piece_bytes):
             piece = Piece(path, run)
-            if piece.size >= MIN_PIECE_BYTES:
+            if piece.size >= min_bytes:
                 yield piece
 
 
@@ -139,7 +140,7 @@ async def request_clones(
 
 def _encode(piece: Piece) -> ClonePiece:
     chunks = b"".join([CHUNK.pack(chunk.id, chunk.size) for chunk in piece.chunks])
-    return ClonePiece(piece.chunks[0].start, chunks)
+    return ClonePiece(piece.chunks[0].start, chunks, piece.is_suspect)
 
 
 def _open_files(

@@ -8,11 +8,13 @@ node lacks, regardless of how they were lost. No view stays open for long.
 """
 
 from collections.abc import Callable, Iterator
+from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from itertools import islice
 
 from aeorsync.core.dicts import group_pairs
 from aeorsync.core.hashing import node_id
+from aeorsync.core.paths import from_key
 from aeorsync.core.versions import decode_entry
 from aeorsync.errors import CorruptError
 from aeorsync.runtime.progress import Progress, ignore_progress
@@ -20,6 +22,7 @@ from aeorsync.runtime.redact import format_tree_key
 from aeorsync.storage.content.files import FileReader, LostChunkError, NonQuarantiningSource
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import BEFORE_ALL
+from aeorsync.storage.tree.views import is_system_key
 
 MAX_FILES = 1000
 _STEP = 500
@@ -79,6 +82,21 @@ def find_unreadable_files(repository: Repository) -> dict[str, set[bytes]]:
     result = ScrubResult()
     _find_missing_chunks(repository, result, ignore_progress, lambda: None)
     return result.files
+
+
+def find_files_with_chunks(repository: Repository, ids: AbstractSet[bytes]) -> list[str]:
+    """Return up to `MAX_FILES` current files that contain one of the chunks. Reads no content."""
+    found, start = list[str](), b""
+    while len(found) < MAX_FILES:
+        with repository.view() as view:
+            items = list(islice(view.live_items(start), _STEP))
+        if not items:
+            break
+        for key, data in items:
+            if not (is_system_key(key) or ids.isdisjoint(_list_chunks(repository, data))):
+                found.append(from_key(key))
+        start = items[-1][0] + b"\0"
+    return found[:MAX_FILES]
 
 
 def _scrub_nodes(

@@ -11,17 +11,20 @@ pack receives exactly the bytes that were hashed.
 import errno
 import stat
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
 
+from aeorsync.core.dicts import group_pairs
 from aeorsync.core.hashing import chunk_id, content_hash
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import clones, files
 from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.storage.store.base import Store
+from aeorsync.storage.store.clone_damage import CloneDamage
 from aeorsync.storage.store.clone_records import MAX_CHUNKS, ChunkRun, block_size
 from aeorsync.storage.store.clone_totals import CloneTotals
 from aeorsync.storage.store.compression import PLAIN
@@ -80,6 +83,7 @@ class Clones:
         identity = ascii((store.head().node, COPY_MARK.read(store), place))
         self.folder_id = content_hash(identity.encode())[:16].hex()
         """Changes when the data is moved, copied or restored, which ends the sharing."""
+        self.damage = CloneDamage(store, wall)
         self.on_put: Callable[[], object] = lambda: None
         """Called after each `put`, in its thread."""
 
@@ -156,6 +160,7 @@ class Clones:
                 raise disk_write_error(error) from error
             self._sync()
             space.run_with_reserve(partial(self._index, records))
+            self.damage.record_intact(names)
         self._has_reclaim_failed = False
         self.on_put()
 
@@ -219,11 +224,21 @@ class Clones:
         if adjacent:
             yield first, adjacent
 
-    def is_cloned(self, location: Location) -> bool:
-        """Whether a location lies in a clone record. Reads all record headers of its pack."""
-        if not self._totals.of_pack(location.pack).cloned:
-            return False
-        return any(location.at in r.body for r in self._packs.list_clone_records(location.pack))
+    def record_damage(self, locations: Mapping[bytes, Location]) -> None:
+        """Record which of these unreadable chunks were clones; see `CloneDamage`."""
+        bad_bytes: dict[bytes, bytes | memoryview | None] = {}
+        for pack, chunks in group_pairs((at.pack, (n, at)) for n, at in locations.items()).items():
+            if not self._totals.of_pack(pack).cloned:
+                continue
+            records = self._packs.list_clone_records(pack)
+            size = self._packs.sizes().get(pack, 0)
+            for name, at in chunks:
+                # A pack that was truncated or removed has not harmed the ordinary file.
+                if at.at + at.stored <= size and any(at.at in one.body for one in records):
+                    bad_bytes[name] = None
+                    with suppress(CorruptError):
+                        bad_bytes[name] = self._packs.read(name, at).data
+        self.damage.record(bad_bytes)
 
     @property
     def reclaimable_bytes(self) -> int:
