@@ -175,8 +175,7 @@ class _Borrower:
         shared = self._find_shared(source, piece)
         separate_bytes = piece.size_without(shared)
         if piece.is_suspect:
-            if shared:
-                self._store.quarantine(shared)  # this reads them, and affects only damaged ones
+            self._store.clones.check_on_disk(shared)
             if self._is_damaged(source, piece):
                 return PieceResult(PieceState.DAMAGED, piece.size)
         if piece.chunks and not separate_bytes:

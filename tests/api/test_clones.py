@@ -16,7 +16,7 @@ from blake3 import blake3
 from aeorsync.core.hashing import chunk_id
 from aeorsync.runtime.system import clones
 from aeorsync.wire.clones import CHUNK
-from tests.api.blob_calls import commit_files, file_entry
+from tests.api.blob_calls import commit, file_entry
 from tests.support.api.nodes import NodeClient, Start, run_node_with_client
 from tests.support.mounts import disk
 from tests.support.seeded import seeded_bytes
@@ -85,7 +85,7 @@ def store(call: NodeClient, place: Path, path: str, data: bytes) -> Path:
     """Lend a new file as root and commit it. Return the ordinary file."""
     file = write(place / path.replace("/", "_"), data)
     assert states(lend(call, [file], [piece(data)])) == ["shared"]
-    commit_files(call, file_entry(path, data)).raise_for_status()
+    commit(call, file_entry(path, data)).raise_for_status()
     return file
 
 
@@ -97,7 +97,7 @@ def test_a_limited_key_commits_what_it_lent_and_later_writes_do_not_reach_it(
     assert states(lend(call, [file], [piece(data, start=6)], token=token)) == ["shared"]
     with file.open("r+b") as edited:
         edited.write(bytes(SIZE))
-    commit_files(call, file_entry("/open/a", data), token=token).raise_for_status()
+    commit(call, file_entry("/open/a", data), token=token).raise_for_status()
     assert call.read("/open/a") == data
 
 
@@ -116,7 +116,7 @@ def test_naming_a_hidden_chunk_gains_nothing_and_reveals_nothing(
         for data in (hidden, unknown)
     )
     assert about_hidden == about_unknown
-    assert commit_files(call, file_entry("/open/stolen", hidden), token=token).status_code == 400
+    assert commit(call, file_entry("/open/stolen", hidden), token=token).status_code == 400
     assert call.status("GET", f"/blobs/{chunk_id(hidden).hex()}", token=token) == 404
     assert call.read("/hidden/b") == hidden
 
@@ -149,7 +149,7 @@ def test_a_reading_key_shares_the_blocks_of_its_downloads_but_adds_nothing(
 ) -> None:
     known, new, token = seeded_bytes(SIZE // 2), seeded_bytes(SIZE), call.here.key(READER)
     call("PUT", f"/blobs/chunks/{chunk_id(known).hex()}", content=known).raise_for_status()
-    commit_files(call, file_entry("/open/a", known)).raise_for_status()
+    commit(call, file_entry("/open/a", known)).raise_for_status()
     files = [write(place / "known", known), write(place / "new", new)]
     response = lend(call, files, [piece(known), piece(new)], token=token)
     assert states(response) == ["shared", "refused"]

@@ -36,6 +36,7 @@ _SENTENCES_BY_CAUSE: Final = {
     "packs-lost": "The node has lost stored data, and is not ready.",
     "database-damaged": "The node's database is damaged.",
     "files-damaged": "Some files are damaged.",
+    "ordinary-files-damaged": "Some files in the server's synced folder are damaged.",
     "disk-full": "The disk is almost full, or read-only.",
     "backup-failed": "The last backup failed.",
     "backup-old": "The backup is out of date.",

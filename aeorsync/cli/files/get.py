@@ -403,7 +403,10 @@ def _has_same_content(to: Path, entry: Entry) -> bool:
     ):
         return False
     with files.open_reader(to) as file:
-        return hash_open_file(file).hex() == entry.content_hash
+        try:
+            return hash_open_file(file).hex() == entry.content_hash
+        except OSError:  # the disk has damaged it, so it may be replaced
+            return False
 
 
 def _resolve_byte_range(text: str, size: int) -> tuple[int, int]:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from aeorsync.errors import AeorError
+from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.root import DiskError
 from aeorsync.folder.lending.lender import Lender
 from aeorsync.folder.lending.pieces import split_into_pieces, split_into_requests
@@ -22,9 +23,9 @@ _DAMAGED_MESSAGE: Final = (
 )
 
 
-async def find_damaged(lender: Lender, uploads: Iterable[Upload]) -> dict[str, AeorError]:
+async def find_damaged(context: PassContext, lender: Lender, uploads: Iterable[Upload]) -> dict[str, AeorError]:
     """Return an error for each file that has known damage in place of a synced chunk."""
-    changed = ((upload.path, _list_replaced_chunks(upload)) for upload in uploads)
+    changed = ((upload.path, _list_replaced_chunks(context, upload)) for upload in uploads)
     suspects = (piece._replace(is_suspect=True) for piece in split_into_pieces(changed, min_bytes=1))
     requests = split_into_requests(suspects)
     damaged: dict[str, AeorError] = {}
@@ -38,9 +39,11 @@ async def find_damaged(lender: Lender, uploads: Iterable[Upload]) -> dict[str, A
     return damaged
 
 
-def _list_replaced_chunks(upload: Upload) -> Iterator[ChunkRange]:
-    """Yield the synced chunks in whose place the file now has other bytes."""
+def _list_replaced_chunks(context: PassContext, upload: Upload) -> Iterator[ChunkRange]:
+    """Yield the synced chunks in whose place the file now has other bytes. Blocking."""
     synced, content = upload.synced, upload.content
+    if former_path := context.unsent_renames.get(upload.path):
+        synced = context.ledger.synced_state(former_path)
     if synced is None or content is None or content.hash == synced.content:
         return
     current = chunk_ranges(content.chunks)

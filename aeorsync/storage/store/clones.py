@@ -224,6 +224,17 @@ class Clones:
         if adjacent:
             yield first, adjacent
 
+    def check_on_disk(self, ids: Collection[bytes]) -> None:
+        """Read chunks from the disk, not from its cache, and quarantine the damaged ones."""
+        if not ids:
+            return
+        in_packs = {at.pack: (name, at) for name, at in self._locate(ids).items()}
+        for chunk in in_packs.values():
+            with suppress(OSError):
+                run = self._packs.open_run([chunk])
+                files.drop_cache(run.file.descriptor)
+        self._store.quarantine(ids)
+
     def record_damage(self, locations: Mapping[bytes, Location]) -> None:
         """Record which of these unreadable chunks were clones; see `CloneDamage`."""
         bad_bytes: dict[bytes, bytes | memoryview | None] = {}

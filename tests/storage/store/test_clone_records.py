@@ -80,6 +80,8 @@ def test_the_whole_chunks_of_a_truncated_record_are_found(
     assert recover(store) == set(IDS[:2])
 
 
-def test_only_chunks_in_a_clone_record_count_as_cloned(store: EmbeddedStore) -> None:
-    locations = store._locate(IDS)
-    assert [store.clones.is_cloned(locations[name]) for name in IDS] == [True] * 4 + [False]
+def test_only_damage_in_a_clone_record_is_reported_for_an_ordinary_file(
+    store: EmbeddedStore,
+) -> None:
+    store.clones.record_damage(store._locate(IDS))
+    assert store.clones.damage.list_reported() == set(IDS[:4])

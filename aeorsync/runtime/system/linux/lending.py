@@ -58,12 +58,12 @@ def borrow(secret: bytes, count: int) -> Iterator[list[int]]:
         lender.settimeout(_BORROW_TIMEOUT_S)
         lender.connect(_socket_name(secret))
         lender.sendall(secret)
-        message, descriptors, _, _ = socket.recv_fds(lender, 1, count)
+        message, descriptors, flags, _ = socket.recv_fds(lender, 1, count)
     with ExitStack() as stack:
         for descriptor in descriptors:
             stack.callback(os.close, descriptor)
             os.set_inheritable(descriptor, False)
-        if not message or len(descriptors) != count:
+        if not message or flags & socket.MSG_CTRUNC or len(descriptors) != count:
             raise OSError(errno.EPROTO, "the client did not lend one file for each piece")
         if not all(map(_is_readable_file, descriptors)):
             raise OSError(errno.EBADF, "only regular files that are open for reading can be lent")
