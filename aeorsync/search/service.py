@@ -185,6 +185,12 @@ class SearchService:
                 raise UnavailableError(text) from error
             if self._indexed_seq < 0:
                 return None
+            if not self._repository.store.disk_space.available_bytes():
+                # SQLite needs a little space even to read, and reports only an I/O error.
+                raise UnavailableError(
+                    f"the search index cannot be read ({error}) while the disk of this node is "
+                    "full. Search works again once there is free space"
+                ) from error
             raise UnavailableError(f"the search index cannot be read: {error}") from error
 
     @property

@@ -20,6 +20,7 @@ from aeorsync.search.words import parse_query
 from aeorsync.storage.commit.writer import Committed
 from tests.support.repositories import put
 from tests.support.search import IndexedRepository, InProcessIndexer
+from tests.support.small_disk import fill_disk, tmpfs
 
 
 @pytest.fixture
@@ -122,6 +123,34 @@ async def test_corruption_found_by_a_search_rebuilds_the_index(
     kept.worker.is_lost = True
     kept.update_index()
     assert found.read(work) == ["word"]
+
+
+async def test_a_search_that_a_full_disk_prevents_says_so_and_works_once_there_is_space(
+    kept: IndexedRepository, tmp_path: Path
+) -> None:
+    def count(index: sqlite3.Connection) -> int:
+        return index.execute("SELECT count(*) FROM texts").fetchone()[0]
+
+    with tmpfs(tmp_path / "disk", "4m") as disk:
+        put(kept.repository, "/a.txt", b"word")
+        found = make_service(kept, disk)
+        task = asyncio.create_task(found.run())
+        await found.prepare()
+        while found.indexed_fraction < 1:
+            await found.prepare()
+        await asyncio.to_thread(found._worker.stop)  # as on a full disk
+        assert found.read(count) == 1  # the last connection removes the files of the log
+        fill_disk(disk / "filler")
+        space = type(kept.repository.store.disk_space)
+        with (
+            patch.object(space, "available_bytes", return_value=0),
+            pytest.raises(UnavailableError, match=r"disk of this node is full.*once there is"),
+        ):
+            found.read(count)
+        (disk / "filler").unlink()
+        assert found.read(count) == 1
+        found.close()
+        task.cancel()
 
 
 async def test_failed_indexer_raises_instead_of_returning_no_results(
