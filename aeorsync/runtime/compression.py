@@ -20,7 +20,7 @@ from aeorsync.wire.limits import MAX_CHUNK
 
 T = TypeVar("T")
 _LEVEL = 1
-_SAMPLE_SIZE = 4096
+SAMPLE_SIZE = 4096
 _SAMPLING_THRESHOLD = 64 * 1024
 """Only chunks larger than this number of bytes are sampled."""
 _MIN_SIZE = 128
@@ -74,13 +74,11 @@ def compress(plain: bytes | memoryview) -> bytes | None:
     size = len(plain)
     if size < _MIN_SIZE:
         return None
+    middle = size // 2
+    if size > _SAMPLING_THRESHOLD and compress(plain[middle : middle + SAMPLE_SIZE]) is None:
+        return None
     compressor = _compressors.acquire()
     try:
-        if size > _SAMPLING_THRESHOLD:
-            middle = size // 2
-            sample = compressor.compress(plain[middle : middle + _SAMPLE_SIZE])
-            if len(sample) >= _SAMPLE_SIZE - _SAMPLE_SIZE // 16:
-                return None
         compressed = compressor.compress(plain)
     finally:
         _compressors.release(compressor)

@@ -8,6 +8,7 @@ from tests.support.browser import (
     check_dialog,
     check_layout,
     containing,
+    navigate,
     sign_in,
 )
 from tests.support.console import expect_text, open_and_wait_for_focus, press
@@ -34,6 +35,25 @@ def test_freeing_space_shows_an_estimate_first(page: Page) -> None:
     ).not_to_be_checked()
     check_layout(page, "upkeep-free")
     press(dialog, "Cancel")
+
+
+def test_space_that_is_shared_with_synced_folders_is_shown_and_not_promised(
+    page: Page, node: NodeProcess
+) -> None:
+    stats, estimate = node.get("/system/stats"), node.post("/system/gc?dry_run=true")
+    stats["sizes"] |= {"chunk_bytes": 5 * 10**9, "cloned_bytes": 4 * 10**9}
+    estimate |= {"reclaimed_bytes": 2 * 10**9, "has_clones": True}
+    page.route("**/system/stats", lambda route: route.fulfill(json=stats))
+    page.route("**/system/gc?*", lambda route: route.fulfill(json=estimate))
+    navigate(page, "")
+    expect_text(page, "5 GB, of which 4 GB is shared with synced folders")
+    check_layout(page, "overview-shared")
+    open_and_wait_for_focus(page, "upkeep")
+    expect(page.locator(".facts")).to_contain_text("Shared with synced folders4 GB")
+    check_layout(page, "upkeep-shared")
+    press(page, "Estimate: Free up space")
+    expect_text(page, "Up to 2 GB can be freed.")
+    press(page, "Cancel")
 
 
 def test_schedule_and_snapshot_retention_can_be_changed_by_keyboard(

@@ -22,8 +22,11 @@ def test_the_same_node_and_client_continue_once_there_is_space(
         folder = FolderProcess(tmp_path, "folder", f"{node.url}/f", node.key or "")
         folder.state = disk.path / "state"
         folder.environment["XDG_STATE_HOME"] = str(folder.state)
-        with folder, node.client() as client:
+        with folder, node.client() as client, node.start_peer(tmp_path / "peer") as peer:
             node.put("/f/before", b"before")
+            # Searches and peers have databases of their own.
+            wait_until(lambda: "/f/before" in client.get("/search?q=before").text)
+            wait_until(lambda: peer.read("/f/before") == b"before")
             folder.start()
             await_idle(folder, node)
             if is_copied and kind == "btrfs":
@@ -39,6 +42,9 @@ def test_the_same_node_and_client_continue_once_there_is_space(
             assert client.put("/files/f/empty", content=b"").status_code in {201, 507}
             wait_until(lambda: "space" in folder.log_file.read_text(), 60)
             assert node.read("/f/before") == b"before"
+            peer.put("/f/from the peer", b"waits")
+            found = client.get("/search?q=before")
+            assert "/f/before" in found.text or "disk of this node is full" in found.text
 
             (disk.path / "filler").unlink()
             wait_until(lambda: client.put("/files/f/after", content=b"after").is_success, 60)
@@ -46,5 +52,7 @@ def test_the_same_node_and_client_continue_once_there_is_space(
             # A new file, because the client retries one that the node refused only much later.
             (folder.root / "later").write_bytes(b"later")
             wait_until(lambda: node.read("/f/later") == b"later", 90)
+            wait_until(lambda: node.read("/f/from the peer") == b"waits", 90)
+            assert "/f/before" in client.get("/search?q=before").text
             assert folder.is_running
         assert node.stop() == 0

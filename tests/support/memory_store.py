@@ -37,6 +37,7 @@ class MemoryStore:
     """See `storage.store.base.Store`. Nothing survives the process."""
 
     is_shared = False
+    has_clones = False
     loss_count = 0
     copy_warning = None
     epochs: list[tuple[int, int]]

@@ -32,6 +32,8 @@ class GcReply(msgspec.Struct, frozen=True):
         freed_bytes: Bytes returned to the file system.
         packs: Number of pack files that were rewritten or removed.
         held_back: The reason why some or all garbage was not collected. Null if all was.
+        has_clones: Whether the node shares blocks with synced folders. Garbage that such a file
+            still uses frees no space, so a dry run reports only upper limits.
     """
 
     versions_scanned: int
@@ -45,6 +47,7 @@ class GcReply(msgspec.Struct, frozen=True):
     freed_bytes: int
     packs: int
     held_back: str | None
+    has_clones: bool
 
 
 @routes.add(
@@ -85,5 +88,6 @@ async def run_gc(call: Call) -> Json[GcReply]:
         freed_bytes=found.freed_bytes,
         packs=found.packs,
         held_back=found.held_back,
+        has_clones=found.has_clones,
     )
     return json_response(reply)

@@ -63,12 +63,18 @@ class Counts(msgspec.Struct, frozen=True):
 
 
 class Sizes(msgspec.Struct, frozen=True):
-    """The sizes of the stored chunks, the metadata database and the disk, in bytes."""
+    """The sizes of the stored chunks, the metadata database and the disk, in bytes.
+
+    Attributes:
+        cloned_bytes: The part of `chunk_bytes` that was cloned from synced folders. It takes no
+            space of its own until those files are changed or deleted.
+    """
 
     chunk_bytes: int
     metadata_bytes: int
     disk_total: int
     disk_free: int
+    cloned_bytes: int
 
 
 class Throughput(msgspec.Struct, frozen=True):
@@ -200,6 +206,7 @@ async def collect_stats(node: Node) -> StatsReply:
                 metadata_bytes=held.metadata_bytes,
                 disk_total=0 if disk is None else disk.total,
                 disk_free=0 if disk is None else disk.free,
+                cloned_bytes=held.cloned_bytes,
             ),
             throughput=Throughput(
                 requests=int(counted.get("aeorsync_http_requests_total", 0)),

@@ -8,7 +8,8 @@ JSON      uncompressed chunks, verified here, in request order; unknown or damag
 
 Where possible, frames are sent directly from the store's files without reading them
 (`StoredFrames`). Such a response declares its length, so that a thread can write it to the socket
-and the receiver need not scan for its end. An upload limit rules this out.
+and the receiver need not scan for its end. An upload limit rules this out, and so do cloned
+chunks that are worth compressing (`storage.store.outgoing`).
 """
 
 import re
@@ -55,10 +56,12 @@ from aeorsync.errors import (
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.socket_writer import ByteSink, SocketWriter
+from aeorsync.runtime.system import files
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.base import ChunkRange, StoredChunk
-from aeorsync.storage.store.compression import unpack
+from aeorsync.storage.store.compression import is_intact, unpack
+from aeorsync.storage.store.outgoing import compress_cloned, is_worth_compressing
 from aeorsync.storage.transfer.deltas import DeltaEncoder
 from aeorsync.wire import framing, limits
 from aeorsync.wire.compression import Encoding
@@ -357,7 +360,7 @@ async def _stream_frames(
 def _read_stored_frames(
     repository: Repository, part: Sequence[bytes], missing: list[bytes]
 ) -> list[Buffer]:
-    found = repository.stored_chunks(part)
+    found = compress_cloned(repository.store, repository.stored_chunks(part))
     if len(found) < len(part):
         held = {chunk.id for chunk in found}
         missing += [name for name in part if name not in held]
@@ -372,7 +375,7 @@ def _read_delta_frames(
     missing: list[bytes],
 ) -> list[Buffer]:
     """Read chunks as deltas where those are shorter, and as they are stored otherwise."""
-    found = repository.stored_chunks(part)
+    found = compress_cloned(repository.store, repository.stored_chunks(part))
     held = {chunk.id for chunk in found}
     missing += [name for name in part if name not in held]
     deltas = ((chunk, encoder.make(chunk, bases.get(chunk.id, ()))) for chunk in found)
@@ -504,17 +507,24 @@ class StoredFrames:
 
         Raises:
             LostChunkError: A chunk was lost in the meantime.
-            CorruptError: A chunk is now stored in a form that does not match the declared length.
+            CorruptError: A chunk is no longer available in the form whose length was declared.
         """
         found = self._repository.stored_chunks(names)
         if len(found) < len(names):
             lost = set(names).difference(chunk.id for chunk in found)
             raise LostChunkError("a chunk was lost while it was being sent", lost)
-        for chunk in found:
-            at = self._ranges[chunk.id]
-            if (chunk.codec, chunk.size, len(chunk.data)) != (at.codec, at.size, at.stored):
-                raise CorruptError("a chunk was rewritten while it was being sent")
-        return found
+        return list(map(self._in_declared_form, found))
+
+    def _in_declared_form(self, chunk: StoredChunk) -> StoredChunk:
+        """Return a chunk as it was stored at first. A plain clone may have replaced it since."""
+        at = self._ranges[chunk.id]
+        if (chunk.codec, chunk.size, len(chunk.data)) == (at.codec, at.size, at.stored):
+            return chunk
+        with suppress(OSError):
+            data = files.read_at(at.file.descriptor, at.stored, at.at)
+            if is_intact(earlier := StoredChunk(chunk.id, at.codec, at.size, data)):
+                return earlier
+        raise CorruptError("a chunk was rewritten while it was being sent")
 
 
 def stored_chunks_response(node: Node, names: Sequence[bytes]) -> FileResponse | None:
@@ -522,8 +532,11 @@ def stored_chunks_response(node: Node, names: Sequence[bytes]) -> FileResponse |
 
     Blocking.
     """
-    ranges = node.repository.store.ranges(names)
+    store = node.repository.store
+    ranges = store.ranges(names)
     if len(ranges) < len(names):
+        return None
+    if store.has_clones and is_worth_compressing(ranges[name] for name in names):
         return None
     frames = StoredFrames(node.repository, {name: ranges[name] for name in names})
     first = frames.new_batch()

@@ -236,9 +236,12 @@ def _print_gc_result(found: CollectionResult, *, dry_run: bool) -> None:
     print_text(f"{found.live_entries} entries, {found.versions} versions examined")
     print_text(f"{found.chunks} chunks ({size}) and {found.nodes} tree nodes {would}collected")
     if dry_run:
-        print_text(f"{freed} in {found.packs} packs could be freed without collecting them")
+        limit = "up to " if found.has_clones and found.freed_bytes else ""
+        print_text(f"{limit}{freed} in {found.packs} packs could be freed without collecting them")
     else:
         print_text(f"{freed} freed on disk, {found.packs} packs rewritten or removed")
+    if found.has_clones and found.chunks:
+        print_text("data that a file in a synced folder still shares frees no space")
     if found.held_back:
         print_text(f"some data was not collected: {found.held_back}", "yellow")
 

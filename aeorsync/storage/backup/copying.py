@@ -16,6 +16,7 @@ Before step 7 the backup loses only damaged data, so an interruption leaves the 
 
 import socket
 import sqlite3
+from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
@@ -46,7 +47,12 @@ from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_c
 from aeorsync.storage.backup.walking import BackupWalk, may_lack_content
 from aeorsync.storage.data_folder import DATA_DAMAGED, DATA_UNUSABLE, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
-from aeorsync.storage.store.base import LOST_CHUNKS, PACKS_MISSING_SINCE, last_seq_of_epoch
+from aeorsync.storage.store.base import (
+    LOST_CHUNKS,
+    PACKS_MISSING_SINCE,
+    StoredChunk,
+    last_seq_of_epoch,
+)
 from aeorsync.storage.store.disk_space import DiskUsage
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import (
@@ -55,6 +61,11 @@ from aeorsync.storage.store.movable import (
     MOVING_FROM,
     MovableStoreState,
     reject_moved_store,
+)
+from aeorsync.storage.store.outgoing import (
+    ESTIMATE_CHUNKS,
+    compress_cloned,
+    estimate_compressed_size,
 )
 from aeorsync.storage.store.tables import END
 
@@ -373,7 +384,10 @@ def _copy_chunks(
     Chunks that are damaged in the source are skipped, and counted in ``origin``.
     """
     ((total,),) = reader.rows("SELECT coalesce(sum(stored), 0) FROM new_chunks")
-    target.disk_space.require(total)
+    if reader.has_clones and total > target.disk_space.available_bytes():
+        target.disk_space.require(estimate_compressed_size(total, _sample_new_chunks(reader)))
+    else:
+        target.disk_space.require(total)
     copied_bytes = 0
     is_complete = True
     for sizes in reader.chunk_batches("new_chunks"):
@@ -389,11 +403,18 @@ def _copy_chunks(
                 origin.unreadable_chunks += 1
             else:
                 chunks.append(chunk)
-        target.put_chunks(chunks, are_missing=True)
+        target.put_chunks(compress_cloned(reader, chunks), are_missing=True)
         copied_bytes += sum(sizes.values())
         progress("bytes copied", copied_bytes, total)
     target.flush()
     return is_complete
+
+
+def _sample_new_chunks(reader: FolderReader) -> Iterator[StoredChunk]:
+    for (name,) in reader.rows("SELECT id FROM new_chunks ORDER BY id LIMIT ?", [ESTIMATE_CHUNKS]):
+        with suppress(KeyError):  # the node has removed it
+            if chunk := reader.read_chunk(name):
+                yield chunk
 
 
 def _read_secret_files(reader: FolderReader, target: EmbeddedStore) -> dict[str, bytes]:

@@ -110,6 +110,11 @@ class FolderReader(EmbeddedRecords):
         self._connection = salvaged or connect_read_only(folder / "meta.sqlite3")
         self._database = self  # type: ignore[assignment]  # reading records only needs `rows`
 
+    @property
+    def has_clones(self) -> bool:
+        """See `Store.has_clones`."""
+        return self.rows("PRAGMA user_version") == [(CLONES_VERSION,)]
+
     def rows(self, query: str, values: Sequence[object] = ()) -> list[Any]:
         """Return all rows of a query."""
         return self._connection.execute(query, values).fetchall()

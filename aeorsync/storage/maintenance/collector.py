@@ -37,7 +37,7 @@ applies if a copy of the store uses the same storage location (`core.storage_own
 
 import threading
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from aeorsync.core import stored_responses
@@ -118,6 +118,7 @@ class CollectionResult:
     freed_bytes: int = 0  # bytes returned to the file system
     packs: int = 0  # pack files that were rewritten or removed
     held_back: str | None = None  # why garbage was left unswept; None if all was swept
+    has_clones: bool = False  # if so, the `freed_bytes` of a dry run are only an upper limit
 
 
 class GarbageCollector:
@@ -347,7 +348,7 @@ class _CollectionRun:
         if not self.criteria.garbage:
             self.repository.run_sweep(self._remove_dropped_nodes).result()
         self.progress("compacting", 0, 0)
-        packs = self._compact()
+        packs = self._compact_and_measure() if self._store.has_clones else self._compact()
         self._held_back = self._held_back or packs.held_back
         if not self.criteria.garbage and UNREADABLE_CHUNKS.all(self._store):
             self._held_back = self._held_back or _UNREADABLE_PACK
@@ -360,6 +361,13 @@ class _CollectionRun:
 
         garbage, days = self.criteria.garbage, self.criteria.backup_days
         return self._store.compact(garbage, goes_on, dry_run=dry_run, backup_days=days)
+
+    def _compact_and_measure(self) -> CompactionResult:
+        """Report only the space that the disk gained. Ordinary files may still use the blocks."""
+        before = self._store.disk_space.measure_free_bytes()
+        packs = self._compact()
+        gained = self._store.disk_space.measure_free_bytes() - before if packs.freed_bytes else 0
+        return replace(packs, freed_bytes=max(0, min(gained, packs.freed_bytes)))
 
     def _build_result(
         self, packs: CompactionResult, chunks: int = 0, size: int = 0, nodes: int = 0
@@ -375,6 +383,7 @@ class _CollectionRun:
             freed_bytes=packs.freed_bytes,
             packs=packs.packs,
             held_back=self._held_back or self._marking.damage,
+            has_clones=self._store.has_clones,
         )
 
     def _check_stop(self) -> None:

@@ -75,6 +75,7 @@ class SharedStore(MovableRecords, SharedChunkStore):
     """A store that several processes share. `Store` and `MovableStore` document its methods."""
 
     is_shared = True
+    has_clones = False
     loss_count = 0
 
     def __init__(

@@ -144,6 +144,7 @@ class StoreSizes:
     chunk_bytes: int
     metadata_bytes: int
     conflicts: int = 0
+    cloned_bytes: int = 0  # the part of `chunk_bytes` that was cloned from ordinary files
 
 
 @dataclass(frozen=True, slots=True)
@@ -184,6 +185,10 @@ class Store(LocalRecordStore, Protocol):
     is_shared: bool  # whether other processes may write to it as well
     # Increases after this process has written `LOST_CHUNKS` records. Unused in a shared store.
     loss_count: int
+
+    @property
+    def has_clones(self) -> bool:
+        """Whether chunks may share their disk blocks with ordinary files. Never blocks."""
 
     @property
     def is_rejecting_writes(self) -> bool:

@@ -20,9 +20,11 @@ from typing import Concatenate, Final, ParamSpec, Protocol, TypeVar
 import msgspec
 
 from aeorsync.errors import DiskFullError, UnavailableError
+from aeorsync.runtime import clock
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files, volumes
+from aeorsync.runtime.system.interface.files import FileDescriptor
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -36,6 +38,8 @@ _STEPS: Final = 8
 _QUOTA_BACKOFF_S: Final = 5.0
 _MAX_QUOTA_BACKOFF_S: Final = 600.0
 """Initial and maximum seconds for which a suspected quota is assumed. See `record_full_disk`."""
+_RELEASE_POLL_S: Final = 0.2
+_MAX_RELEASE_POLLS: Final = 25
 _UNITS: Final = ("bytes", "kB", "MB", "GB", "TB")
 _ADVICE: Final = (
     "the node keeps its files and their last good versions, and accepts uploads again once an"
@@ -67,6 +71,10 @@ class StorageSpace:
 
     def total(self) -> int:
         """Return the size of the disk in bytes."""
+        return sys.maxsize
+
+    def measure_free_bytes(self) -> int:
+        """Return the disk's free space once it has finished all deletions. May take seconds."""
         return sys.maxsize
 
     def claim_bytes(self, size: int) -> None:
@@ -125,6 +133,17 @@ class DiskSpace(StorageSpace):
 
     def total(self) -> int:
         return DiskUsage.for_folder(self._folder).total
+
+    def measure_free_bytes(self) -> int:
+        with suppress(OSError), FileDescriptor(files.open_directory(self._folder)) as folder:
+            volumes.sync(folder)  # btrfs releases the blocks of a deleted file at its next commit
+        free = DiskUsage.for_folder(self._folder).free
+        for _ in range(_MAX_RELEASE_POLLS):  # XFS releases them in the background
+            clock.sleep(_RELEASE_POLL_S)
+            earlier, free = free, DiskUsage.for_folder(self._folder).free
+            if free <= earlier:
+                break
+        return free
 
     def _compute_available(self, over_quota: int) -> int:
         disk = DiskUsage.for_folder(self._folder)

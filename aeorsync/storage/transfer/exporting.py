@@ -31,6 +31,7 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
 from aeorsync.storage.store.compression import is_intact, unpack
+from aeorsync.storage.store.outgoing import compress_cloned
 from aeorsync.storage.transfer.archive import (
     FORMAT,
     ArchiveEncoder,
@@ -225,7 +226,7 @@ class _ExportSource:
                     chunk = self._chunk(key, name, is_placed=is_placed)
                     self.catalog.add(name)
                     self.chunks += 1
-                    yield chunk
+                    yield from compress_cloned(self.repository.store, [chunk])
 
     def _chunk(self, key: bytes, name: bytes, *, is_placed: bool) -> StoredChunk:
         """Return a verified chunk of a file. A remote chunk must already have been borrowed."""

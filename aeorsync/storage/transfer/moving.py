@@ -34,6 +34,11 @@ from aeorsync.storage.store.movable import (
     MovableStoreState,
     reject_moved_store,
 )
+from aeorsync.storage.store.outgoing import (
+    ESTIMATE_CHUNKS,
+    compress_cloned,
+    estimate_compressed_size,
+)
 
 _PAGE: Final = 100_000
 """Number of chunks copied between flushes of the target."""
@@ -73,8 +78,7 @@ class StoreMove:
                 "then stop it and run the same command again"
             )
         MOVING_FROM.write(self._target, origin)
-        size = self._source.sizes().chunk_bytes - self._target.sizes().chunk_bytes
-        self._target.disk_space.require(size)
+        self._require_space()
         # The disk failure may have been temporary.
         self._source.retry_quarantined(
             {bytes.fromhex(name) for name in UNREADABLE_CHUNKS.all(self._source)}
@@ -109,6 +113,15 @@ class StoreMove:
                         "moved, and can be started as before"
                     )
             disable_source()
+
+    def _require_space(self) -> None:
+        source, disk_space = self._source, self._target.disk_space
+        size, copied = source.sizes().chunk_bytes, self._target.sizes().chunk_bytes
+        if source.has_clones and size - copied > disk_space.available_bytes():
+            rows = source.chunk_rows(b"", ESTIMATE_CHUNKS)
+            sample = (chunk for row in rows for chunk in source.peek([row.id]))
+            size = estimate_compressed_size(size, sample)
+        disk_space.require(size - copied)
 
     def _is_metadata_written(self, rest: MovableStoreState) -> bool:
         """Whether the target returns the written metadata, so that the source may be disabled."""
@@ -179,7 +192,7 @@ class StoreMove:
         wanted = self._target.touch(names)
         found = self._source.peek([name for name in names if name in wanted])
         intact = [chunk for chunk in found if is_intact(chunk)]
-        self._target.put_chunks(intact, are_missing=True)
+        self._target.put_chunks(compress_cloned(self._source, intact), are_missing=True)
         return len(wanted) - len(intact)
 
     def _copy_nodes(self, progress: Progress) -> int:

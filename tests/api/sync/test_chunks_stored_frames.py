@@ -23,6 +23,7 @@ from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, serving
 from tests.storage.stores import lose_chunks
+from tests.support.cloned_chunks import clone_content, copying_clones
 from tests.support.repositories import open_repository
 from tests.support.seeded import seeded_bytes
 
@@ -137,6 +138,24 @@ def test_chunk_lost_while_sending_comes_from_a_peer_or_aborts_the_response(
         found = fetch_verified_chunks(giver)
     assert found == PLAIN[: len(PLAIN) if is_known else min(len(found), 50)]
     assert (NAMES[50] in repository.missing_chunks(NAMES)) is not is_known
+
+
+def test_chunk_that_a_plain_clone_replaces_while_sending_still_arrives(
+    repository: Repository,
+) -> None:
+    ranges = repository.store.ranges
+
+    def late(names: Collection[bytes]) -> object:
+        found = ranges(names)
+        with copying_clones():
+            clone_content(repository, PLAIN[-1])
+        return found
+
+    with (
+        patch.object(repository.store, "ranges", late),
+        patch.object(ResponseSender, "_may_write_from_thread", return_value=False),
+    ):
+        assert fetch_verified_chunks(ChunkServer(repository)) == PLAIN
 
 
 def test_direct_sending_is_declined_if_a_chunk_is_in_no_pack_file(repository: Repository) -> None:

@@ -36,6 +36,7 @@ export function healthSection(stats, tasks) {
       "dl",
       { class: "facts" },
       statistic(t`Files and folders`, formatNumber(counts.entries - counts.system_entries)),
+      sizes.cloned_bytes ? statistic(t`Shared with synced folders`, formatSize(sizes.cloned_bytes)) : null,
       statistic(t`Snapshots`, formatNumber(counts.snapshots)),
       statistic(t`Memory`, formatSize(memory.resident_bytes)),
       statistic(t`Uptime`, formatDuration(identity.uptime_ms)),

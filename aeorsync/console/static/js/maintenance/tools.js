@@ -65,10 +65,11 @@ async function openGarbageCollectionDialog(start) {
   const purgeCheckbox = checkboxInput();
   const draw = async () => {
     free.disabled = true;
-    const { reclaimed_bytes: bytes, held_back: reason } = await dryRun(purgeCheckbox.checked);
+    const { reclaimed_bytes: bytes, held_back: reason, has_clones: hasClones } = await dryRun(purgeCheckbox.checked);
+    const amount = hasClones ? t`Up to ${formatSize(bytes)} can be freed.` : t`${formatSize(bytes)} can be freed.`;
     replaceContent(
       estimate,
-      bytes ? strongText(t`${formatSize(bytes)} can be freed.`) : t`There is no space to free right now.`,
+      bytes ? strongText(amount) : t`There is no space to free right now.`,
       reason && ` ${reason}`,
     );
     free.disabled = !bytes;
