@@ -1,4 +1,4 @@
-"""A node that shares blocks with ordinary files reports its size and its freed space truthfully."""
+"""A node that shares blocks with ordinary files reports its size and freed space truthfully."""
 
 import re
 from itertools import accumulate, pairwise
