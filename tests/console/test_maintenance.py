@@ -46,13 +46,13 @@ def test_space_that_is_shared_with_synced_folders_is_shown_and_not_promised(
     page.route("**/system/stats", lambda route: route.fulfill(json=stats))
     page.route("**/system/gc?*", lambda route: route.fulfill(json=estimate))
     navigate(page, "")
-    expect_text(page, "5 GB, of which 4 GB is shared with synced folders")
+    expect_text(page, "5.0 GB, of which 4.0 GB is shared with synced folders")
     check_layout(page, "overview-shared")
     open_and_wait_for_focus(page, "upkeep")
-    expect(page.locator(".facts")).to_contain_text("Shared with synced folders4 GB")
+    expect(page.locator(".facts")).to_contain_text("Shared with synced folders4.0 GB")
     check_layout(page, "upkeep-shared")
     press(page, "Estimate: Free up space")
-    expect_text(page, "Up to 2 GB can be freed.")
+    expect_text(page, "Up to 2.0 GB can be freed.")
     press(page, "Cancel")
 
 
