@@ -23,7 +23,7 @@ from aeorsync.wire.framing import Chunk, Decoder, Kind, parse_chunk
 from aeorsync.wire.limits import KIB, MIB
 from tests.server.site import GET, serving
 from tests.storage.stores import lose_chunks
-from tests.support.cloned_chunks import clone_content, copying_clones
+from tests.support.cloned_chunks import clone_contents
 from tests.support.repositories import open_repository
 from tests.support.seeded import seeded_bytes
 
@@ -147,8 +147,7 @@ def test_chunk_that_a_plain_clone_replaces_while_sending_still_arrives(
 
     def late(names: Collection[bytes]) -> object:
         found = ranges(names)
-        with copying_clones():
-            clone_content(repository, PLAIN[-1])
+        clone_contents(repository, PLAIN[-1])
         return found
 
     with (

@@ -26,7 +26,7 @@ from tests.api.blob_calls import fetch_chunks_framed
 from tests.storage.stores import pack_files
 from tests.support.api.nodes import NodeClient, loop, run_node_with_client
 from tests.support.backups import back_up, opened, read_files, write_files
-from tests.support.cloned_chunks import clone_content, copying_clones
+from tests.support.cloned_chunks import clone_contents
 from tests.support.cycles import context
 from tests.support.loops import run
 from tests.support.peer import FakePeer
@@ -43,8 +43,7 @@ SHRUNK = len(TABLE) // 5
 
 def add_clone(repository: Repository, content: bytes) -> list[bytes]:
     """Store ``/file`` as a clone, and return the ids of its chunks."""
-    with copying_clones():
-        clone_content(repository, content)
+    clone_contents(repository, content)
     put(repository, "/file", content)
     bounds = pairwise(accumulate(PLAIN.lengths(content), initial=0))
     return [chunk_id(content[start:end]) for start, end in bounds]
