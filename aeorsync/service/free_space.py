@@ -27,7 +27,9 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.lock import PairLock, lock_path
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.folder.lending.switch import is_lending
 from aeorsync.folder.model.remote import RemoteScope, Server
+from aeorsync.remote.address_cache import NodeChoice
 from aeorsync.runtime import blocking
 from aeorsync.service.user_records import record_of, user_registry
 
@@ -108,7 +110,8 @@ def _find_record(folder: SyncFolder) -> tuple[FolderRecord, set[str]]:
 def create_client(folder: SyncFolder) -> FolderClient:
     """Return a client with the login of a listed folder. Blocking."""
     node = resolve_target(folder.remote.url, None, profile=folder.profile)
-    roaming = roaming_for(dataclasses.replace(node, is_explicit=False), "one")
+    nodes: NodeChoice = "named" if is_lending(record_of(user_registry(), folder)) else "one"
+    roaming = roaming_for(dataclasses.replace(node, is_explicit=False), nodes)
     return FolderClient(
         node.url, node.key, authorities=node.cluster_ca, roaming=roaming, is_home=folder.home
     )

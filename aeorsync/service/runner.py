@@ -40,6 +40,7 @@ from aeorsync.folder.ledger.lock import FolderLock
 from aeorsync.folder.ledger.private_key import read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StoredOptions
 from aeorsync.folder.ledger.user_pauses import Pauses
+from aeorsync.folder.lending.switch import is_lending
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError, PrivateFolders
 from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event
@@ -248,7 +249,8 @@ class FolderRunner:
     def _create_client(
         self, node: TargetNode, limit: BandwidthLimit | None = None
     ) -> FolderClient:
-        roaming = roaming_for(node, "one")
+        # No other node can borrow the files, and a client would not come back from there.
+        roaming = roaming_for(node, "named" if is_lending(self._record) else "one")
         return FolderClient(
             node.url,
             node.key,

@@ -6,6 +6,9 @@ from contextlib import ExitStack
 import pytest
 
 from aeorsync.config.settings import Exit
+from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.folder.lending.switch import request_lending
+from aeorsync.service.watcher import NODE_CHANGED_MESSAGE
 from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, have_same_tree, pause, wait_until
@@ -177,6 +180,24 @@ def test_watching_client_learns_a_new_address_and_leaves_a_silent_one(stack, tmp
     write(laptop, {"up": "2"})
     wait_until(lambda: "down" in contents(laptop) and home.read("/docs/up") == b"2", 25)
     assert laptop.is_running
+
+
+def test_a_folder_that_lends_its_files_waits_for_its_own_node(stack, tmp_path, home, far):
+    server = logged_in(stack, tmp_path, "server", home)
+    succeed(server, "addresses", "try", far.url)
+    assert server.once().returncode == 0
+    (ledger,) = server.state.rglob("ledger.sqlite3")
+    request_lending(FolderRecord(ledger.parent))
+    server.start()
+    await_idle(home, server)
+
+    home.kill()
+    write(server, {"new": "1"})
+    server.await_state("offline")
+    assert far.read("/docs/new") is None
+    home.start()
+    wait_until(lambda: home.read("/docs/new") == b"1", 60)
+    assert NODE_CHANGED_MESSAGE not in [one.get("message") for one in server.events()]
 
 
 def test_commands_use_another_node_unless_they_concern_the_named_one(stack, tmp_path, home, far):

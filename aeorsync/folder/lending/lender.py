@@ -32,7 +32,7 @@ from aeorsync.folder.lending.pieces import (
     split_into_pieces,
     split_into_requests,
 )
-from aeorsync.folder.lending.space import Reclaiming, find_low_space
+from aeorsync.folder.lending.space import Reclaiming, find_low_space, fits_by_now
 from aeorsync.folder.lending.unlent import UnlentContent, UnlentContents
 from aeorsync.folder.model.events import Noted, Phase, Progress, Report
 from aeorsync.folder.model.local import ChunkRange, chunk_ranges
@@ -68,13 +68,11 @@ class Lender:
     Attributes:
         unlent: The contents that have yet to be lent.
         report: Receives the notes about files that are stored twice.
-        is_working: Whether the node accepted the last request.
     """
 
     def __init__(self, root: SafeRoot, ledger: Ledger, server: Server, report: Report) -> None:
         self.unlent = UnlentContents(ledger)
         self.report = report
-        self.is_working = True
         self._root = root
         self._server = server
         self._reclaiming = Reclaiming()
@@ -88,10 +86,8 @@ class Lender:
         except AeorError as error:
             if error.retry:
                 raise
-            self.is_working = False
             self._note("", f"new files are stored twice for now: {error.message}")
             return None
-        self.is_working = True
         for piece, result in zip(pieces, reply.pieces, strict=True):
             if result.state is PieceState.REFUSED:
                 self._note(piece.path, f"it is stored twice: {result.reason}")
@@ -99,6 +95,10 @@ class Lender:
             await blocking.run(self.unlent.follow_data_folder, reply.data_folder)
             self._data_folder = reply.data_folder
         return reply
+
+    async def poll(self) -> bool:
+        """Return whether this node borrows files, and notice if its data folder has changed."""
+        return await self.send([]) is not None
 
     def _note(self, path: str, message: str) -> None:
         """Report each message once, even if it applies to many paths."""
@@ -156,7 +156,7 @@ class Lender:
             if is_under_way and space.is_worth_waiting_for(reply.reclaimable_bytes):
                 await asyncio.sleep(_SPACE_POLL_S)
                 continue
-            if await blocking.run(self._root.has_free_space, size):
+            if await blocking.run(fits_by_now, self._root, size):
                 return
             # The disk may be full of files that were downloaded, but not lent before a crash.
             try:
@@ -170,7 +170,7 @@ class Lender:
     async def lend_all(self, report: Report) -> None:
         """Lend all listed contents, and report the progress. A failure is only noted."""
         try:
-            if await self.send([]) is None:
+            if not await self.poll():
                 return
             count, size = await blocking.run(self.unlent.total)
             files_done = bytes_done = 0
@@ -195,7 +195,7 @@ class Lender:
             await is_due.wait()
             is_due.clear()
             try:
-                if await self.send([]) is not None:
+                if await self.poll():
                     while await self._lend_newest():
                         pass
             except AeorError:  # a pass reports what also hinders syncing
@@ -205,7 +205,7 @@ class Lender:
 
     async def _lend_newest(self, on_progress: Callable[[int, int], None] | None = None) -> bool:
         """Lend one large file or several small ones. Return whether any left the list."""
-        rows = await blocking.run(self.unlent.newest, MAX_PIECES)
+        rows = await blocking.run(self.unlent.next_rows, MAX_PIECES)
         some = next(split_into_batches(((row, row.size) for row in rows), MAX_BYTES), [])
         return bool(some) and await self._lend_listed(some, on_progress)
 

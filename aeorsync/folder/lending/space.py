@@ -41,6 +41,15 @@ def find_low_space(root: SafeRoot, size: int) -> LowSpace | None:
     return LowSpace(left, fits)
 
 
+def fits_by_now(root: SafeRoot, size: int) -> bool:
+    """Whether so many bytes fit, counting the space of files that were just deleted. Blocking."""
+    with translate_disk_errors(""):
+        if root.has_free_space(size):
+            return True
+        root.sync()  # until then, btrfs does not report that space as free
+        return root.has_free_space(size)
+
+
 class Reclaiming:
     """Follows the bytes that the node is about to free. Use it from a single event loop."""
 

@@ -49,4 +49,4 @@ def has_lent_all(record: FolderRecord) -> bool:
         return False
     with Ledger(record.ledger, read_only=True) as ledger:
         is_current = ledger.journal.lending_request == request_id
-        return is_current and not UnlentContents(ledger).newest(1)
+        return is_current and UnlentContents(ledger).is_empty()

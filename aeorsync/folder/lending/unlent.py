@@ -9,8 +9,9 @@ can leave a file out.
     its fingerprint changes, as by an equal rewrite  its content
     it is replaced or forgotten                      its old content, which a twin may still have
 
-A *sweep* lists all contents. The newest rows are lent first, so a change does not wait for a
-sweep. A content is listed once, so identical files do not take the sharing from each other.
+A *sweep* moves a cursor over all synced files, and lists the next ones whenever the table is empty.
+The newest rows are lent first, so a change does not wait for a sweep. Of identical files, always
+the same one is lent, so they do not take the sharing from each other.
 
 Blocking and thread-safe.
 """
@@ -51,10 +52,9 @@ _SCHEMA: Final = (
         {_ADD} VALUES (OLD.content, OLD.size);
     END""",
 )
-# Backwards, so that the newest rows come first in the order in which the files were recorded.
-_SWEEP: Final = (
-    f"{_ADD} SELECT content, size FROM entries WHERE {IS_LENDABLE} ORDER BY folder DESC, name DESC"  # noqa: S608
-)
+_AFTER_CURSOR: Final = f"FROM entries WHERE (folder, name) > (?,?) AND {IS_LENDABLE}"
+_SWEEP_START: Final = (0, "")
+_SWEEP_STEP_FILES: Final = 1000
 
 
 class UnlentContent(NamedTuple):
@@ -79,7 +79,7 @@ class UnlentContents:
                 if not ledger.select("SELECT 1 FROM sqlite_master WHERE name = 'unlent'"):
                     for statement in _SCHEMA:
                         ledger.write(statement, [()])
-                ledger.write(_SWEEP, [()])
+                ledger.journal.lending_cursor = _SWEEP_START
                 ledger.journal.lending_request = request_id
 
     def follow_data_folder(self, data_folder: str) -> None:
@@ -88,11 +88,33 @@ class UnlentContents:
         if ledger.journal.lent_to != data_folder:
             with ledger.transaction():
                 if ledger.journal.lent_to is not None:
-                    ledger.write(_SWEEP, [()])
+                    ledger.journal.lending_cursor = _SWEEP_START
                 ledger.journal.lent_to = data_folder
 
-    def newest(self, count: int) -> list[UnlentContent]:
-        """Return the rows to lend next."""
+    def is_empty(self) -> bool:
+        """Whether nothing is listed, and no sweep is under way."""
+        with self._ledger.lock:
+            return self._ledger.journal.lending_cursor is None and not self._select_newest(1)
+
+    def next_rows(self, count: int) -> list[UnlentContent]:
+        """Return the rows to lend next. They stay listed until they are removed."""
+        if not self._select_newest(1):
+            self._advance_sweep()
+        return self._select_newest(count)
+
+    def _advance_sweep(self) -> None:
+        ledger = self._ledger
+        with ledger.lock:
+            if (cursor := ledger.journal.lending_cursor) is None:
+                return
+            text = f"SELECT folder, name, content, size {_AFTER_CURSOR} ORDER BY 1, 2 LIMIT ?"
+            rows = ledger.select(text, (*cursor, _SWEEP_STEP_FILES))
+            with ledger.transaction(durable=False):
+                # Backwards, so that the first file is the newest row.
+                ledger.write(f"{_ADD} VALUES (?,?)", (row[2:] for row in reversed(rows)))
+                ledger.journal.lending_cursor = rows[-1][:2] if rows else None
+
+    def _select_newest(self, count: int) -> list[UnlentContent]:
         rows = self._ledger.select("SELECT * FROM unlent ORDER BY id DESC LIMIT ?", (count,))
         return [UnlentContent(*row) for row in rows]
 
@@ -102,9 +124,12 @@ class UnlentContents:
         return [UnlentContent(*row) for row in sorted(rows)]
 
     def total(self) -> tuple[int, int]:
-        """Return the number of listed contents and their size."""
-        count, size = self._ledger.select("SELECT count(*), total(size) FROM unlent")[0]
-        return count, int(size)
+        """Return at most how many contents are left to lend, and their size."""
+        ledger = self._ledger
+        totals = ledger.select("SELECT count(*), total(size) FROM unlent")
+        if (cursor := ledger.journal.lending_cursor) is not None:
+            totals += ledger.select(f"SELECT count(*), total(size) {_AFTER_CURSOR}", cursor)
+        return sum(count for count, _ in totals), int(sum(size for _, size in totals))
 
     def find_file(self, content: bytes) -> tuple[str, bytes] | None:
         """Return the path and packed chunk list of the file to lend for a content.

@@ -35,6 +35,7 @@ from tests.folder.scenarios import (
 from tests.support import mounts, slices
 from tests.support.loops import run, until
 from tests.support.nodes import NodeProcess
+from tests.support.private import PrivateFolderSetup
 
 MB = 1_000_000
 BOTH_DISKS = pytest.mark.parametrize("disk", ["btrfs", "xfs"], indirect=True)
@@ -153,6 +154,17 @@ def test_a_folder_lends_nothing_until_that_is_requested(
     assert has_lent_all(record(server))
     last = [event for event in server.events if isinstance(event, Progress)][-1]
     assert last == Progress(Phase.LEND, 1, 1, 3 * MB, 3 * MB)
+
+
+def test_a_private_folder_is_never_lent(
+    disk: Path, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lenders = record_calls(monkeypatch, Lender, "__init__")
+    device = PrivateFolderSetup(node, "/diary", disk).add_device()
+    (device.path / "f").write_bytes(data("f", 500_000))
+    request_lending(FolderRecord(device.ledger.parent))
+    assert device.sync().uploaded == 1
+    assert not lenders
 
 
 async def test_a_watching_client_syncs_changes_while_it_lends_older_files(server: Person) -> None:
@@ -313,6 +325,7 @@ def test_a_file_that_is_rewritten_with_equal_content_is_lent_again(
 def test_the_twin_of_a_deleted_or_edited_file_is_lent(server: Person, *, is_edited: bool) -> None:
     for name in "ab":
         server.write(name, data("twin", 500_000))
+    server.sync()
     request_lending(record(server))
     server.sync()
     assert shared_files(server) == ["a"]
@@ -328,6 +341,7 @@ def test_the_twin_of_a_deleted_or_edited_file_is_lent(server: Person, *, is_edit
 def test_a_sweep_does_not_move_the_sharing_between_identical_files(server: Person) -> None:
     for name in "abc":
         server.write(name, data("twin", 500_000))
+    server.sync()
     request_lending(record(server))
     server.sync()
     request_lending(record(server))
@@ -354,13 +368,13 @@ def test_files_are_lent_again_after_the_data_folder_was_copied(server: Person) -
 
 
 @BOTH_DISKS
-@pytest.mark.parametrize("sizes", [{"film": 170 * MB}, photos(170, MB)], ids=["file", "folder"])
+@pytest.mark.parametrize("sizes", [{"film": 110 * MB}, photos(110, MB)], ids=["file", "folder"])
 def test_more_than_the_free_space_can_arrive(
     disk: Path, server: Person, laptop: Person, sizes: dict[str, int]
 ) -> None:
     write_files(laptop, sizes)
     laptop.sync()
-    leave_free(disk, 140 * MB)
+    leave_free(disk, 100 * MB)
     request_lending(record(server))
     assert not server.sync().problems
     for name, size in sizes.items():
@@ -368,17 +382,43 @@ def test_more_than_the_free_space_can_arrive(
     assert shared_files(server) == sorted(sizes)
 
 
+@pytest.mark.parametrize("rights", ["crudl---", "-r--l---"])
+def test_a_limited_key_lends_what_it_downloads(
+    server: Person, laptop: Person, rights: str
+) -> None:
+    write_files(laptop, {"large": 20 * MB, "small": 500_000})
+    laptop.sync()
+    rules = [{"/files": rights}, {"/files/**": rights}, {"**": "--------"}]
+    server.token = server.node.post("/auth/keys", rules=rules)["key"]
+    request_lending(record(server))
+    assert not server.sync().problems
+    assert notes(server) == []
+    assert measured(server) == Sharing(20_500_000, 0)
+
+
+def test_a_file_that_cannot_fit_is_not_begun_if_the_node_cannot_borrow(
+    disk: Path, server: Person, laptop: Person
+) -> None:
+    write_files(laptop, {"film": 80 * MB})
+    laptop.sync()
+    leave_free(disk, 100 * MB)
+    request_lending(record(server))
+    with patch.object(SyncCalls, "lend_files", side_effect=ConflictError("it is elsewhere")):
+        assert [problem.path for problem in server.sync().problems] == ["film"]
+    assert free_bytes(disk) > 90 * MB
+
+
 def test_a_disk_full_of_downloads_that_were_never_lent_is_freed(
     disk: Path, server: Person, laptop: Person
 ) -> None:
-    write_files(laptop, photos(150, MB))
+    write_files(laptop, photos(90, MB))
     laptop.sync()
-    leave_free(disk, 140 * MB)
+    leave_free(disk, 100 * MB)
     request_lending(record(server))
     with patch.object(SyncCalls, "lend_files", side_effect=ConflictError("it is elsewhere")):
         assert server.sync().problems
     assert not server.sync().problems
-    assert len(shared_files(server)) == 150
+    assert len(shared_files(server)) == 90
 
 
 def test_a_file_is_lent_after_a_kill_between_its_download_and_the_lending(
@@ -395,14 +435,14 @@ def test_a_file_is_lent_after_a_kill_between_its_download_and_the_lending(
 def test_a_copy_of_a_shared_file_that_cannot_fit_is_not_begun(
     disk: Path, server: Person, laptop: Person
 ) -> None:
-    write_files(server, {"film": 120 * MB})
+    write_files(server, {"film": 80 * MB})
     request_lending(record(server))
     sync(server, laptop)
     shutil.copy(laptop.path / "film", laptop.path / "copy")
     laptop.sync()
-    leave_free(disk, 120 * MB)
+    leave_free(disk, 100 * MB)
     assert [problem.path for problem in server.sync().problems] == ["copy"]
-    assert free_bytes(disk) > 110 * MB
+    assert free_bytes(disk) > 90 * MB
 
 
 def test_downloads_continue_if_the_node_never_frees_what_it_announces(

@@ -13,7 +13,7 @@ def file(content: bytes, size: int = 65_536) -> SyncedState:
 
 
 def listed(unlent: UnlentContents) -> list[bytes]:
-    return [row.content for row in unlent.newest(100)]
+    return [row.content for row in unlent.next_rows(100)]
 
 
 @pytest.fixture
@@ -24,7 +24,8 @@ def unlent(ledger: Ledger) -> UnlentContents:
     made = UnlentContents(ledger)
     made.follow_request("first")
     made.follow_data_folder("here")
-    made.remove(made.newest(100))
+    while rows := made.next_rows(100):
+        made.remove(rows)
     return made
 
 
@@ -35,7 +36,7 @@ def test_a_new_request_lists_each_content_once_in_the_order_of_the_files(
     assert listed(unlent) == []
     with Ledger(ledger.path) as reopened:
         UnlentContents(reopened).follow_request("second")
-    assert listed(unlent) == [b"twin", b"other"]
+        assert listed(UnlentContents(reopened)) == [b"twin", b"other"]
 
 
 def test_another_data_folder_lists_everything_again(unlent: UnlentContents) -> None:
@@ -48,7 +49,27 @@ def test_another_data_folder_lists_everything_again(unlent: UnlentContents) -> N
 def test_a_new_file_goes_before_a_sweep(unlent: UnlentContents, ledger: Ledger) -> None:
     unlent.follow_request("second")
     ledger.record_synced([("z", file(b"new")), ("tiny", file(b"tiny", 5))])
-    assert listed(unlent) == [b"new", b"twin", b"other"]
+    assert listed(unlent) == [b"new"]
+    unlent.remove(unlent.next_rows(1))
+    assert listed(unlent) == [b"twin", b"other"]
+    ledger.record_synced([("y", file(b"newer"))])
+    assert listed(unlent)[0] == b"newer"
+
+
+def test_an_interrupted_sweep_resumes_and_reaches_every_file(ledger: Ledger) -> None:
+    contents = [b"%04d" % number for number in range(2500)]
+    ledger.record_synced((f"{one[:2].decode()}/{one.decode()}", file(one)) for one in contents)
+    UnlentContents(ledger).follow_request("first")
+    lent: list[bytes] = []
+    while len(lent) < 2500:
+        with Ledger(ledger.path) as reopened:
+            unlent = UnlentContents(reopened)
+            assert not unlent.is_empty()
+            assert unlent.total() == (2500 - len(lent), (2500 - len(lent)) * 65_536)
+            rows = unlent.next_rows(300)
+            lent += [row.content for row in rows]
+            unlent.remove(rows)
+    assert lent == contents
 
 
 def test_an_edit_lists_the_old_content_too(unlent: UnlentContents, ledger: Ledger) -> None:
@@ -77,7 +98,7 @@ def test_a_content_that_is_listed_again_while_it_is_lent_stays(
     unlent: UnlentContents, ledger: Ledger
 ) -> None:
     ledger.record_synced([("d", file(b"new"))])
-    being_lent = unlent.newest(100)
+    being_lent = unlent.next_rows(100)
     ledger.record_synced([("d", file(b"new"))])
     unlent.remove(being_lent)
     assert listed(unlent) == [b"new"]
