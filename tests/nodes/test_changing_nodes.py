@@ -8,7 +8,7 @@ import pytest
 from aeorsync.config.settings import Exit
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.lending.switch import request_lending
-from aeorsync.service.watcher import NODE_CHANGED_MESSAGE
+from aeorsync.service.failures import NODE_CHANGED_MESSAGE
 from tests.support.idle import await_idle
 from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess, have_same_tree, pause, wait_until

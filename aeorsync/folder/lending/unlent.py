@@ -9,7 +9,7 @@ can leave a file out.
     its fingerprint changes, as by an equal rewrite  its content
     it is replaced or forgotten                      its old content, which a twin may still have
 
-A *sweep* moves a cursor over all synced files, and lists the next ones whenever the table is empty.
+A *sweep* moves a cursor over all synced files, and lists more whenever the table is empty.
 The newest rows are lent first, so a change does not wait for a sweep. Of identical files, always
 the same one is lent, so they do not take the sharing from each other.
 

@@ -51,7 +51,7 @@ def test_a_new_file_goes_before_a_sweep(unlent: UnlentContents, ledger: Ledger) 
     ledger.record_synced([("z", file(b"new")), ("tiny", file(b"tiny", 5))])
     assert listed(unlent) == [b"new"]
     unlent.remove(unlent.next_rows(1))
-    assert listed(unlent) == [b"twin", b"other"]
+    assert listed(unlent) == [b"twin", b"other", b"new"]
     ledger.record_synced([("y", file(b"newer"))])
     assert listed(unlent)[0] == b"newer"
 
