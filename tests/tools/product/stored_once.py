@@ -10,7 +10,7 @@ from typing import Final
 
 from tests.support.mounts import run
 from tests.support.nodes import wait_until
-from tests.tools.folders.trees import digest
+from tests.tools.folders.trees import digest, original_of
 from tests.tools.product.laptop import Laptop
 from tests.tools.product.model import CLONED_BYTES, InvariantError
 from tests.tools.product.scripts import TOP
@@ -27,7 +27,7 @@ def require_shared_blocks(laptop: Laptop) -> None:
     """Every large content in the folder has blocks that the node's data folder has too."""
     copies = defaultdict(list)
     for file in laptop.folder.rglob("*"):
-        if file.is_file() and not file.is_symlink() and file.stat().st_size >= CLONED_BYTES:
+        if _is_lent(file):
             copies[digest(file.read_bytes())].append(file)
     assert copies, "the run has left no file that could share blocks"
 
@@ -39,6 +39,13 @@ def require_shared_blocks(laptop: Laptop) -> None:
         wait_until(lambda: not find_separate())  # a watching client lends after its pass
     except TimeoutError:
         raise InvariantError("truth", "files are stored twice", str(find_separate())) from None
+
+
+def _is_lent(file: Path) -> bool:
+    """Whether a path is a large file, and no conflict copy (synced-folders.md)."""
+    if file.is_symlink() or not file.is_file():
+        return False
+    return file.stat().st_size >= CLONED_BYTES and original_of(file.name) == file.name
 
 
 def _shared_blocks(*files: Path) -> set[int]:
