@@ -59,7 +59,7 @@ def plan_storage(
         ):
             plan = StoragePlan("you chose to keep the format of its data folder")
     if not plan.lends:
-        print_notice(f"The server stores a second copy of these files: {plan.reason}.")
+        print_notice(f"The server needs a second copy of these files: {plan.reason}.")
     if is_new:
         from aeorsync.cli.devices.second_copy import check_space  # noqa: PLC0415  # loads the scan
 

@@ -94,7 +94,7 @@ def describe_added(storage: FolderStorage) -> str:
             "The service is still working on storing these files once. To check on it, run "
             "`aeorsync status`."
         )
-    summary = f"This folder has {_describe_sizes(sharing)}."
+    summary = f"This folder has {', '.join(_describe_sizes(sharing))}."
     return f"{summary} {_BACKUP_ADVICE}" if sharing.once_bytes else summary
 
 
@@ -106,13 +106,14 @@ def render_storage(storage: FolderStorage) -> Iterator[Text]:
         yield printable_text(text, "yellow")
         return
     is_expected = storage.is_working or _is_within_promise(sharing.twice_bytes, sharing)
-    text = f"  {storage.folder}: {_describe_sizes(sharing)}"
-    yield printable_text(text, "" if is_expected else "yellow")
+    yield printable_text(f"  disk space of {storage.folder}:", "" if is_expected else "yellow")
+    for size in _describe_sizes(sharing):
+        yield Text(f"    {size}")
     if sharing.twice_bytes:
         if storage.is_working:
             yield Text("    The service is still working on it.")
-        yield Text("    To store it once again:")
-        yield printable_text(f"    {command_line('add', storage.folder)}", "cyan")
+        yield Text("    To store it only once, run:")
+        yield printable_text(f"      {command_line('add', storage.folder)}", "cyan")
 
 
 def _total(sharing: Sharing) -> int:
@@ -123,11 +124,11 @@ def _is_within_promise(extra_bytes: int, sharing: Sharing) -> bool:
     return extra_bytes <= _PROMISED_OVERHEAD * _total(sharing)
 
 
-def _describe_sizes(sharing: Sharing) -> str:
+def _describe_sizes(sharing: Sharing) -> list[str]:
     about = "" if sharing.is_exact else "about "
     parts = [f"{about}{format_size(sharing.once_bytes)} stored once"]
     if sharing.twice_bytes:
         parts.append(f"{about}{format_size(sharing.twice_bytes)} stored twice")
     if sharing.small_bytes:
         parts.append(f"{format_size(sharing.small_bytes)} in files too small to share space")
-    return ", ".join(parts)
+    return parts

@@ -20,6 +20,7 @@ def test_stats_report_identity_counts_sizes_and_health(call: NodeClient) -> None
     call("POST", "/versions/snapshots", json={"name": "s"})
     told = call("GET", "/system/stats").json()
     assert told["identity"]["node_id"] == 7
+    assert told["identity"]["store"] == "embedded"
     assert told["counts"]["chunks"] >= 1
     assert told["counts"]["entries"] - told["counts"]["system_entries"] == len(("d", "d/a"))
     assert (told["counts"]["snapshots"], told["counts"]["peers"]) == (1, 0)
