@@ -17,7 +17,7 @@ def machine_name() -> str:
     boot_id = processes.boot_id()
     if not boot_id:
         return ""
-    return blake3(boot_id.encode(), derive_key_context="aeorsync machine name").hexdigest(8)
+    return blake3(boot_id.encode(), derive_key_context="aeorsync-machine-name").hexdigest(8)
 
 
 def is_this_machine(name: str) -> bool:

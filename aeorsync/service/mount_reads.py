@@ -53,8 +53,8 @@ class ReadConnection:
     async def is_node_on_this_machine(self) -> bool:
         """Ask the node where it runs. Raises an `AeorError` if it cannot be reached."""
         await self.connect()
-        config = self._plain_client and await self._plain_client.blob_config()
-        return config is not None and machine.is_this_machine(config.machine)
+        client = self._plain_client
+        return client is not None and machine.is_this_machine((await client.blob_config()).machine)
 
     async def close(self) -> None:
         """Close all connections."""

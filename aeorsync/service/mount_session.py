@@ -153,8 +153,7 @@ class MountSession:
         else:
             await blocking.run(require_outside_private_folders, self._state.directory)
         if is_trial:
-            serving = self._mount.serve(self._state.directory, self._is_mounted.set)
-            await run_until_first_done(serving, self._is_mounted.wait())
+            await self._mount_briefly()
             return Exit.INTERRUPTED if signals.is_received else Exit.OK
         try:
             await run_until_first_done(
@@ -175,6 +174,13 @@ class MountSession:
         if self._sync_code is not None:  # the watching sync has ended, and that ended the mount
             return self._end(self._sync_code, self._sync_screen.failure)
         return await self._upload_remaining_changes()
+
+    async def _mount_briefly(self) -> None:
+        async def wait_until_mounted() -> None:
+            await self._is_mounted.wait()
+
+        serving = self._mount.serve(self._state.directory, self._is_mounted.set)
+        await run_until_first_done(serving, wait_until_mounted())
 
     def _is_ready(self) -> bool:
         """Whether the tree can be shown without the server. Blocking."""

@@ -557,6 +557,14 @@ def test_a_mount_shows_the_server_and_keeps_pinned_files_while_offline(
     remains = laptop.path(".local/state/aeorsync/mounts").glob("*/*")
     assert [path.name for path in remains] == ["lock"]
     assert download(nas, "/photos/2026/cat.jpg") == "a cat"
+    page.run("--service")
+    assert laptop.run("cat photos/2026/cat.jpg").stdout == "a cat"
+    page.run("service remove")
+    assert laptop.run("ls photos").stdout == ""
+    laptop.run("mount -t tmpfs none /srv")
+    page.run("--allow-other")
+    assert laptop.run("stat -c %a /srv/photos").stdout == "755\n"
+    laptop.run("aeorsync service remove /srv/photos")
 
 
 def test_a_backup_restores_a_node_and_its_devices_follow_it_to_another_machine(
