@@ -24,6 +24,8 @@ async def free_replaced_copies(clones: Clones) -> None:
             if clones.has_records:
                 await _wait_until_quiet_or_urgent(clones, was_put)
                 await _reclaim(clones)
+                if await blocking.run(lambda: clones.reclaimable_bytes):
+                    continue  # clones have replaced chunks while they were being copied
             await was_put.wait()
     finally:
         clones.on_put = lambda: None

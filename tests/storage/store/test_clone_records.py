@@ -10,7 +10,14 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.storage.store.embedded import EmbeddedStore
-from tests.storage.stores import HEAD, chunk, flip_bit, has_all_chunks, put_durable_chunks
+from tests.storage.stores import (
+    HEAD,
+    chunk,
+    flip_bit,
+    has_all_chunks,
+    pack_files,
+    put_durable_chunks,
+)
 from tests.support.cloned_chunks import clone_file, copying_clones
 from tests.support.cycles import random_bytes
 
@@ -85,3 +92,23 @@ def test_only_damage_in_a_clone_record_is_reported_for_an_ordinary_file(
 ) -> None:
     store.clones.record_damage(store._locate(IDS))
     assert store.clones.damage.list_reported() == set(IDS[:4])
+
+
+@pytest.mark.parametrize("step", ["read", "append"])
+def test_copies_that_clones_replace_during_a_compaction_are_freed_too(
+    store: EmbeddedStore, tmp_path: Path, step: str
+) -> None:
+    first, second = ([random_bytes(200_000, n) for n in range(k, k + 10)] for k in (10, 20))
+    put_durable_chunks(store, *map(chunk, first + second))
+    clone_file(store, tmp_path / "first", first)
+
+    def lend_meanwhile(*arguments: object) -> object:
+        delattr(store._packs, step)
+        clone_file(store, tmp_path / "second", second)
+        return getattr(store._packs, step)(*arguments)
+
+    setattr(store._packs, step, lend_meanwhile)
+    for _ in range(2):
+        store.clones.reclaim()
+    assert sum(pack.stat().st_size for pack in pack_files(tmp_path)) < 4_100_000
+    assert has_all_chunks(store, *map(chunk, first + second))
