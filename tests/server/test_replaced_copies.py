@@ -11,7 +11,14 @@ import pytest
 from aeorsync.errors import DiskFullError
 from aeorsync.server import replaced_copies
 from aeorsync.storage.store.embedded import EmbeddedStore
-from tests.storage.stores import HEAD, chunk, full_disk, has_all_chunks, pack_files, put_durable_chunks
+from tests.storage.stores import (
+    HEAD,
+    chunk,
+    full_disk,
+    has_all_chunks,
+    pack_files,
+    put_durable_chunks,
+)
 from tests.support.cloned_chunks import clone_file, copying_clones
 from tests.support.cycles import random_bytes
 
@@ -55,13 +62,17 @@ async def test_copies_are_freed_when_lending_has_ended(
         await require_one_copy(store, tmp_path)
 
 
-async def test_copies_from_before_the_start_are_freed(store: EmbeddedStore, tmp_path: Path) -> None:
+async def test_copies_from_before_the_start_are_freed(
+    store: EmbeddedStore, tmp_path: Path
+) -> None:
     clone_file(store, tmp_path / "film", FILM)
     async with running(store, 0.05):
         await require_one_copy(store, tmp_path)
 
 
-async def test_copies_are_freed_at_once_on_a_low_disk(store: EmbeddedStore, tmp_path: Path) -> None:
+async def test_copies_are_freed_at_once_on_a_low_disk(
+    store: EmbeddedStore, tmp_path: Path
+) -> None:
     with patch.object(store.disk_space, "available_bytes", lambda: 10_000_000):
         async with running(store, 3600):
             clone_file(store, tmp_path / "film", FILM)

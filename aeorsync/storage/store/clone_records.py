@@ -93,7 +93,9 @@ def read_rows(pack: int, body: range, count: int) -> list[tuple[bytes, int, int]
     table = files.read_at(pack, min(min(count, MAX_CHUNKS) * HEADER.size, len(body)), body.start)
     end = min(body.stop, files.fstat(pack).st_size)
     found = []
-    for name, _, offset, size in HEADER.iter_unpack(table[: len(table) - len(table) % HEADER.size]):
+    for name, _, offset, size in HEADER.iter_unpack(
+        table[: len(table) - len(table) % HEADER.size]
+    ):
         if size and body.start + offset + size <= end:
             found.append((name, body.start + offset, size))
     return found

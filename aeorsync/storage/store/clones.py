@@ -14,7 +14,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from aeorsync.core.dicts import group_pairs
@@ -54,7 +53,6 @@ class Clones:
     def __init__(
         self,
         store: Store,
-        folder: Path,
         database: Database,
         packs: Packs,
         totals: CloneTotals,
@@ -64,9 +62,9 @@ class Clones:
         locate: Callable[[Collection[bytes]], dict[bytes, Location]],
         compact: Callable[[float, Callable[[], bool], set[int]], object],
     ) -> None:
-        """``folder`` holds the packs. The functions flush them, search the index and compact."""
+        """The functions flush the packs, search the index and compact."""
         self._store = store
-        self._folder = folder
+        self._folder = packs.folder
         self._database = database
         self._packs = packs
         self._totals = totals
@@ -79,7 +77,7 @@ class Clones:
         self.has_records = database.rows("PRAGMA user_version") == [(CLONES_VERSION,)]
         """Whether the data folder has the format that its first clone record gives it."""
         # A move keeps the copy mark, but not the place.
-        place = str(folder.resolve()), files.stat(folder, follow_symlinks=True).st_ino
+        place = str(packs.folder.resolve()), files.stat(packs.folder, follow_symlinks=True).st_ino
         identity = ascii((store.head().node, COPY_MARK.read(store), place))
         self.folder_id = content_hash(identity.encode())[:16].hex()
         """Changes when the data is moved, copied or restored, which ends the sharing."""
@@ -213,7 +211,12 @@ class Clones:
         first, expected = start, None
         for name, size in chunks:
             at = locations.get(name)
-            if at and at.codec == PLAIN and at.size == size and self._totals.of_pack(at.pack).cloned:
+            if (
+                at
+                and at.codec == PLAIN
+                and at.size == size
+                and self._totals.of_pack(at.pack).cloned
+            ):
                 if expected != (start, at.pack, at.at):
                     if adjacent:
                         yield first, adjacent
@@ -291,6 +294,9 @@ class Clones:
         except BaseException:
             self._has_reclaim_failed = True
             raise
+        if not self._store.disk_space.is_low:  # on a full disk, the log could not grow again
+            with suppress(UnavailableError):
+                self._database.truncate_log()  # up to 16 MB, which is much beside a small folder
 
     def _settle(self, replaced: dict[int, int]) -> None:
         """Stop counting copies whose packs were not worth rewriting."""

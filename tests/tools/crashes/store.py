@@ -377,7 +377,7 @@ def _clones(store: Store) -> None:
         store.do(_collect_on_a_full_disk(store.wall))
 
 
-def _has_format_of_its_packs(repository: Repository, folder: Path) -> None:
+def _has_format_of_its_packs(repository: Repository, _folder: Path) -> None:
     """No older version can open a folder with a clone record, even one that is not indexed."""
     packs = repository.store._packs  # type: ignore[attr-defined]
     if any(packs.list_clone_records(number) for number in packs.sizes()):
