@@ -52,7 +52,10 @@ class Piece(NamedTuple):
 
 
 def split_into_pieces(
-    files: Iterable[tuple[str, Iterable[ChunkRange]]], piece_bytes: int = PIECE_BYTES, *, min_bytes: int = MIN_PIECE_BYTES
+    files: Iterable[tuple[str, Iterable[ChunkRange]]],
+    piece_bytes: int = PIECE_BYTES,
+    *,
+    min_bytes: int = MIN_PIECE_BYTES,
 ) -> Iterator[Piece]:
     """Yield pieces for some chunks of each path, without repeats and runs that are too short."""
     seen: set[bytes] = set()

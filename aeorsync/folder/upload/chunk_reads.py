@@ -1,15 +1,36 @@
-"""Reads the chunks that an upload sends, and compresses them."""
+"""Reads the chunks that an upload sends, and compresses them, or lends them instead."""
 
 from collections.abc import Iterable
 
 from aeorsync.client.calls.uploads import compress_chunk
 from aeorsync.errors import AeorError
+from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.file_content import ParentDirectoryCache, ReadResults, read_range
 from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import ChunkRange
 from aeorsync.folder.model.steps import Upload
 from aeorsync.wire.framing import Chunk
+
+
+async def lend_wanted_chunks(
+    context: PassContext, sources: Iterable[Upload], wanted: set[bytes]
+) -> dict[str, AeorError]:
+    """Remove the chunks that could be lent from ``wanted``. Return the errors by path."""
+    if context.lender is None:
+        return {}
+    began = context.request_sizer.start_time()
+    lent = await context.lender.lend_uploads(
+        (
+            one.path,
+            (chunk for chunk in local.chunk_ranges(one.content.chunks) if chunk.id in wanted),
+        )
+        for one in sources
+        if one.content is not None
+    )
+    context.request_sizer.record_request(lent.size, began)
+    wanted.difference_update(lent.ids)
+    return lent.failed
 
 
 def read_wanted_chunks(

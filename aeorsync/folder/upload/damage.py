@@ -23,10 +23,14 @@ _DAMAGED_MESSAGE: Final = (
 )
 
 
-async def find_damaged(context: PassContext, lender: Lender, uploads: Iterable[Upload]) -> dict[str, AeorError]:
+async def find_damaged(
+    context: PassContext, lender: Lender, uploads: Iterable[Upload]
+) -> dict[str, AeorError]:
     """Return an error for each file that has known damage in place of a synced chunk."""
     changed = ((upload.path, _list_replaced_chunks(context, upload)) for upload in uploads)
-    suspects = (piece._replace(is_suspect=True) for piece in split_into_pieces(changed, min_bytes=1))
+    suspects = (
+        piece._replace(is_suspect=True) for piece in split_into_pieces(changed, min_bytes=1)
+    )
     requests = split_into_requests(suspects)
     damaged: dict[str, AeorError] = {}
     while pieces := await blocking.run(next, requests, None):
