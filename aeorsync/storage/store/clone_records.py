@@ -51,7 +51,7 @@ def block_size(descriptor: int) -> int:
 
 
 def write_record(run: ChunkRun, pack: int, at: int) -> int:
-    """Write a clone record at the end of an open pack, and return the offset of its first chunk."""
+    """Write a clone record at the end of an open pack, and return where its chunks begin."""
     source, block, end = run.file.descriptor, block_size(pack), run.at + run.size
     first_block = min(run.at + -run.at % block, end)
     last_block_end = max(end - end % block, first_block)
