@@ -290,7 +290,7 @@ class Clones:
             if blocker := self._store.removal_blocker():
                 raise UnavailableError(blocker)  # noqa: TRY301
             self._compact(_PACK_GARBAGE, should_continue, set(replaced))
-            self._store.disk_space.run_with_reserve(partial(self._settle, replaced))
+            self._store.disk_space.run_with_reserve(partial(self._stop_counting, replaced))
         except BaseException:
             self._has_reclaim_failed = True
             raise
@@ -298,7 +298,7 @@ class Clones:
             with suppress(UnavailableError):
                 self._database.truncate_log()  # up to 16 MB, which is much beside a small folder
 
-    def _settle(self, replaced: dict[int, int]) -> None:
+    def _stop_counting(self, replaced: dict[int, int]) -> None:
         """Stop counting copies whose packs were not worth rewriting."""
         with self._totals.transaction((), {number: -size for number, size in replaced.items()}):
             pass
