@@ -31,6 +31,7 @@ from aeorsync.runtime.concurrency.task_group import loop_time
 from aeorsync.runtime.system import clones
 from aeorsync.runtime.system.interface.clones import SECRET_SIZE
 from aeorsync.storage.store.clone_records import ChunkRun
+from aeorsync.storage.store.disk_space import disk_write_error, is_full
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.wire import limits
 from aeorsync.wire.clones import (
@@ -47,6 +48,7 @@ from aeorsync.wire.clones import (
 
 _MAX_BODY_BYTES: Final = limits.MIB
 _MAX_OFFSET: Final = 1 << 62
+_PASSING_ERRORS: Final = {errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 _REFUSALS: Final = {
     errno.EXDEV: "the folder and the server's data are on different file systems or mounts",
     errno.EINVAL: "copy-on-write is turned off for the file or for the server's data",
@@ -161,6 +163,7 @@ class _Borrower:
             text = "the server runs on another machine, or in a container with its own network"
             raise ConflictError(text) from error
         except OSError as error:
+            _raise_if_passing(error)
             text = f"the server could not borrow the files: {error.strerror or error}"
             raise ConflictError(text) from error
         records = self._store.clones
@@ -217,7 +220,17 @@ class _Borrower:
         return set()
 
 
+def _raise_if_passing(error: OSError) -> None:
+    """Raise an error that makes the client try again, where a refusal would make it upload."""
+    if is_full(error):
+        raise disk_write_error(error) from error
+    if isinstance(error, TimeoutError) or error.errno in _PASSING_ERRORS:
+        text = f"the server cannot clone files now ({error.strerror or error}); try again"
+        raise OverloadedError(text) from error
+
+
 def _refusal(error: OSError, separate_bytes: int) -> PieceResult:
+    _raise_if_passing(error)
     number = error.errno or errno.EIO
     reason = _REFUSALS.get(number) or f"the system reports: {os.strerror(number)}"
     return PieceResult(PieceState.REFUSED, separate_bytes, reason)

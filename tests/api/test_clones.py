@@ -2,6 +2,7 @@
 
 import asyncio
 import base64
+import errno
 import os
 import socket
 from collections.abc import Iterator
@@ -81,6 +82,12 @@ def write(path: Path, data: bytes) -> Path:
     return path
 
 
+def count_open_files(folder: Path) -> int:
+    """Count this process's descriptors of a directory and of the entries directly in it."""
+    targets = [link.resolve() for link in Path("/proc/self/fd").iterdir()]
+    return sum(folder in {target, target.parent} for target in targets if target.name != "data")
+
+
 def store(call: NodeClient, place: Path, path: str, data: bytes) -> Path:
     """Lend a new file as root and commit it. Return the ordinary file."""
     file = write(place / path.replace("/", "_"), data)
@@ -103,7 +110,7 @@ def test_a_limited_key_commits_what_it_lent_and_later_writes_do_not_reach_it(
 
 @pytest.mark.parametrize("dry_run", [False, True])
 def test_naming_a_hidden_chunk_gains_nothing_and_reveals_nothing(
-    call: NodeClient, place: Path, dry_run: bool
+    call: NodeClient, place: Path, *, dry_run: bool
 ) -> None:
     hidden, unknown, token = seeded_bytes(SIZE), seeded_bytes(SIZE), call.here.key(WRITER)
     original = store(call, place, "/hidden/b", hidden)
@@ -136,11 +143,10 @@ def test_only_one_regular_file_for_each_piece_is_borrowed(call: NodeClient, plac
     data = seeded_bytes(SIZE)
     file = write(place / "a", data)
     os.mkfifo(place / "pipe")
-    open_before = len(os.listdir("/proc/self/fd"))
     for files in ([place], [place / "pipe"], [], [file, file, file]):
         response = lend(call, files, [piece(data)], flags=os.O_RDONLY | os.O_NONBLOCK)
         assert response.status_code == 409, files
-    assert len(os.listdir("/proc/self/fd")) <= open_before + 8  # threads open the database
+    assert count_open_files(place) == 0
     assert call.status("GET", f"/blobs/{chunk_id(data).hex()}") == 404
 
 
@@ -178,9 +184,24 @@ def test_a_file_with_other_bytes_or_on_another_disk_is_not_stored(
     assert call.status("GET", f"/blobs/{chunk_id(data).hex()}") == 404
 
 
-def test_requests_past_the_limits_are_refused_before_anything_is_borrowed(call: NodeClient) -> None:
+@pytest.mark.parametrize(("number", "status"), [(errno.EMFILE, 429), (errno.ENOSPC, 507)])
+def test_a_passing_failure_is_not_a_refusal_that_would_make_the_client_upload(
+    call: NodeClient, place: Path, number: int, status: int
+) -> None:
+    data = seeded_bytes(SIZE)
+    file = write(place / "a", data)
+    assert states(lend(call, [file], [piece(data)], dry_run=True)) == ["separate"]
+    with patch.object(clones, "open_unnamed", side_effect=OSError(number, os.strerror(number))):
+        assert lend(call, [file], [piece(data)]).status_code == status
+
+
+def test_requests_past_the_limits_are_refused_before_anything_is_borrowed(
+    call: NodeClient,
+) -> None:
     def status(pieces: list[dict], secret: bytes = bytes(32)) -> int:
-        return call.status("POST", "/blobs/clones", json={"secret": encode(secret), "pieces": pieces})
+        return call.status(
+            "POST", "/blobs/clones", json={"secret": encode(secret), "pieces": pieces}
+        )
 
     def sized(size: int, count: int = 1) -> dict:
         return {"start": 0, "chunks": encode(CHUNK.pack(bytes(32), size) * count)}

@@ -52,7 +52,10 @@ def add_photo(server: Person, node: NodeProcess, size: int) -> bytes:
 def damage(disk: mounts.Disk, photo: bytes, *cached: Path) -> None:
     """Flip a bit of a file on the device, below the file system, and forget what is cached."""
     mounts.run("sync", "--file-system", disk.path)
-    with (disk.path.parent / "source").open("r+b") as image, mmap.mmap(image.fileno(), 0) as device:
+    with (
+        (disk.path.parent / "source").open("r+b") as image,
+        mmap.mmap(image.fileno(), 0) as device,
+    ):
         at = device.find(photo[200_704:][:64])
         assert at > 0
         device[at] ^= 1
@@ -62,7 +65,9 @@ def damage(disk: mounts.Disk, photo: bytes, *cached: Path) -> None:
 
 
 def entries(node: NodeProcess) -> list[dict]:
-    return [one for one in node.get("/attention")["items"] if one["id"] == "ordinary-files-damaged"]
+    return [
+        one for one in node.get("/attention")["items"] if one["id"] == "ordinary-files-damaged"
+    ]
 
 
 @pytest.mark.parametrize("size", [SMALL, LARGE])

@@ -29,7 +29,9 @@ class Clones(Protocol):
         ends where the source does. Bytes are never copied instead.
         """
 
-    def find_shared(self, one: int, one_at: int, other: int, other_at: int, size: int) -> list[range]:
+    def find_shared(
+        self, one: int, one_at: int, other: int, other_at: int, size: int
+    ) -> list[range]:
         """Return where two ranges of files are the same blocks on the disk, or are both holes.
 
         The result has offsets from the start of the ranges, in order, and joins adjacent parts.

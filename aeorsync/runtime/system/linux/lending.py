@@ -19,6 +19,7 @@ from typing import Final
 from aeorsync.core.hashing import content_hash
 from aeorsync.runtime import randomness
 from aeorsync.runtime.system.interface.clones import SECRET_SIZE
+from aeorsync.runtime.system.interface.files import posix_error
 
 _BORROW_TIMEOUT_S: Final = 10
 _SECRET_TIMEOUT_S: Final = 5
@@ -63,7 +64,10 @@ def borrow(secret: bytes, count: int) -> Iterator[list[int]]:
         for descriptor in descriptors:
             stack.callback(os.close, descriptor)
             os.set_inheritable(descriptor, False)
-        if not message or flags & socket.MSG_CTRUNC or len(descriptors) != count:
+        was_truncated = flags & socket.MSG_CTRUNC
+        if was_truncated and len(descriptors) < count:
+            raise posix_error(errno.EMFILE)
+        if not message or was_truncated or len(descriptors) != count:
             raise OSError(errno.EPROTO, "the client did not lend one file for each piece")
         if not all(map(_is_readable_file, descriptors)):
             raise OSError(errno.EBADF, "only regular files that are open for reading can be lent")
