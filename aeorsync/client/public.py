@@ -89,6 +89,7 @@ from aeorsync.wire.blobs import (
     CommittedPath,
     ConfigReply,
 )
+from aeorsync.wire.clones import ClonePiece, CloneReply, PieceResult, PieceState
 from aeorsync.wire.deltas import Delta
 from aeorsync.wire.device_reports import ClientStatus, FolderStatus, SyncState
 from aeorsync.wire.devices import (
@@ -132,6 +133,8 @@ __all__ = [
     "Client",
     "ClientStatus",
     "ClientVersion",
+    "ClonePiece",
+    "CloneReply",
     "Codec",
     "CommitDelete",
     "CommitFile",
@@ -199,6 +202,8 @@ __all__ = [
     "PassphraseError",
     "PathOnly",
     "PathTooLongError",
+    "PieceResult",
+    "PieceState",
     "PlainError",
     "PointInTime",
     "PointInTimeChange",

@@ -37,6 +37,8 @@ OWN = {
     ),
     "storage.records.exposed_keys:ExposedKeyScanner._load_position": "a record in our database",
     "cli.private.decrypt:_unlock": "a slot is typed, and left out if it is not",
+    "folder.lending.measure:_draw_chunk": "a chunk list in our own ledger",
+    "storage.store.clone_damage:CloneDamage.__init__": "names of records in our own database",
     "folder.ledger.private_key:read_key": "a file beside our own ledger",
     "folder.local_checks.last_synced:read_last_synced": "our own file; ignored if it is invalid",
     "cli.devices.redeemed_code:_read_unexpired": "a file that we wrote in a private directory",

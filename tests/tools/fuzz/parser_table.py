@@ -23,6 +23,7 @@ from aeorsync.adapters.dnsplane import messages as dns_messages
 from aeorsync.adapters.dnsplane import records as dns_records
 from aeorsync.adapters.nextcloud.photos import parse_search
 from aeorsync.api import events
+from aeorsync.api.clones import _parse_pieces as parse_pieces
 from aeorsync.api.cluster import peers
 from aeorsync.api.commits import CommitChunks
 from aeorsync.api.commits import _parse_header as parse_commit
@@ -126,6 +127,7 @@ from aeorsync.wire import (
     router_messages,
     sync,
 )
+from aeorsync.wire import clones as wire_clones
 from aeorsync.wire import (
     deltas as recipes,
 )
@@ -858,6 +860,18 @@ PARSERS: Final[tuple[Parser, ...]] = (
             "api.web.endpoint:Call.parse",
             "api.commits:_parse_json",
         ),
+    ),
+    Parser(
+        "request to clone",
+        lambda data: parse_pieces(parse_body(data, wire_clones.CloneRequest)),
+        [
+            JSON(
+                wire_clones.CloneRequest(
+                    HASH, [wire_clones.ClonePiece(5, wire_clones.CHUNK.pack(HASH, 7) * 2)]
+                )
+            )
+        ],
+        ("api.clones:_parse_pieces", "api.clones:_parse_piece"),
     ),
     Parser(
         "answers",

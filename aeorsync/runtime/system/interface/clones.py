@@ -20,7 +20,7 @@ class Clones(Protocol):
         """Try whether the volume of a writable directory can clone. Leaves nothing behind."""
 
     def open_unnamed(self, folder: Path) -> int:
-        """Create a file without a name, which a crash cannot leave behind. The caller closes it."""
+        """Create a file without a name, which no crash leaves behind. The caller closes it."""
 
     def clone_range(self, source: int, start: int, size: int, target: int, at: int) -> None:
         """Make ``size`` bytes of ``target``, from ``at``, share the blocks of ``source``.

@@ -41,7 +41,7 @@ async def lend(descriptors: Sequence[int]) -> AsyncIterator[bytes]:
                     socket.send_fds(peer, [b"\1"], descriptors)
 
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
-        listener.setblocking(False)
+        listener.settimeout(0)
         listener.bind(_socket_name(secret))
         listener.listen(_MAX_WAITING_BORROWERS)
         server = asyncio.create_task(serve())
@@ -63,7 +63,7 @@ def borrow(secret: bytes, count: int) -> Iterator[list[int]]:
     with ExitStack() as stack:
         for descriptor in descriptors:
             stack.callback(os.close, descriptor)
-            os.set_inheritable(descriptor, False)
+            os.set_inheritable(descriptor, False)  # noqa: FBT003  # it takes no keywords
         was_truncated = flags & socket.MSG_CTRUNC
         if was_truncated and len(descriptors) < count:
             raise posix_error(errno.EMFILE)
