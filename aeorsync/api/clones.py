@@ -1,8 +1,8 @@
 """Lets a client on the node's machine lend its files, so that the node shares their blocks.
 
 The node opens no path: it receives open files from the caller's process. A caller is credited only
-with chunks that the node has hashed in its own clone of the file. Nothing in the response, or in
-its timing, depends on whether the node has a chunk that the caller may not use.
+with chunks that the node has hashed in its own clone of the file. Nothing in the response
+depends on whether the node has a chunk that the caller may not use.
 """
 
 import errno
@@ -39,6 +39,7 @@ from aeorsync.wire.clones import (
     MAX_BYTES,
     MAX_CHUNKS,
     MAX_PIECES,
+    MIN_PIECE_BYTES,
     ClonePiece,
     CloneReply,
     CloneRequest,
@@ -47,6 +48,7 @@ from aeorsync.wire.clones import (
 )
 
 _MAX_BODY_BYTES: Final = limits.MIB
+_MIN_MEAN_CHUNK: Final = 1024
 _MAX_OFFSET: Final = 1 << 62
 _PASSING_ERRORS: Final = {errno.EAGAIN, errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM}
 _REFUSALS: Final = {
@@ -103,7 +105,8 @@ async def clone_files(call: Call) -> Json[CloneReply]:
         raise ConflictError("the disk of the server's data cannot share blocks between files")
     named = set[bytes]().union(*(piece.ids for piece in pieces))
     usable = await node.files.chunk_access.filter_committable(caller.owner, caller.access, named)
-    borrower = _Borrower(store, usable, may_add=caller.access.may_write_somewhere())
+    may_add = caller.access.may_write_somewhere() and not request.only_replace
+    borrower = _Borrower(store, named - usable, may_add=may_add)
     reply = await node.limits.clones.run(partial(borrower.answer, request, pieces), caller.owner)
     await node.files.chunk_access.record_uploads(
         caller.owner, caller.access, borrower.verified - usable
@@ -144,21 +147,24 @@ class _Borrower:
         verified: The chunks that the lent files were found to contain, and that are now stored.
     """
 
-    def __init__(self, store: EmbeddedStore, usable: set[bytes], *, may_add: bool) -> None:
-        """Prepare for a caller that may commit the ``usable`` chunks, and perhaps add others."""
+    def __init__(self, store: EmbeddedStore, hidden: set[bytes], *, may_add: bool) -> None:
+        """``hidden`` are the named chunks that the caller may not commit, stored or not."""
         self._store = store
-        self._usable = usable
+        self._hidden = hidden
         self._may_add = may_add
-        self._runs: list[ChunkRun] = []
+        self._runs: dict[int, ChunkRun] = {}  # by the index of their piece
+        self._seen: set[bytes] = set()
         self.verified: set[bytes] = set()
 
     def answer(self, request: CloneRequest, pieces: Sequence[_Piece]) -> CloneReply:
         """Borrow the files, and clone or examine each piece."""
-        handle = self._examine if request.dry_run else self._clone
         try:
             # The lender decides how long this takes, so it must not hold up other work.
             with threads.waiting_for_remote(), clones.borrow(request.secret, len(pieces)) as lent:
-                results = list(map(handle, lent, pieces))
+                if request.dry_run:
+                    results = list(map(self._examine, lent, pieces))
+                else:
+                    results = list(map(self._clone, lent, pieces, range(len(pieces))))
         except ConnectionRefusedError as error:
             text = "the server runs on another machine, or in a container with its own network"
             raise ConflictError(text) from error
@@ -168,19 +174,23 @@ class _Borrower:
             raise ConflictError(text) from error
         records = self._store.clones
         if self._runs:
-            records.put(self._runs)
-            self.verified = {name for run in self._runs for name, _ in run.chunks}
+            runs = list(self._runs.values())
+            stored = records.put(runs, only_replace=not self._may_add, hidden=self._hidden)
+            self.verified = {name for run in stored for name, _ in run.chunks}
+            for index, run in self._runs.items():
+                if run not in stored:
+                    results[index] = PieceResult(PieceState.SEPARATE, run.size)
         return CloneReply(
             results, records.folder_id, records.has_records, records.reclaimable_bytes
         )
 
     def _examine(self, source: int, piece: _Piece) -> PieceResult:
-        shared = self._find_shared(source, piece)
-        separate_bytes = piece.size_without(shared)
-        if piece.is_suspect:
-            self._store.clones.check_on_disk(shared)
+        if piece.is_suspect and self._is_usable(piece):
+            with suppress(OSError):
+                self._store.clones.check_shared(source, piece.start, piece.chunks)
             if self._is_damaged(source, piece):
                 return PieceResult(PieceState.DAMAGED, piece.size)
+        separate_bytes = piece.size_without(self._find_shared(source, piece))
         if piece.chunks and not separate_bytes:
             return PieceResult(PieceState.SHARED)
         try:
@@ -189,25 +199,31 @@ class _Borrower:
             return _refusal(error, separate_bytes)
         return PieceResult(PieceState.SEPARATE, separate_bytes)
 
-    def _clone(self, source: int, piece: _Piece) -> PieceResult:
+    def _clone(self, source: int, piece: _Piece, index: int) -> PieceResult:
         separate_bytes = piece.size_without(self._find_shared(source, piece))
         if not separate_bytes:
             return PieceResult(PieceState.SHARED)
-        if not (self._may_add or (self._is_usable(piece) and not self._store.missing(piece.ids))):
-            return PieceResult(PieceState.REFUSED, separate_bytes, "this key may only read")
+        if not ((self._may_add or self._is_usable(piece)) and self._is_worth_a_record(piece)):
+            return PieceResult(PieceState.SEPARATE, separate_bytes)
         try:
-            self._runs.append(self._store.clones.verify(source, piece.start, piece.chunks))
+            self._runs[index] = self._store.clones.verify(source, piece.start, piece.chunks)
         except (CorruptError, OSError) as error:
             if self._is_damaged(source, piece):
                 return PieceResult(PieceState.DAMAGED, separate_bytes)
             if isinstance(error, OSError):
                 return _refusal(error, separate_bytes)
             return PieceResult(PieceState.CHANGED, separate_bytes)
+        self._seen |= piece.ids
         return PieceResult(PieceState.SHARED)
+
+    def _is_worth_a_record(self, piece: _Piece) -> bool:
+        """Whether a piece saves far more than it costs. Otherwise lending could fill the disk."""
+        distinct = {name: size for name, size in piece.chunks if name not in self._seen}
+        return sum(distinct.values()) >= max(MIN_PIECE_BYTES, _MIN_MEAN_CHUNK * len(piece.chunks))
 
     def _is_usable(self, piece: _Piece) -> bool:
         """Whether the caller may learn what the node knows about the piece's chunks."""
-        return self._usable.issuperset(piece.ids)
+        return self._hidden.isdisjoint(piece.ids)
 
     def _is_damaged(self, source: int, piece: _Piece) -> bool:
         damage = self._store.clones.damage

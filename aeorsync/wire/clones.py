@@ -43,18 +43,20 @@ class CloneRequest(RequestBody):
         secret: Names the client's socket, and shows the client that the borrower is the node.
         pieces: May be empty, to ask only for the other fields of the reply.
         dry_run: Report the state of each piece, and store nothing.
+        only_replace: Add no chunk that the node lacks, because it may have been purged.
     """
 
     secret: bytes
     pieces: list[ClonePiece]
     dry_run: bool = False
+    only_replace: bool = False
 
 
 class PieceState(StrEnum):
     """How a piece of a lent file relates to the node's copy."""
 
     SHARED = "shared"  # they are the same blocks on the disk
-    SEPARATE = "separate"  # only in a dry run: they are not, and the node could clone the file
+    SEPARATE = "separate"  # they are not: this is a dry run, or the node has declined the piece
     CHANGED = "changed"  # the file does not contain these chunks
     DAMAGED = "damaged"  # the disk has damaged a chunk in blocks that they shared
     REFUSED = "refused"  # the system does not clone from this file

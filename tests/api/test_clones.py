@@ -153,13 +153,48 @@ def test_only_one_regular_file_for_each_piece_is_borrowed(call: NodeClient, plac
 def test_a_reading_key_shares_the_blocks_of_its_downloads_but_adds_nothing(
     call: NodeClient, place: Path
 ) -> None:
-    known, new, token = seeded_bytes(SIZE // 2), seeded_bytes(SIZE), call.here.key(READER)
+    known, new, token = seeded_bytes(SIZE), seeded_bytes(SIZE), call.here.key(READER)
     call("PUT", f"/blobs/chunks/{chunk_id(known).hex()}", content=known).raise_for_status()
     commit(call, file_entry("/open/a", known)).raise_for_status()
     files = [write(place / "known", known), write(place / "new", new)]
     response = lend(call, files, [piece(known), piece(new)], token=token)
-    assert states(response) == ["shared", "refused"]
+    assert states(response) == ["shared", "separate"]
     assert call.status("GET", f"/blobs/{chunk_id(new).hex()}") == 404
+
+
+def test_a_synced_file_does_not_bring_back_content_that_the_node_no_longer_has(
+    call: NodeClient, place: Path
+) -> None:
+    data = seeded_bytes(SIZE)
+    response = lend(call, [write(place / "a", data)], [piece(data)], only_replace=True)
+    assert states(response) == ["separate"]
+    assert not any(data[:64] in pack.read_bytes() for pack in place.glob("data/**/*.pack"))
+
+
+def test_the_space_to_be_freed_does_not_reveal_whether_the_node_has_a_guess(
+    call: NodeClient, place: Path
+) -> None:
+    own, token = [seeded_bytes(2 * SIZE) for _ in range(8)], call.here.key(WRITER)
+    hidden, unknown = seeded_bytes(SIZE), seeded_bytes(SIZE)
+    store(call, place, "/hidden/b", hidden)
+    figures = [
+        lend(call, [write(place / str(number), b"".join(chunks))], [piece(*chunks)], token=token)
+        .raise_for_status()
+        .json()["reclaimable_bytes"]
+        for number, chunks in enumerate([own, own, [unknown], [hidden]])
+    ]
+    assert figures == [0, 16 * SIZE, 16 * SIZE, 16 * SIZE]
+
+
+def test_pieces_that_cost_more_than_they_save_take_no_space(call: NodeClient, place: Path) -> None:
+    data, token = seeded_bytes(SIZE), call.here.key(READER)
+    store(call, place, "/open/a", data)
+    call("PUT", "/files/open/tiny", content=b"tiny").raise_for_status()
+    tiny, copy = write(place / "tiny", b"tiny" * 16_384), write(place / "copy", data)
+    assert states(lend(call, [tiny], [piece(b"tiny")], token=token)) == ["separate"]
+    assert states(lend(call, [tiny], [piece(*[b"tiny"] * 16_384)], token=token)) == ["separate"]
+    repeated = lend(call, [copy] * 3, [piece(data)] * 3, token=token)
+    assert states(repeated) == ["shared", "separate", "separate"]
 
 
 def test_a_dry_run_reports_the_sharing_and_stores_nothing(call: NodeClient, place: Path) -> None:
@@ -241,3 +276,22 @@ def test_a_process_without_the_secret_gets_no_file(place: Path, loop: asyncio.Ru
                 return await asyncio.to_thread(present_wrong_secret, name)
 
     assert loop.run(lend_to_stranger()) == []
+
+
+def test_silent_processes_do_not_keep_the_node_from_borrowing(
+    place: Path, loop: asyncio.Runner
+) -> None:
+    def borrow_after_silent_ones(secret: bytes) -> bytes:
+        with ExitStack() as stack:
+            for _ in range(40):
+                silent = stack.enter_context(socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET))
+                silent.connect(b"\0aeorsync-lend-" + blake3(secret).hexdigest().encode())
+            with clones.borrow(secret, 1) as (descriptor,):
+                return os.pread(descriptor, 10, 0)
+
+    async def lend_once() -> bytes:
+        with write(place / "a", b"lent").open("rb") as file:
+            async with clones.lend([file.fileno()]) as secret:
+                return await asyncio.to_thread(borrow_after_silent_ones, secret)
+
+    assert loop.run(lend_once()) == b"lent"

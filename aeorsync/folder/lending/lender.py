@@ -44,6 +44,8 @@ _ROUND_INTERVAL_S: Final = 1.0
 """The passes that end within this time share one round of background lending."""
 _RETRY_S: Final = 15.0
 _SPACE_POLL_S: Final = 0.1
+_SPACE_MARGIN_BYTES: Final = 8 << 20
+"""What other downloads may write before the caller checks the free space."""
 _MAX_NOTES: Final = 20
 _CHANGED_MESSAGE: Final = "it changed while it was being uploaded; it will be checked again"
 
@@ -79,10 +81,17 @@ class Lender:
         self._data_folder: str | None = None
         self._noted: set[str] = set()
 
-    async def send(self, pieces: Sequence[Piece], *, dry_run: bool = False) -> CloneReply | None:
-        """Make one request. Return None if this node does not borrow; raise a passing error."""
+    async def send(
+        self, pieces: Sequence[Piece], *, dry_run: bool = False, may_add: bool = False
+    ) -> CloneReply | None:
+        """Make one request. Return None if this node does not borrow; raise a passing error.
+
+        Only an upload ``may_add`` chunks. A synced file may have been purged on the node since.
+        """
         try:
-            reply = await send_pieces(self._server, self._root, pieces, dry_run=dry_run)
+            reply = await send_pieces(
+                self._server, self._root, pieces, dry_run=dry_run, only_replace=not may_add
+            )
         except AeorError as error:
             if error.retry:
                 raise
@@ -91,6 +100,8 @@ class Lender:
         for piece, result in zip(pieces, reply.pieces, strict=True):
             if result.state is PieceState.REFUSED:
                 self._note(piece.path, f"it is stored twice: {result.reason}")
+        if pieces and not dry_run:
+            self._reclaiming.record_lending()
         if reply.data_folder != self._data_folder:
             await blocking.run(self.unlent.follow_data_folder, reply.data_folder)
             self._data_folder = reply.data_folder
@@ -113,7 +124,7 @@ class Lender:
         lent = LentChunks()
         for pieces in split_into_requests(split_into_pieces(files)):
             try:
-                reply = await self.send(pieces)
+                reply = await self.send(pieces, may_add=True)
             except DiskFullError:  # the upload gets the same error, and reports it for each file
                 break
             if reply is None:
@@ -148,6 +159,7 @@ class Lender:
 
         The caller must still check that it fits.
         """
+        size += _SPACE_MARGIN_BYTES
         while space := await blocking.run(find_low_space, self._root, size):
             reply = await self.send([])
             if reply is None:
@@ -160,10 +172,13 @@ class Lender:
                 return
             # The disk may be full of files that were downloaded, but not lent before a crash.
             try:
-                if not await self._lend_newest():
-                    return
+                if await self._lend_newest():
+                    continue
             except DiskFullError:
                 return
+            if not self._reclaiming.may_still_free_space():
+                return
+            await asyncio.sleep(_SPACE_POLL_S)
 
     # The ledger's list
 

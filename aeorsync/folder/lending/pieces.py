@@ -24,6 +24,7 @@ from aeorsync.runtime import blocking
 from aeorsync.wire.clones import (
     CHUNK,
     MAX_BYTES,
+    MAX_CHUNKS,
     MAX_PIECES,
     MIN_PIECE_BYTES,
     ClonePiece,
@@ -80,9 +81,10 @@ def _split_into_runs(chunks: Iterable[ChunkRange], run_bytes: int) -> Iterator[l
     for chunk in chunks:
         if run:
             has_gap = chunk.start != run[-1].start + run[-1].size
-            is_full = chunk.start - run[0].start >= run_bytes
-            # The short last chunk of a file could not be lent on its own.
-            if has_gap or (is_full and chunk.size >= MIN_PIECE_BYTES):
+            size = chunk.start - run[0].start
+            # The short last chunk of a file could not be lent on its own, so a run may grow.
+            is_full = size >= (run_bytes if chunk.size >= MIN_PIECE_BYTES else 2 * run_bytes)
+            if has_gap or is_full or len(run) == MAX_CHUNKS:
                 yield run
                 run = []
         run.append(chunk)
@@ -92,11 +94,19 @@ def _split_into_runs(chunks: Iterable[ChunkRange], run_bytes: int) -> Iterator[l
 
 def split_into_requests(pieces: Iterable[Piece]) -> Iterator[list[Piece]]:
     """Yield as many pieces at a time as one request may have."""
-    return split_into_batches(((piece, piece.size) for piece in pieces), MAX_BYTES, MAX_PIECES)
+    # Counting each chunk with a minimum size also keeps their number within the limit.
+    least = MAX_BYTES // MAX_CHUNKS
+    sized = ((piece, max(piece.size, least * len(piece.chunks))) for piece in pieces)
+    return split_into_batches(sized, MAX_BYTES, MAX_PIECES)
 
 
 async def send_pieces(
-    server: Server, root: SafeRoot, pieces: Sequence[Piece], *, dry_run: bool = False
+    server: Server,
+    root: SafeRoot,
+    pieces: Sequence[Piece],
+    *,
+    dry_run: bool = False,
+    only_replace: bool = False,
 ) -> CloneReply:
     """Lend the pieces of one request. The reply has a result for each, in order.
 
@@ -109,7 +119,9 @@ async def send_pieces(
         opened = await blocking.run_shielded(_open_files, root, pieces, stack)
         lent = [piece for piece in pieces if isinstance(opened[piece.path], int)]
         descriptors = [one for piece in lent if isinstance(one := opened[piece.path], int)]
-        reply = await request_clones(server, descriptors, map(_encode, lent), dry_run=dry_run)
+        reply = await request_clones(
+            server, descriptors, map(_encode, lent), dry_run=dry_run, only_replace=only_replace
+        )
     received, results = iter(reply.pieces), list[PieceResult]()
     for piece in pieces:
         file = opened[piece.path]
@@ -123,13 +135,20 @@ async def send_pieces(
 
 
 async def request_clones(
-    server: Server, descriptors: Sequence[int], pieces: Iterable[ClonePiece], *, dry_run: bool
+    server: Server,
+    descriptors: Sequence[int],
+    pieces: Iterable[ClonePiece],
+    *,
+    dry_run: bool,
+    only_replace: bool = False,
 ) -> CloneReply:
     """Make one request, and wait for as long as the node's rate limit asks. See `send_pieces`."""
     listed = list(pieces)
     while True:
         try:
-            reply = await server.lend_files(descriptors, listed, dry_run=dry_run)
+            reply = await server.lend_files(
+                descriptors, listed, dry_run=dry_run, only_replace=only_replace
+            )
         except RateLimitedError as error:
             await asyncio.sleep(max(error.retry_after, 1))
         except OSError as error:

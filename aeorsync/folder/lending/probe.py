@@ -9,7 +9,7 @@ import msgspec
 from aeorsync.errors import AeorError
 from aeorsync.folder.lending.pieces import request_clones
 from aeorsync.folder.model.remote import Server
-from aeorsync.runtime import blocking, durable
+from aeorsync.runtime import blocking, durable, private_marker
 from aeorsync.runtime.system import clones, files
 from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.wire.clones import MIN_PIECE_BYTES, ClonePiece, PieceState
@@ -68,6 +68,8 @@ def _open_sample(local: Path, stack: ExitStack) -> int | None:
         return unnamed
     directories = [local]
     for directory in directories:  # the list grows
+        if private_marker.is_marked(directory):
+            continue
         with suppress(OSError), FileDescriptor(files.open_directory(directory)) as handle:
             for entry in files.list_entries(handle):
                 if entry.is_file(follow_symlinks=False):

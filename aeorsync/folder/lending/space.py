@@ -4,6 +4,7 @@ An arrived file exists twice until the node has compacted its packs. Compaction 
 itself, so downloads must stop well before the disk is full.
 """
 
+import math
 from typing import Final, NamedTuple
 
 from aeorsync.folder.disk.root import SafeRoot, translate_disk_errors
@@ -17,6 +18,8 @@ _WORTHWHILE_DIVISOR: Final = 8
 """A download that fits does not wait for less than this part of the free space."""
 MAX_STALL_S: Final = 60.0
 """Downloads continue if the node has freed nothing for so long."""
+_RELEASE_S: Final = 10.0
+"""Space may appear so long after lending. XFS frees a deleted file's blocks in the background."""
 
 
 class LowSpace(NamedTuple):
@@ -56,9 +59,20 @@ class Reclaiming:
     def __init__(self) -> None:
         self._reclaimable_bytes = 0
         self._progressed_at = 0.0
+        self._active_at = -math.inf
+
+    def record_lending(self) -> None:
+        """Note that the node has just been lent files."""
+        self._active_at = loop_time()
+
+    def may_still_free_space(self) -> bool:
+        """Whether space may appear although the node has nothing left to free."""
+        return loop_time() - self._active_at < _RELEASE_S
 
     def is_under_way(self, reclaimable_bytes: int) -> bool:
         """Take the node's latest figure, and return whether it is still freeing space."""
+        if reclaimable_bytes < self._reclaimable_bytes:
+            self._active_at = loop_time()
         has_begun = not self._reclaimable_bytes
         if has_begun or reclaimable_bytes < self._reclaimable_bytes:
             self._progressed_at = loop_time()

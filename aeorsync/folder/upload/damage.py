@@ -27,9 +27,13 @@ async def find_damaged(
     context: PassContext, lender: Lender, uploads: Iterable[Upload]
 ) -> dict[str, AeorError]:
     """Return an error for each file that has known damage in place of a synced chunk."""
-    changed = ((upload.path, _list_replaced_chunks(context, upload)) for upload in uploads)
+    # Each file is split on its own, because a clone of a damaged file has the same damage.
     suspects = (
-        piece._replace(is_suspect=True) for piece in split_into_pieces(changed, min_bytes=1)
+        piece._replace(is_suspect=True)
+        for upload in uploads
+        for piece in split_into_pieces(
+            [(upload.path, _list_replaced_chunks(context, upload))], min_bytes=1
+        )
     )
     requests = split_into_requests(suspects)
     damaged: dict[str, AeorError] = {}

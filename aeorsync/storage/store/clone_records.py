@@ -26,6 +26,8 @@ HEADER: Final = struct.Struct(">32sBII")
 """The header of any record, and a row of a clone record."""
 MAX_CHUNKS: Final = 1 << 14
 """The most chunks in one clone record."""
+RECORD_BYTES: Final = 8192
+"""About how much space a clone record takes."""
 _CODEC: Final = 2
 _MIN_ZEROS: Final = 24
 """No chunk id has this many zero bytes, and the header of a clone record has 32."""

@@ -11,7 +11,7 @@ pack receives exactly the bytes that were hashed.
 import errno
 import stat
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final
@@ -22,10 +22,11 @@ from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import clones, files
 from aeorsync.runtime.system.interface.files import FileDescriptor
-from aeorsync.storage.store.base import Store
+from aeorsync.storage.store.base import LOST_CHUNKS, Store
 from aeorsync.storage.store.clone_damage import CloneDamage
-from aeorsync.storage.store.clone_records import MAX_CHUNKS, ChunkRun, block_size
+from aeorsync.storage.store.clone_records import MAX_CHUNKS, RECORD_BYTES, ChunkRun, block_size
 from aeorsync.storage.store.clone_totals import CloneTotals
+from aeorsync.storage.store.compaction import is_chunk_intact
 from aeorsync.storage.store.compression import PLAIN
 from aeorsync.storage.store.database import CLONES_VERSION, Database
 from aeorsync.storage.store.disk_space import disk_write_error
@@ -33,9 +34,8 @@ from aeorsync.storage.store.packs import AppendedClone, Location, OpenPack, Pack
 from aeorsync.storage.store.startup_checks import COPY_MARK
 from aeorsync.storage.store.tables import insert_locations
 
-_RECORD_BYTES: Final = 8192
 _CHUNK_BYTES: Final = 256
-"""About how much space a clone record takes, and each of its chunks in the table and the index."""
+"""About how much space a cloned chunk takes in its record and in the index."""
 _MIN_RECLAIMED: Final = 1 << 20
 _RECLAIMED_FRACTION: Final = 0.01
 """Replaced copies are worth a compaction from this size, and this fraction of the cloned bytes."""
@@ -133,21 +133,35 @@ class Clones:
             at += size
         return ChunkRun(own, start - first, chunks)
 
-    def put(self, runs: Sequence[ChunkRun]) -> None:
-        """Store verified runs. A chunk that is already stored moves to its clone.
+    def put(
+        self,
+        runs: Sequence[ChunkRun],
+        *,
+        only_replace: bool = False,
+        hidden: Container[bytes] = (),
+    ) -> list[ChunkRun]:
+        """Store verified runs, and return the stored ones. A known chunk moves to its clone.
 
         Durable on return. Raises `UnavailableError` and changes no chunk if a write fails.
+
+        Args:
+            runs: The results of `verify`.
+            only_replace: Leave out each run with a chunk that the store neither has nor has lost.
+                Such a chunk may just have been purged.
+            hidden: Chunks of which the lender must not learn whether the store had them. Their old
+                copies are left to garbage collection, and `reclaimable_bytes` does not count them.
         """
-        runs = [run for run in runs if run.size]
-        if not runs:
-            return
-        names = {name for run in runs for name, _ in run.chunks}
         space = self._store.disk_space
-        if self._store.missing(names):  # replacing copies frees space, so a full disk allows it
-            space.claim_bytes(len(runs) * _RECORD_BYTES + len(names) * _CHUNK_BYTES)
         # Under this lock, compaction cannot take the pack before the records are in the index.
         with self._database.write_lock:
             self._store.flush()
+            runs = [run for run in runs if run.size and (not only_replace or self._replaces(run))]
+            if not runs:
+                return []
+            names = {name for run in runs for name, _ in run.chunks}
+            # Replacing copies frees space, so a full disk allows it.
+            if any(name in hidden for name in names) or self._store.missing(names):
+                space.claim_bytes(len(runs) * RECORD_BYTES + len(names) * _CHUNK_BYTES)
             if not self.has_records:
                 space.run_with_reserve(self._raise_format)
             try:
@@ -157,20 +171,25 @@ class Clones:
             except OSError as error:
                 raise disk_write_error(error) from error
             self._sync()
-            space.run_with_reserve(partial(self._index, records))
+            space.run_with_reserve(partial(self._index, records, hidden))
             self.damage.record_intact(names)
         self._has_reclaim_failed = False
         self.on_put()
+        return runs
+
+    def _replaces(self, run: ChunkRun) -> bool:
+        missing = self._store.missing({name for name, _ in run.chunks})
+        return all(LOST_CHUNKS.at(name.hex()).read(self._store) is not None for name in missing)
 
     def _raise_format(self) -> None:
         with self._database.transaction() as db:
             db.execute(f"PRAGMA user_version={CLONES_VERSION}")
         self.has_records = True
 
-    def _index(self, records: Sequence[AppendedClone]) -> None:
+    def _index(self, records: Sequence[AppendedClone], hidden: Container[bytes]) -> None:
         rows = dict(chunk for record in records for chunk in record.chunks)
         replaced = Counter[int]()
-        for old in self._locate(rows).values():
+        for old in self._locate([name for name in rows if name not in hidden]).values():
             replaced[old.pack] += old.stored
         with self._totals.transaction(records, replaced) as db:
             db.executemany("DELETE FROM chunks WHERE id = ?", ((name,) for name in rows))
@@ -227,16 +246,20 @@ class Clones:
         if adjacent:
             yield first, adjacent
 
-    def check_on_disk(self, ids: Collection[bytes]) -> None:
-        """Read chunks from the disk, not from its cache, and quarantine the damaged ones."""
-        if not ids:
-            return
-        in_packs = {at.pack: (name, at) for name, at in self._locate(ids).items()}
-        for chunk in in_packs.values():
-            with suppress(OSError):
-                run = self._packs.open_run([chunk])
-                files.drop_cache(run.file.descriptor)
-        self._store.quarantine(ids)
+    def check_shared(self, source: int, start: int, chunks: Sequence[tuple[bytes, int]]) -> None:
+        """Quarantine each chunk that is damaged in blocks that it shares with a file.
+
+        Raises `OSError` if the system cannot tell which blocks are shared.
+        """
+        shared, differing = self.find_shared(source, start, chunks), list[bytes]()
+        for name, size in chunks:
+            if name in shared and not _has_chunk(source, start, name, size):
+                differing.append(name)  # by damage, or by an edit of its edges
+            start += size
+        for chunk in self._locate(differing).items():
+            files.drop_cache(self._packs.open_run([chunk]).file.descriptor)
+            if not is_chunk_intact(self._packs, *chunk):
+                self._store.quarantine([chunk[0]])
 
     def record_damage(self, locations: Mapping[bytes, Location]) -> None:
         """Record which of these unreadable chunks were clones; see `CloneDamage`."""
@@ -302,3 +325,10 @@ class Clones:
         """Stop counting copies whose packs were not worth rewriting."""
         with self._totals.transaction((), {number: -size for number, size in replaced.items()}):
             pass
+
+
+def _has_chunk(descriptor: int, at: int, name: bytes, size: int) -> bool:
+    try:
+        return chunk_id(files.read_at(descriptor, size, at)) == name
+    except OSError:
+        return False

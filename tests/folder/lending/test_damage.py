@@ -123,6 +123,18 @@ def test_the_damage_of_a_renamed_file_is_not_uploaded(
     assert stored["content_hash"] == blake3(photo).hexdigest()
 
 
+def test_a_clone_of_a_damaged_file_is_held_back_too(
+    disk: mounts.Disk, node: NodeProcess, server: Person
+) -> None:
+    photo, files = add_photo(server, node, SMALL), [server.path / "cat.jpg", server.path / "b.jpg"]
+    mounts.run("cp", "--reflink", *files)
+    server.sync()
+    damage(disk, photo, *files)
+    for file in files:
+        file.chmod(0o640)
+    assert sorted(problem.path for problem in server.sync().problems) == ["b.jpg", "cat.jpg"]
+
+
 @pytest.mark.parametrize("offset", [0, 200_704, SMALL - 1])
 def test_an_edit_of_one_byte_that_keeps_the_date_is_not_taken_for_damage(
     node: NodeProcess, server: Person, offset: int

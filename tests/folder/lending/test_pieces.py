@@ -49,3 +49,11 @@ def test_the_first_request_for_a_huge_file_does_not_list_its_other_chunks() -> N
 
     request = next(split_into_requests(split_into_pieces([("f", endless())])))
     assert [piece.size for piece in request] == [16 * MIB] * 4
+
+
+def test_a_file_that_another_client_cut_into_small_chunks_stays_within_the_limits() -> None:
+    for file in (chunks(*[60_000] * 1200), chunks(*[KIB] * 70_000)):
+        requests = list(split_into_requests(split_into_pieces([("f", file)])))
+        counts = [sum(len(piece.chunks) for piece in pieces) for pieces in requests]
+        assert (sum(counts), max(counts) <= 16_384) == (len(file), True)
+        assert max(sum(piece.size for piece in pieces) for pieces in requests) <= 64 * MIB

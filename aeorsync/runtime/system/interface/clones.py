@@ -47,7 +47,10 @@ class Clones(Protocol):
     def borrow(self, secret: bytes, count: int) -> AbstractContextManager[list[int]]:
         """Yield the ``count`` files that are lent under a secret, and close them afterwards.
 
-        Blocks for a few seconds at most. Raises `ConnectionRefusedError` if no process here lends
+        Waits up to 10 seconds for each step of the lender, but indefinitely for a file on a volume
+        that hangs.
+
+        Raises `ConnectionRefusedError` if no process here lends
         under this secret, and another `OSError` unless it sends exactly that many regular files,
         all open for reading.
         """

@@ -12,8 +12,10 @@ import hmac
 import os
 import socket
 import stat
+from collections import deque
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from functools import partial
 from typing import Final
 
 from aeorsync.core.hashing import content_hash
@@ -22,7 +24,6 @@ from aeorsync.runtime.system.interface.clones import SECRET_SIZE
 from aeorsync.runtime.system.interface.files import posix_error
 
 _BORROW_TIMEOUT_S: Final = 10
-_SECRET_TIMEOUT_S: Final = 5
 _MAX_WAITING_BORROWERS: Final = 16
 
 
@@ -31,25 +32,37 @@ async def lend(descriptors: Sequence[int]) -> AsyncIterator[bytes]:
     """See `interface.clones.Clones.lend`."""
     secret, loop = randomness.token_bytes(SECRET_SIZE), asyncio.get_running_loop()
 
+    async def answer(peer: socket.socket) -> None:
+        with suppress(OSError):
+            if hmac.compare_digest(await loop.sock_recv(peer, SECRET_SIZE), secret):
+                socket.send_fds(peer, [b"\1"], descriptors)
+
     async def serve() -> None:
-        while True:
-            peer, _ = await loop.sock_accept(listener)
-            with peer, suppress(OSError):
-                async with asyncio.timeout(_SECRET_TIMEOUT_S):
-                    presented = await loop.sock_recv(peer, SECRET_SIZE)
-                if hmac.compare_digest(presented, secret):
-                    socket.send_fds(peer, [b"\1"], descriptors)
+        # Anyone can connect, so a silent process must not keep the borrower waiting.
+        waiting = deque[asyncio.Task[None]]()
+        async with asyncio.TaskGroup() as answers:
+            while True:
+                peer, _ = await loop.sock_accept(listener)
+                waiting.append(answers.create_task(answer(peer)))
+                waiting[-1].add_done_callback(partial(_close, peer))
+                if len(waiting) > _MAX_WAITING_BORROWERS:
+                    waiting.popleft().cancel()
+                await asyncio.sleep(0)
 
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         listener.settimeout(0)
         listener.bind(_socket_name(secret))
-        listener.listen(_MAX_WAITING_BORROWERS)
+        listener.listen(socket.SOMAXCONN)
         server = asyncio.create_task(serve())
         try:
             yield secret
         finally:
             server.cancel()
             await asyncio.gather(server, return_exceptions=True)
+
+
+def _close(peer: socket.socket, _: object) -> None:
+    peer.close()
 
 
 @contextmanager
