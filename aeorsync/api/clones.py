@@ -190,14 +190,21 @@ class _Borrower:
                 self._store.clones.check_shared(source, piece.start, piece.chunks)
             if self._is_damaged(source, piece):
                 return PieceResult(PieceState.DAMAGED, piece.size)
-        separate_bytes = piece.size_without(self._find_shared(source, piece))
-        if piece.chunks and not separate_bytes:
+        shared = self._find_shared(source, piece)
+        if piece.chunks and shared == piece.ids:
             return PieceResult(PieceState.SHARED)
+        absent, with_others = set[bytes](), set[bytes]()
+        if self._is_usable(piece):
+            absent = self._store.missing(piece.ids)
+            with suppress(OSError):
+                with_others = self._store.clones.find_shared_with_any(piece.chunks)
+        separate_bytes = piece.size_without(shared | absent)
+        other_bytes = separate_bytes - piece.size_without(shared | absent | with_others)
         try:
             self._store.clones.try_clone(source)
         except OSError as error:
             return _refusal(error, separate_bytes)
-        return PieceResult(PieceState.SEPARATE, separate_bytes)
+        return PieceResult(PieceState.SEPARATE, separate_bytes, other_bytes=other_bytes)
 
     def _clone(self, source: int, piece: _Piece, index: int) -> PieceResult:
         separate_bytes = piece.size_without(self._find_shared(source, piece))

@@ -68,12 +68,16 @@ class PieceResult(msgspec.Struct, frozen=True):
     Attributes:
         state: The state after the request.
         separate_bytes: The size of the piece's chunks that the node does not share with the file.
+            A dry run leaves out those that the node does not store.
         reason: For a refused piece, why, as a phrase for people.
+        other_bytes: In a dry run, the part of ``separate_bytes`` that the node shares with another
+            file or with a snapshot of the disk.
     """
 
     state: PieceState
     separate_bytes: int = 0
     reason: str | None = None
+    other_bytes: int = 0
 
 
 class CloneReply(msgspec.Struct, frozen=True):

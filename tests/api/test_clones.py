@@ -202,6 +202,7 @@ def test_a_dry_run_reports_the_sharing_and_stores_nothing(call: NodeClient, plac
     copy = write(place / "copy", data)
     first = lend(call, [copy], [piece(data)], dry_run=True)
     assert (states(first), first.json()["has_clones"]) == (["separate"], False)
+    assert first.json()["pieces"][0]["separate_bytes"] == 0  # the node has no copy
     original = store(call, place, "/a", data)
     later = lend(call, [original, copy], [piece(data)] * 2, dry_run=True).json()
     found = [(result["state"], result["separate_bytes"]) for result in later["pieces"]]

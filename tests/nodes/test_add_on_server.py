@@ -96,6 +96,7 @@ def test_status_shows_what_is_stored_twice_and_add_renews_the_sharing(start: Sta
     rewritten = server.write("b.mkv", 2 * MB)
     server.write("notes.txt", 1000)
     sizes = {"once_bytes": 5 * MB, "twice_bytes": 0, "small_bytes": 1000, "is_exact": True}
+    sizes["other_bytes"] = 0
     added = server.computer.ask("add", str(server.media), "--no-service")
     assert added["storage"]["sharing"] == sizes
     shown = server.computer.run("status")

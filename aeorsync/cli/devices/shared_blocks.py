@@ -87,7 +87,7 @@ def describe_added(storage: FolderStorage) -> str:
         return f"Whether the files are stored only once could not be checked: {storage.reason}"
     if not _total(sharing):
         return "Files that arrive in this folder will share their disk space with the node."
-    if _is_within_promise(sharing.twice_bytes + sharing.small_bytes, sharing):
+    if _is_within_promise(_total(sharing) - sharing.once_bytes, sharing):
         return f"These files are stored only once. {_BACKUP_ADVICE}"
     if storage.is_working:
         return (
@@ -117,7 +117,7 @@ def render_storage(storage: FolderStorage) -> Iterator[Text]:
 
 
 def _total(sharing: Sharing) -> int:
-    return sharing.once_bytes + sharing.twice_bytes + sharing.small_bytes
+    return sharing.once_bytes + sharing.twice_bytes + sharing.small_bytes + sharing.other_bytes
 
 
 def _is_within_promise(extra_bytes: int, sharing: Sharing) -> bool:
@@ -129,6 +129,9 @@ def _describe_sizes(sharing: Sharing) -> list[str]:
     parts = [f"{about}{format_size(sharing.once_bytes)} stored once"]
     if sharing.twice_bytes:
         parts.append(f"{about}{format_size(sharing.twice_bytes)} stored twice")
+    if sharing.other_bytes:
+        size = format_size(sharing.other_bytes)
+        parts.append(f"{about}{size} that the node shares with other files or snapshots")
     if sharing.small_bytes:
         parts.append(f"{format_size(sharing.small_bytes)} in files too small to share space")
     return parts

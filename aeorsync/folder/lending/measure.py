@@ -48,19 +48,21 @@ _SELECT_SAMPLE: Final = (
 
 
 class Sharing(msgspec.Struct, frozen=True):
-    """How the synced files of a folder are stored. The three sizes add up to that of the files.
+    """How the synced files of a folder are stored. The four sizes add up to that of the files.
 
     Attributes:
         once_bytes: The node keeps no copy of these.
         twice_bytes: The node keeps a copy, although they are large enough to share.
         small_bytes: Files that are too small to share.
-        is_exact: False if the first two are estimated from a sample.
+        is_exact: False if the sizes of the larger files are estimated from a sample.
+        other_bytes: The node shares these with a file elsewhere, or with a snapshot of the disk.
     """
 
     once_bytes: int = 0
     twice_bytes: int = 0
     small_bytes: int = 0
     is_exact: bool = True
+    other_bytes: int = 0
 
 
 class _Check(msgspec.Struct):
@@ -70,12 +72,14 @@ class _Check(msgspec.Struct):
         paths: The identical files in which it has yet to be checked.
         weight: The bytes of the folder that it stands for.
         separate_part: The smallest part of it, from 0 to 1, that a checked file does not share.
+        other_part: The part of it that the node shares with something else instead of that file.
     """
 
     chunks: list[ChunkRange]
     paths: list[str]
     weight: float
     separate_part: float = 1.0
+    other_part: float = 0.0
 
 
 async def measure(client: Server, local_folder: Path, record: FolderRecord) -> Sharing:
@@ -94,11 +98,16 @@ async def measure(client: Server, local_folder: Path, record: FolderRecord) -> S
         checks = await blocking.run(list, _choose_checks(ledger, stride))
         while unsure := [check for check in checks if check.separate_part and check.paths]:
             await _check_next_paths(client, root, unsure)
-    twice = sum(check.weight * check.separate_part for check in checks)
-    if checks and not is_exact:
-        twice *= lendable / sum(check.weight for check in checks)
-    twice_bytes = min(round(twice), int(lendable))
-    return Sharing(int(lendable) - twice_bytes, twice_bytes, int(total - lendable), is_exact)
+    scale = lendable / sum(check.weight for check in checks) if checks and not is_exact else 1
+    separate = min(round(scale * sum(one.weight * one.separate_part for one in checks)), lendable)
+    other = min(round(scale * sum(one.weight * one.other_part for one in checks)), separate)
+    return Sharing(
+        once_bytes=int(lendable - separate),
+        twice_bytes=int(separate - other),
+        small_bytes=int(total - lendable),
+        is_exact=is_exact,
+        other_bytes=int(other),
+    )
 
 
 def _open(folder: Path, record: FolderRecord, stack: ExitStack) -> tuple[Ledger, SafeRoot]:
@@ -142,5 +151,7 @@ async def _check_next_paths(client: Server, root: SafeRoot, checks: list[_Check]
     for some in split_into_requests(pieces):
         results += (await send_pieces(client, root, some, dry_run=True)).pieces
     for check, piece, result in zip(checks, pieces, results, strict=True):
-        if result.state in {PieceState.SHARED, PieceState.SEPARATE}:
-            check.separate_part = min(check.separate_part, result.separate_bytes / piece.size)
+        is_measured = result.state in {PieceState.SHARED, PieceState.SEPARATE}
+        if is_measured and result.separate_bytes / piece.size <= check.separate_part:
+            check.separate_part = result.separate_bytes / piece.size
+            check.other_part = result.other_bytes / piece.size

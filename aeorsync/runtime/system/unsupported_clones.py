@@ -27,6 +27,10 @@ def find_shared(one: int, one_at: int, other: int, other_at: int, size: int) -> 
     raise posix_error(errno.EOPNOTSUPP)
 
 
+def count_shared_bytes(descriptor: int, start: int, size: int) -> NoReturn:
+    raise posix_error(errno.EOPNOTSUPP)
+
+
 def lend(descriptors: Sequence[int]) -> NoReturn:
     raise posix_error(errno.EOPNOTSUPP)
 

@@ -221,6 +221,19 @@ class Clones:
                 at += size
         return shared
 
+    def find_shared_with_any(self, chunks: Sequence[tuple[bytes, int]]) -> set[bytes]:
+        """Return the cloned chunks that still share most of their blocks with some file.
+
+        That may also be a snapshot of the disk. Raises `OSError` if the system cannot tell.
+        """
+        shared = set()
+        for _, adjacent in self._group_as_stored(0, chunks):
+            pack = self._packs.open_run(adjacent).file
+            for name, at in adjacent:
+                if 2 * clones.count_shared_bytes(pack.descriptor, at.at, at.size) > at.size:
+                    shared.add(name)
+        return shared
+
     def _group_as_stored(
         self, start: int, chunks: Sequence[tuple[bytes, int]]
     ) -> Iterator[tuple[int, list[tuple[bytes, Location]]]]:

@@ -34,7 +34,7 @@ from tests.folder.scenarios import (
 )
 from tests.support import mounts, slices
 from tests.support.loops import run, until
-from tests.support.nodes import NodeProcess
+from tests.support.nodes import NodeProcess, wait_until
 from tests.support.private import PrivateFolderSetup
 
 MB = 1_000_000
@@ -362,6 +362,20 @@ def test_files_are_lent_again_after_the_data_folder_was_copied(server: Person) -
     assert measured(server) == Sharing(0, 3 * MB)
     server.sync()
     assert measured(server) == Sharing(3 * MB, 0)
+
+
+@BOTH_DISKS
+def test_a_file_whose_twin_in_another_folder_is_shared_is_not_called_stored_twice(
+    disk: Path, node: NodeProcess, server: Person
+) -> None:
+    other = Person(disk / "other", node, "/other", NO_DELETE_LIMIT)
+    for who in (server, other):
+        write_files(who, {"film": 3 * MB})
+        request_lending(record(who))
+        who.sync()
+    assert (measured(server), measured(other)) == (Sharing(other_bytes=3 * MB), Sharing(3 * MB))
+    other.delete("film")
+    wait_until(lambda: free_bytes(disk) and measured(server) == Sharing(0, 3 * MB))
 
 
 # Downloads

@@ -24,6 +24,7 @@ def check_clone_is_independent(folder: Path) -> None:
         clones.clone_range(source, 0, _SIZE, clone, 0)
         shared = clones.find_shared(source, 0, clone, 0, _SIZE)
         require(shared == [range(_SIZE)], "the clone is not reported as shared")
+        require(clones.count_shared_bytes(clone, 0, _SIZE) == _SIZE, "its blocks are not marked")
         os.lseek(source, 0, os.SEEK_SET)
         os.write(source, b"changed")
         require(files.read_at(clone, _SIZE, 0) == content, "a write reached the clone")

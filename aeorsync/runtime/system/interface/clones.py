@@ -38,6 +38,9 @@ class Clones(Protocol):
         No data is read. The files must be on the same volume.
         """
 
+    def count_shared_bytes(self, descriptor: int, start: int, size: int) -> int:
+        """Return how much of a range shares its blocks with any other file or with a snapshot."""
+
     def lend(self, descriptors: Sequence[int]) -> AbstractAsyncContextManager[bytes]:
         """Yield a secret, with which a process can borrow the open files during the block.
 

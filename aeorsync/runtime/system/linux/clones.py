@@ -24,6 +24,7 @@ _EXTENT_UNKNOWN: Final = 0x2  # not yet written to the disk
 _EXTENT_ENCODED: Final = 0x8  # compressed, so only the start of the whole extent is known
 _EXTENT_NOT_ALIGNED: Final = 0x100  # stored among the metadata
 _EXTENT_UNWRITTEN: Final = 0x800  # reserved, and read as zeros like a hole
+_EXTENT_SHARED: Final = 0x2000
 
 
 class _Span(NamedTuple):
@@ -78,28 +79,41 @@ def find_shared(one: int, one_at: int, other: int, other_at: int, size: int) -> 
     return shared
 
 
+def count_shared_bytes(descriptor: int, start: int, size: int) -> int:
+    return sum(
+        min(in_file + length, start + size) - max(in_file, start)
+        for in_file, _, length, flags in _list_extents(descriptor, start, size)
+        if flags & _EXTENT_SHARED
+    )
+
+
 def _list_spans(descriptor: int, start: int, size: int) -> Iterator[_Span]:
     """Yield spans that cover a range of a file. Some may be empty."""
-    at = 0
-    while at < size and (extents := _read_extents(descriptor, start + at, size - at)):
-        for in_file, on_disk, length, flags in extents:
-            yield _Span(in_file - start, _HOLE)
-            at = in_file + length - start
-            if flags & (_EXTENT_UNKNOWN | _EXTENT_NOT_ALIGNED):
-                yield _Span(at, None)
-            elif flags & _EXTENT_UNWRITTEN:
-                yield _Span(at, _HOLE)
-            elif flags & _EXTENT_ENCODED:
-                yield _Span(at, ("extent", on_disk))
-            else:
-                yield _Span(at, ("start of the range", on_disk + start - in_file))
+    for in_file, on_disk, length, flags in _list_extents(descriptor, start, size):
+        yield _Span(in_file - start, _HOLE)
+        stop = in_file + length - start
+        if flags & (_EXTENT_UNKNOWN | _EXTENT_NOT_ALIGNED):
+            yield _Span(stop, None)
+        elif flags & _EXTENT_UNWRITTEN:
+            yield _Span(stop, _HOLE)
+        elif flags & _EXTENT_ENCODED:
+            yield _Span(stop, ("extent", on_disk))
+        else:
+            yield _Span(stop, ("start of the range", on_disk + start - in_file))
     yield _Span(os.fstat(descriptor).st_size - start, _HOLE)
     yield _Span(size, None)
 
 
-def _read_extents(descriptor: int, start: int, size: int) -> list[tuple[int, int, int, int]]:
+def _list_extents(descriptor: int, start: int, size: int) -> Iterator[tuple[int, int, int, int]]:
+    """Yield the fields of `_MAP_EXTENT` for each extent that overlaps a range."""
+    stop = start + size
     buffer = bytearray(_MAP_HEADER.size + _EXTENTS_PER_CALL * _MAP_EXTENT.size)
-    _MAP_HEADER.pack_into(buffer, 0, start, size, 0, 0, _EXTENTS_PER_CALL)
-    fcntl.ioctl(descriptor, _FS_IOC_FIEMAP, buffer)
-    found = _MAP_HEADER.unpack_from(buffer)[3]
-    return list(_MAP_EXTENT.iter_unpack(buffer[_MAP_HEADER.size :][: found * _MAP_EXTENT.size]))
+    while start < stop:
+        _MAP_HEADER.pack_into(buffer, 0, start, stop - start, 0, 0, _EXTENTS_PER_CALL)
+        fcntl.ioctl(descriptor, _FS_IOC_FIEMAP, buffer)
+        found = _MAP_HEADER.unpack_from(buffer)[3] * _MAP_EXTENT.size
+        if not found:
+            return
+        for extent in _MAP_EXTENT.iter_unpack(buffer[_MAP_HEADER.size :][:found]):
+            yield extent
+            start = extent[0] + extent[2]
