@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 from aeorsync.config import hints
 from aeorsync.config.folders import SyncFolder
-from aeorsync.config.target import TargetNode, uses_stored_key
+from aeorsync.config.target import TargetNode, is_own_server, uses_stored_key
 from aeorsync.config.values import Exit
 from aeorsync.errors import (
     UNKNOWN_KEY_MESSAGE,
@@ -26,6 +26,7 @@ from aeorsync.errors import (
 from aeorsync.folder.disk.root import RootGoneError
 from aeorsync.folder.ledger.database import LedgerWriteError
 from aeorsync.folder.ledger.registry import FolderRecord
+from aeorsync.folder.lending.switch import is_lending
 from aeorsync.folder.local_checks.private_folders import PrivateFolderError
 from aeorsync.folder.model.events import Outcome, ProblemReason
 from aeorsync.folder.moves.synced_path import PathMovedError
@@ -35,8 +36,10 @@ from aeorsync.folder.status import Status
 from aeorsync.folder.watch.retry import describe_error
 from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import start_over_command
+from aeorsync.service.user_records import find_folder_record
 
 NODE_CHANGED_MESSAGE: Final = "the node is not available; continuing with another node"
+_WAITS_FOR_LOCAL_NODE: Final = "This folder shares disk space with the node on this machine, and uses no other. Start that node"
 # The first match counts, because some of these classes are subclasses of others.
 _EXIT_CODES_BY_ERROR: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (MassDeletionError, Exit.MASS_DELETION),
@@ -112,6 +115,9 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
             return hints.explain_key_refusal(node, error, reason)
         if isinstance(error, UntrustedError) and error.is_unknown_ca:
             return hints.unknown_ca_hint(node)
+        is_waiting = hints.is_connection_failure(error) and is_lending(find_folder_record(folder))
+        if is_waiting and not is_own_server(node):
+            return f"{reason}. {_WAITS_FOR_LOCAL_NODE}"
         reason += hints.other_address_hint(node, error)
     if isinstance(error, FolderMismatchError) and not isinstance(error, PrivateFolderError):
         forget = start_over_command(folder.local)

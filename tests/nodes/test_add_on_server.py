@@ -90,6 +90,14 @@ def test_a_folder_larger_than_the_free_space_is_stored_once(start: Start, kind: 
     assert "format 4" not in server.add()
 
 
+def test_a_folder_that_is_stored_once_says_that_it_waits_for_its_own_node(start: Start) -> None:
+    server = start("xfs")
+    server.add()
+    server.node.stop()
+    done = server.computer.run_process("sync", "--all", code=Exit.NODE_UNREACHABLE)
+    assert_mentions(done.stderr + done.stdout, "the node on this machine", "Start that node")
+
+
 def test_status_shows_what_is_stored_twice_and_add_renews_the_sharing(start: Start) -> None:
     server = start("btrfs")
     server.write("a.mkv", 3 * MB)
