@@ -44,6 +44,7 @@ async def _wait_until_quiet_or_urgent(clones: Clones, was_put: asyncio.Event) ->
 async def _reclaim(clones: Clones) -> None:
     try:
         await blocking.run(clones.reclaim, blocking.raise_if_cancelled)
+        await blocking.run(clones.shrink_log)
     except (AeorError, OSError) as error:
         _log.warning(
             "the space of replaced copies was not freed; garbage collection will try again",

@@ -39,7 +39,10 @@ from aeorsync.runtime.command_lines import start_over_command
 from aeorsync.service.user_records import find_folder_record
 
 NODE_CHANGED_MESSAGE: Final = "the node is not available; continuing with another node"
-_WAITS_FOR_LOCAL_NODE: Final = "This folder shares disk space with the node on this machine, and uses no other. Start that node"
+_WAITS_FOR_LOCAL_NODE: Final = (
+    "This folder shares disk space with the node on this machine, and uses no other. "
+    "Start that node"
+)
 # The first match counts, because some of these classes are subclasses of others.
 _EXIT_CODES_BY_ERROR: Final[tuple[tuple[type[AeorError], Exit], ...]] = (
     (MassDeletionError, Exit.MASS_DELETION),
@@ -117,8 +120,9 @@ def explain_failure(error: Exception, folder: SyncFolder, node: TargetNode | Non
             return hints.unknown_ca_hint(node)
         is_waiting = hints.is_connection_failure(error) and is_lending(find_folder_record(folder))
         if is_waiting and not is_own_server(node):
-            return f"{reason}. {_WAITS_FOR_LOCAL_NODE}"
-        reason += hints.other_address_hint(node, error)
+            reason += f". {_WAITS_FOR_LOCAL_NODE}"
+        else:
+            reason += hints.other_address_hint(node, error)
     if isinstance(error, FolderMismatchError) and not isinstance(error, PrivateFolderError):
         forget = start_over_command(folder.local)
         return f"{reason}. {_FORGET_AND_RESYNC_ADVICE.format(forget=forget)}"

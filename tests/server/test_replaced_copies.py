@@ -1,6 +1,7 @@
 """Tests that a running node frees the copies that clones have replaced, without a command."""
 
 import asyncio
+import errno
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
@@ -9,6 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync.errors import DiskFullError
+from aeorsync.runtime.system import clones
 from aeorsync.server import replaced_copies
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import (
@@ -87,3 +89,17 @@ def test_nobody_waits_for_space_that_could_not_be_freed(
         store.clones.reclaim()
     assert store.clones.reclaimable_bytes == 0
     assert has_all_chunks(store, *map(chunk, FILM))
+
+
+async def test_the_log_of_the_database_is_emptied_after_a_small_import(
+    store: EmbeddedStore, tmp_path: Path
+) -> None:
+    async with running(store, 0.05), asyncio.timeout(30):
+        clone_file(store, tmp_path / "new", [random_bytes(200_000, 99)])
+        while (tmp_path / "meta.sqlite3-wal").stat().st_size:  # noqa: ASYNC110
+            await asyncio.sleep(0.01)
+
+
+def test_a_disk_that_is_too_full_for_a_trial_is_tried_again(store: EmbeddedStore) -> None:
+    with patch.object(clones, "can_clone", side_effect=[OSError(errno.ENOSPC, "full"), True]):
+        assert [store.clones.is_supported for _ in range(2)] == [False, True]

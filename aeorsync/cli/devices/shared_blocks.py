@@ -72,7 +72,7 @@ def measure_folder(folder: SyncFolder) -> FolderStorage:
         is_working = is_still_lending(folder)
         return FolderStorage(str(folder.local), asyncio.run(ask_node()), is_working=is_working)
     except AeorError as error:
-        return FolderStorage(str(folder.local), reason=error.message)
+        return FolderStorage(str(folder.local), reason=error.remote_message or error.message)
 
 
 def measure_lending_folders(folders: Sequence[SyncFolder]) -> list[FolderStorage]:

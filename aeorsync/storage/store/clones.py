@@ -44,6 +44,7 @@ _URGENT_FRACTION: Final = 0.125
 """They cannot wait from this size, or this fraction of the free space."""
 _PACK_GARBAGE: Final = 0.1
 """The fraction of garbage at which `Clones.reclaim` rewrites a pack; see `Store.compact`."""
+_SMALL_FOLDERS_BYTES: Final = 4 << 30
 _OTHER_BYTES: Final = "the file does not contain these chunks"
 
 
@@ -89,10 +90,10 @@ class Clones:
     def is_supported(self) -> bool:
         """Whether the disk of the packs can clone. The first use blocks."""
         if self._is_supported is None:
-            can_clone = clones.can_clone(self._folder)
-            if not can_clone and self._store.disk_space.is_low:
-                return False  # the trial may only have lacked space
-            self._is_supported = can_clone
+            try:
+                self._is_supported = clones.can_clone(self._folder)
+            except OSError:  # the trial has to be repeated
+                return self.has_records
         return self._is_supported
 
     @property
@@ -330,9 +331,13 @@ class Clones:
         except BaseException:
             self._has_reclaim_failed = True
             raise
-        if not self._store.disk_space.is_low:  # on a full disk, the log could not grow again
+
+    def shrink_log(self) -> None:
+        """Empty the database's log, if its size of up to 16 MB matters beside the cloned files."""
+        # On a full disk, the log could not grow again.
+        if self.cloned_bytes < _SMALL_FOLDERS_BYTES and not self._store.disk_space.is_low:
             with suppress(UnavailableError):
-                self._database.truncate_log()  # up to 16 MB, which is much beside a small folder
+                self._database.truncate_log()
 
     def _stop_counting(self, replaced: dict[int, int]) -> None:
         """Stop counting copies whose packs were not worth rewriting."""

@@ -17,7 +17,10 @@ class Clones(Protocol):
     """The ``clones`` part."""
 
     def can_clone(self, folder: Path) -> bool:
-        """Try whether the volume of a writable directory can clone. Leaves nothing behind."""
+        """Try whether the volume of a writable directory can clone. Leaves nothing behind.
+
+        Raises `OSError` if a passing failure, such as a full disk, leaves that open.
+        """
 
     def open_unnamed(self, folder: Path) -> int:
         """Create a file without a name, which no crash leaves behind. The caller closes it."""

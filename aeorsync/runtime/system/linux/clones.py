@@ -25,6 +25,7 @@ _EXTENT_ENCODED: Final = 0x8  # compressed, so only the start of the whole exten
 _EXTENT_NOT_ALIGNED: Final = 0x100  # stored among the metadata
 _EXTENT_UNWRITTEN: Final = 0x800  # reserved, and read as zeros like a hole
 _EXTENT_SHARED: Final = 0x2000
+_INCONCLUSIVE_ERRORS: Final = {errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.EIO}
 
 
 class _Span(NamedTuple):
@@ -45,7 +46,9 @@ def can_clone(folder: Path) -> bool:
         ):
             # A length of zero clones the whole file. It is empty, so a full disk can answer too.
             fcntl.ioctl(target, _FICLONERANGE, _CLONE_REQUEST.pack(source, 0, 0, 0))
-    except OSError:
+    except OSError as error:
+        if error.errno in _INCONCLUSIVE_ERRORS:
+            raise
         return False
     return True
 
