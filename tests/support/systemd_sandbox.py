@@ -38,7 +38,8 @@ _IGNORED_DIRECTIVES = {
     "ProtectControlGroups", "ProtectHome", "ProtectHostname", "ProtectKernelLogs",
     "ProtectKernelModules", "ProtectKernelTunables", "ProtectProc", "RemoveIPC", "Restart",
     "RestartPreventExitStatus", "RestartSec", "RestrictRealtime", "RestrictSUIDSGID",
-    "StateDirectoryMode", "SystemCallArchitectures", "TimeoutStopSec", "Type", "WorkingDirectory",
+    "StateDirectoryMode", "SuccessExitStatus", "SystemCallArchitectures", "TimeoutStopSec", "Type",
+    "WorkingDirectory",
 }  # fmt: skip
 
 
