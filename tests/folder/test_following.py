@@ -68,6 +68,7 @@ NOT_MOVED_WITH_ITEMS = {
     "they end before a pass follows moves": ("replacing", "unconfirmed_commits"),
     "they move when the mount shows the new name (`OnlineFiles.move_pins`)": ("pins",),
     "they only list paths, which later steps examine again": ("backlog", "listing"),
+    "they are keyed by content, not by path": ("unlent",),
     "private folders follow no moves": ("forged",),
 }
 
