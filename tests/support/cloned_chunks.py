@@ -28,8 +28,11 @@ def copying_clones() -> Iterator[None]:
         assert size % 4096 == 0 or start + size == os.fstat(source).st_size
         write_all_at(target, [files.read_at(source, size, start)], at)
 
-    with patch.multiple(
-        clones, clone_range=clone_range, open_unnamed=_open_unnamed, can_clone=lambda _: True
+    with (
+        patch.multiple(
+            clones, clone_range=clone_range, open_unnamed=_open_unnamed, can_clone=lambda _: True
+        ),
+        patch("aeorsync.storage.store.disk_space._RELEASE_POLL_S", 0),  # copies are freed at once
     ):
         yield
 
