@@ -11,7 +11,7 @@ import struct
 from collections.abc import Container, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from typing import Final
 
 from aeorsync.api.request import permissions
@@ -60,7 +60,7 @@ _REFUSALS: Final = {
 routes = Routes()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class _Piece:
     """A `ClonePiece` that is within the limits."""
 
@@ -68,9 +68,9 @@ class _Piece:
     chunks: Sequence[tuple[bytes, int]]  # ids and sizes
     is_suspect: bool
 
-    @property
-    def ids(self) -> set[bytes]:
-        return {name for name, _ in self.chunks}
+    @cached_property
+    def ids(self) -> frozenset[bytes]:
+        return frozenset(name for name, _ in self.chunks)
 
     @property
     def size(self) -> int:

@@ -31,7 +31,7 @@ from aeorsync.folder.lending.switch import is_lending
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.remote.address_cache import NodeChoice
 from aeorsync.runtime import blocking
-from aeorsync.service.user_records import record_of, user_registry
+from aeorsync.service.user_records import find_folder_record, record_of, user_registry
 
 CLOSE_TIMEOUT_S: Final = 15.0
 _POLL_S: Final = 0.1
@@ -110,7 +110,7 @@ def _find_record(folder: SyncFolder) -> tuple[FolderRecord, set[str]]:
 def create_client(folder: SyncFolder) -> FolderClient:
     """Return a client with the login of a listed folder. Blocking."""
     node = resolve_target(folder.remote.url, None, profile=folder.profile)
-    nodes: NodeChoice = "named" if is_lending(record_of(user_registry(), folder)) else "one"
+    nodes: NodeChoice = "named" if is_lending(find_folder_record(folder)) else "one"
     roaming = roaming_for(dataclasses.replace(node, is_explicit=False), nodes)
     return FolderClient(
         node.url, node.key, authorities=node.cluster_ca, roaming=roaming, is_home=folder.home
