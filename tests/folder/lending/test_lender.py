@@ -378,6 +378,24 @@ def test_a_file_whose_twin_in_another_folder_is_shared_is_not_called_stored_twic
     wait_until(lambda: free_bytes(disk) and measured(server) == Sharing(0, 3 * MB))
 
 
+def test_a_renamed_file_and_the_file_that_reuses_its_name_are_both_stored_once(
+    node: NodeProcess, server: Person, laptop: Person
+) -> None:
+    request_lending(record(server))
+    server.write("a", data("first", MB))
+    sync(server, laptop)
+    server.move("a", "b")
+    server.write("a", data("second", MB))
+    sync(server, laptop)
+    laptop.move("a", "c")
+    laptop.write("a", data("third", MB))
+    sync(laptop, server)
+    for name, content in {"b": "first", "c": "second", "a": "third"}.items():
+        assert node.read(f"/files/{name}") == data(content, MB)
+        assert (server.path / name).read_bytes() == data(content, MB)
+    assert shared_files(server) == ["a", "b", "c"]
+
+
 # Downloads
 
 
