@@ -27,7 +27,6 @@ is an ordinary partial pass. So an addition may be set aside unless a check need
       conflict copy
     it is withheld, or about to be                only this pass still knows the former rules
     it is the latest file in its directory        it shows whether the directory is still growing
-    it may be the backup of an edited file        it must inherit that file's denied access
     a local file is in its directory's place      the clash is reported once for all contents
     it is a share                                 its size decides whether it is downloaded
     both sides have deleted it before             the server may have lost the whole deletion
@@ -60,7 +59,6 @@ from aeorsync.folder.plan import growing_directories, stale_copies, withheld
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore, PathFilter
 from aeorsync.folder.stages.equal_files import EqualFiles
 from aeorsync.folder.stages.new_remote_paths import NewRemotePaths
-from aeorsync.folder.upload.similar_names import possible_documents
 from aeorsync.runtime import blocking
 from aeorsync.wire.trash import TrashRequest
 
@@ -192,21 +190,13 @@ class AdditionSorter:
     ) -> LocalChanges:
         """Return the changes with the additions that the pass needs after all. Blocking."""
         on_both_sides = [addition.path for addition in self._backlog.each_found(on_server=True)]
-        paths = self._backlog.pop_found([*on_both_sides, *self._find_backups(changes)])
+        paths = self._backlog.pop_found(on_both_sides)
         if self._ledger.journal.has_unchecked_shares:  # see `plan.found_in_shares`
             paths += self._backlog.pop_found_inside(SHARED_NAME)
         for directory in directories:
             paths += self._backlog.pop_found_inside(directory)
         paths += self._backlog.pop_found(local.ancestor_folders(chain(changes, paths)))
         return dict(sorted({**changes, **scan(paths)}.items()))
-
-    def _find_backups(self, changes: LocalChanges) -> list[str]:
-        """Return the additions that an editor may have made when it saved a synced file."""
-        edited = {path for path, change in changes.items() if change.synced is not None}
-        if not edited:
-            return []
-        paths = (addition.path for addition in self._backlog.each_found(on_server=False))
-        return [path for path in paths if not edited.isdisjoint(possible_documents(path))]
 
     # Remote additions
 
