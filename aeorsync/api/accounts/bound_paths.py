@@ -33,5 +33,6 @@ def bind_rules(
 
 def followed_paths(rules: Iterable[KeyRule]) -> tuple[str, ...]:
     """Return the paths whose rules follow items."""
-    followed = (rule.item.path for rule in rules if rule.item and not rule.is_released)
+    shown = (rule for rule in rules if not (rule.is_released or rule.is_mark))
+    followed = (rule.item.path for rule in shown if rule.item)
     return tuple(dict.fromkeys(followed))

@@ -5,22 +5,43 @@ all. Holding a key or a grant is not enough, or a guest could give themselves th
 """
 
 from collections.abc import Iterator
-from typing import NamedTuple, assert_never
+from functools import partial
+from typing import Final, NamedTuple, assert_never
 from uuid import UUID
 
+import msgspec
+
 from aeorsync.api.accounts.key_visibility import manager_of, usernames
+from aeorsync.api.accounts.keys import uuid_path_parameter
 from aeorsync.api.request import permissions
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Audience, Call, Json, Routes, json_response
 from aeorsync.core import paths
-from aeorsync.core.auth.api_keys import KeyRecord
+from aeorsync.core.auth.access import subtree_rules
+from aeorsync.core.auth.api_keys import NO_FLAGS, KeyRecord, read_rules
 from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.people import EVERYONE
 from aeorsync.core.auth.tokens import ROOT
-from aeorsync.errors import NotFoundError
+from aeorsync.core.paths import TreePath
+from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import blocking
+from aeorsync.storage.commit.draft import Draft
+from aeorsync.storage.records import recent_uploads, resuming
+from aeorsync.storage.records.accounts import Accounts
+from aeorsync.storage.records.bound_rules import Suspension
+from aeorsync.storage.records.key_lookup import KeyLookup
+from aeorsync.storage.records.resuming import Decision, Reader
 from aeorsync.wire.bodies import RequestBody
-from aeorsync.wire.suspensions import Holder, SuspensionItem, SuspensionsReply
+from aeorsync.wire.suspensions import (
+    Holder,
+    ResumeReply,
+    SuspensionItem,
+    SuspensionsReply,
+    UploadsReply,
+)
+
+MAX_UPLOADS: Final = 50
+"""How many uploads are listed, and how many paths one resume can deny."""
 
 routes = Routes()
 
@@ -31,10 +52,14 @@ class ResumeRequest(RequestBody):
     Attributes:
         id: The ``id`` of the suspension.
         path: Its ``path``.
+        deny: For ``denied_item_lost``, paths to deny in the same commit. They need not exist yet.
+        state: For ``denied_item_lost``, the ``state`` of the uploads that the owner has seen.
     """
 
     id: UUID
     path: str
+    deny: tuple[str, ...] = ()
+    state: str | None = None
 
 
 @routes.add("GET", "/auth/suspensions", access=Audience.USER)
@@ -45,29 +70,104 @@ async def list_suspensions(call: Call) -> Json[SuspensionsReply]:
     return json_response(SuspensionsReply(suspensions))
 
 
+@routes.add("GET", "/auth/suspensions/{id}/uploads", access=Audience.USER, errors=(NotFoundError,))
+async def list_uploads(call: Call) -> Json[UploadsReply]:
+    """List the recent uploads that a reader could read once a vanished denial is resumed."""
+    permissions.require_login(call)
+    reader_id = uuid_path_parameter(call, "id")
+    return json_response(await blocking.run(_review, call.node, call.caller, reader_id))
+
+
 @routes.add(
     "POST",
     "/auth/suspensions/resume",
     access=Audience.USER,
     request=ResumeRequest,
-    errors=(NotFoundError,),
+    errors=(NotFoundError, ConflictError),
     parameters=(IDEMPOTENCY_KEY,),
 )
-async def resume(call: Call) -> Json[SuspensionItem]:
+async def resume(call: Call) -> Json[ResumeReply]:
     """End a suspension. Its rule or link then applies to what is at its path now."""
     permissions.require_login(call)
     request = await call.body(ResumeRequest)
     await call.stop_if_retry()
-    path = paths.parse(request.path)
-    suspensions = await blocking.run(lambda: list(find_suspensions(call.node, call.caller)))
-    ended = next(
-        (item for item in suspensions if (item.id, item.path) == (request.id, path)), None
-    )
-    if ended is None:
-        raise NotFoundError("there is no such suspension; nothing was changed")
-    return await call.commit(
-        lambda by: call.node.accounts.resume(ended.id, path, by), lambda _: json_response(ended)
-    )
+    accounts, path = call.node.accounts, paths.parse(request.path)
+    ended = await blocking.run(_find_suspension, call.node, call.caller, request.id, path)
+    decision = _read_decision(ended, request)
+
+    def operation(draft: Draft) -> ResumeReply:
+        if decision is None:
+            resumed = resuming.resume_path(accounts, draft, ended.id, path)
+        else:
+            resumed = resuming.resume_lost(accounts, draft, ended.id, decision)
+        is_still_suspended = _is_stopped(accounts, resumed)
+        return ResumeReply(**msgspec.structs.asdict(ended), is_still_suspended=is_still_suspended)
+
+    return await call.commit(partial(call.node.repository.commit, operation), json_response)
+
+
+def _find_suspension(node: Node, caller: Caller, id_: UUID, path: TreePath) -> SuspensionItem:
+    for item in find_suspensions(node, caller):
+        if item.id == id_ and path in _paths_of(item):
+            return item
+    raise NotFoundError("there is no such suspension; nothing was changed")
+
+
+def _paths_of(item: SuspensionItem) -> set[TreePath]:
+    return set(map(TreePath, (item.path, *item.other_paths)))
+
+
+def _read_reader(accounts: Accounts, reader_id: UUID) -> Reader | None:
+    user = accounts.users.get(reader_id)
+    return accounts.by_id(reader_id) if user is None else accounts.bindings.current(user)
+
+
+def _read_decision(item: SuspensionItem, request: ResumeRequest) -> Decision | None:
+    """Validate what a request says about lost denials. None for any other suspension."""
+    if item.reason != "denied_item_lost":
+        if request.deny or request.state:
+            raise BadRequestError(
+                "paths can be denied here only if a denied item has vanished; nothing was changed"
+            )
+        return None
+    denied = sorted({paths.parse(text) for text in request.deny})
+    if paths.ROOT in denied:
+        raise BadRequestError("denying / would leave no access; nothing was changed")
+    if len(denied) > MAX_UPLOADS:
+        raise BadRequestError(f"at most {MAX_UPLOADS} paths can be denied; nothing was changed")
+    pairs = (pair for path in denied for pair in subtree_rules(paths.to_names(path), NO_FLAGS))
+    denials = read_rules([dict([pair]) for pair in pairs])
+    return Decision(request.state, _paths_of(item), denials, denied)
+
+
+def _is_stopped(accounts: Accounts, resumed: Reader) -> bool:
+    """Whether a resumed record, or the user of a resumed key, is still wholly suspended."""
+    if accounts.bindings.is_wholly_suspended(resumed):
+        return True
+    user = _read_reader(accounts, resumed.user_id) if isinstance(resumed, KeyRecord) else None
+    return user is not None and accounts.bindings.is_wholly_suspended(user)
+
+
+def _review(node: Node, caller: Caller, reader_id: UUID) -> UploadsReply:
+    lost_paths = {
+        path
+        for item in find_suspensions(node, caller)
+        if (item.id, item.reason) == (reader_id, "denied_item_lost")
+        for path in _paths_of(item)
+    }
+    reader = _read_reader(node.accounts, reader_id)
+    with node.repository.view() as view:
+        lost = set() if reader is None else resuming.find_lost(reader, view)
+        known = [item for item in lost if item.path in lost_paths]
+        if reader is None or not known:
+            raise NotFoundError("there is no such suspension for a denied item that has vanished")
+        since_ms = recent_uploads.find_start(reader, known, view)
+        access = recent_uploads.access_after_resume(node.accounts, reader, view)
+        uploads = recent_uploads.list_uploads(
+            view, access, caller.access, since_ms, blocking.raise_if_cancelled
+        )
+    listed = uploads[:MAX_UPLOADS]
+    return UploadsReply(since_ms, listed, len(uploads) - len(listed), resuming.state_of(known))
 
 
 class OwnedGrant(NamedTuple):
@@ -95,14 +195,41 @@ def find_suspensions(node: Node, caller: Caller) -> Iterator[SuspensionItem]:
     accounts = node.accounts
     manager = manager_of(node, caller)
     for key, holder, label in find_owned_grants(node, manager):
-        for path, reason in accounts.bindings.suspensions(key):
-            # An inherited rule is suspended for its maker too, who then cannot see the path.
-            if manager.knows(path):
-                yield SuspensionItem(key.key_id, holder, label, path, reason)
+        suspensions = accounts.bindings.suspensions(key)
+        if suspensions and _is_resumed_with_maker(accounts, key):
+            suspensions = [one for one in suspensions if one.reason != "denied_item_lost"]
+        # An inherited rule is suspended for its maker too, who then cannot see the path.
+        known = [one for one in suspensions if manager.knows(one.path)]
+        yield from _to_items(key.key_id, holder, label, known)
     if caller.is_root:
         for user in accounts.users.all():
-            for path, reason in accounts.bindings.suspensions(accounts.bindings.current(user)):
-                yield SuspensionItem(user.user_id, "user", user.username, path, reason)
+            suspensions = accounts.bindings.suspensions(accounts.bindings.current(user))
+            yield from _to_items(user.user_id, "user", user.username, suspensions)
+
+
+def _is_resumed_with_maker(accounts: Accounts, key: KeyRecord) -> bool:
+    """Whether all lost denials of a key are marks that it shares with a key or user above it."""
+    with accounts.keys.repository.view() as view:
+        lost = resuming.find_lost(key, view)
+    for maker_id in resuming.list_maker_ids(key, KeyLookup.in_store(accounts.keys)):
+        maker = _read_reader(accounts, maker_id)
+        is_valid = not isinstance(maker, KeyRecord) or maker.is_usable(
+            accounts.keys.repository.now_ms()
+        )
+        if maker is not None and is_valid:
+            lost -= resuming.find_inherited_marks(key, maker)
+    return not lost
+
+
+def _to_items(
+    id_: UUID, holder: Holder, label: str, suspensions: list[Suspension]
+) -> Iterator[SuspensionItem]:
+    """Yield one item for all lost denials of a holder, and one for each other suspension."""
+    if lost := [path for path, reason in suspensions if reason == "denied_item_lost"]:
+        yield SuspensionItem(id_, holder, label, lost[0], "denied_item_lost", tuple(lost[1:]))
+    for path, reason in suspensions:
+        if reason != "denied_item_lost":
+            yield SuspensionItem(id_, holder, label, path, reason)
 
 
 def _holder_of(key: KeyRecord) -> Holder:

@@ -44,6 +44,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.records.bound_rules import keep_bindings
+from aeorsync.storage.records.denial_marks import keep_marks
 from aeorsync.storage.records.users import user_not_found_error
 from aeorsync.wire.devices import Ending
 
@@ -124,7 +125,7 @@ async def update_user(call: Call) -> Json[UserReply]:
         old = call.node.accounts.bindings.current(stored)
         new = replace(old, **changes)
         new = replace(new, rules=keep_bindings(new.rules, old.rules))
-        new = new.with_denials(denials)
+        new = keep_marks(new.with_denials(denials), old)
         with suppress(BadRequestError):  # rules that cannot be read must stay replaceable
             reduced[:] = reduced_paths(old, new, shares)
         return new

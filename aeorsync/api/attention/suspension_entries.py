@@ -25,6 +25,6 @@ def _to_entry(item: SuspensionItem) -> AttentionItem:
     return AttentionItem(
         id=f"suspended:{item.id}:{short_hash(item.path, _PATH_HASH_DIGITS)}",
         kind="suspension",
-        text=explain(item.holder, item.label, item.path, item.reason),
+        text=explain(item.holder, item.label, item.path, item.reason, item.other_paths),
         command=f"aeorsync keys resume {item.id} {quote_posix(item.path)}",
     )

@@ -156,6 +156,20 @@ def _parents(child: KeyRecord, stored: StoredKeys, cleared: set[UUID]) -> Iterat
             yield parent
 
 
+def with_makers(record: KeyRecord, stored: StoredKeys) -> list[KeyRecord]:
+    """Return a record, and then all those from whose rules or users it may have inherited."""
+    found = {record.key_id: record}
+    waiting = [record]
+    while waiting:
+        child = waiting.pop()
+        original_share = child.generation if child.for_everyone else None
+        for maker in _load([child.made_by, child.made_on, original_share], stored):
+            if maker.key_id not in found:
+                found[maker.key_id] = maker
+                waiting.append(maker)
+    return list(found.values())
+
+
 def _load(key_ids: Iterable[UUID | UnsetType | None], stored: StoredKeys) -> Iterator[KeyRecord]:
     return filter(None, (stored.get(key_id) for key_id in key_ids if key_id))
 

@@ -18,6 +18,7 @@ from aeorsync.core.auth.api_keys import (
     KeyRule,
     RuleList,
     merge_rule_lists,
+    without_marks,
 )
 from aeorsync.core.labels import ROOT_NAME
 from aeorsync.core.unicode import normalize
@@ -71,7 +72,7 @@ class UserRecord(JsonRecord, frozen=True, kw_only=True):
     def with_denials(self, denials: Sequence[KeyRule]) -> "UserRecord":
         """Return a user who has lost the denied paths, and neither lost nor gained any other."""
         first, *others = self.bounds or [(KeyRule("**", LETTERS),)]
-        leading = takewhile(lambda rule: rule.is_denial, self.rules or first)
+        leading = takewhile(lambda rule: rule.is_denial, without_marks(self.rules or first))
         hidden = {rule.glob for rule in leading if rule.item and rule.item.bound_at}
         denials = [rule for rule in denials if rule.glob not in hidden]
         if not denials:

@@ -1,0 +1,74 @@
+"""Marks the denials whose items a client has reported as vanished, and removes those marks.
+
+A *mark* is a second denial of the path, bound to an item that does not exist. It is therefore a
+lost denial, also for older nodes, and suspends its list. The first denial goes on following its
+item. The times of a mark are in fields that older nodes keep, and do not use for a denial:
+
+    `BoundItem.history_since`   the first report, from which the owner must review the uploads
+    `BoundItem.bound_at`        the last report, so that a resume cannot overlook a later one
+
+Blocking.
+"""
+
+from collections.abc import Callable, Collection
+
+from msgspec.structs import replace
+
+from aeorsync.core import temporary_names
+from aeorsync.core.auth.api_keys import NO_IDENTITY, BoundItem, RuleList, without_marks
+from aeorsync.core.paths import TreePath
+from aeorsync.storage.records.bound_records import R, rule_lists
+from aeorsync.storage.records.bound_rules import denial_rules, list_denials
+from aeorsync.storage.tree import items
+from aeorsync.storage.tree.items import Reference, TreeReader
+
+
+def list_marks(rules: RuleList) -> list[BoundItem]:
+    """Return the marks in a rule list."""
+    return list(dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_mark))
+
+
+def mark(
+    rules: RuleList, is_vanished: Callable[[TreePath], bool], tree: TreeReader, now_ms: int
+) -> RuleList:
+    """Add or renew a mark for each denied item whose current path ``is_vanished``."""
+    vanished = {
+        TreePath(item.path)
+        for item in list_denials(without_marks(rules))
+        if is_vanished(TreePath(item.path)) and _is_current_name(item, tree)
+    }
+    for path in sorted(vanished):
+        earlier = [item for item in list_marks(rules) if item.path == path]
+        first_ms = min([now_ms, *(item.history_since for item in earlier)])
+        last_ms = max([now_ms, *(item.bound_at + 1 for item in earlier)])
+        new = BoundItem(path, NO_IDENTITY, bound_at=last_ms, history_since=first_ms)
+        rules = (*denial_rules(new), *unmark(rules, earlier))
+    return rules
+
+
+def _is_current_name(item: BoundItem, tree: TreeReader) -> bool:
+    """Whether a denial names its item, and not a temporary file or a path that the item left."""
+    path = TreePath(item.path)
+    if temporary_names.is_temporary(path):
+        return False
+    if item.created is None:
+        return True
+    return items.locate(tree, Reference(path, item.created)).reference.path == path
+
+
+def unmark(rules: RuleList, marks: Collection[BoundItem]) -> RuleList:
+    """Return rules without some of their marks."""
+    return tuple(rule for rule in rules if not (rule.is_mark and rule.item in marks))
+
+
+def keep_marks(edited: R, previous: R) -> R:
+    """Return an edited record that is still suspended, unless it has no rules left."""
+    kept = {rule for rules in rule_lists(edited) for rule in rules}
+    marks = (rule for rules in rule_lists(previous) for rule in rules if rule.is_mark)
+    dropped = tuple(dict.fromkeys(rule for rule in marks if rule not in kept))
+    if edited.rules:
+        return replace(edited, rules=(*dropped, *edited.rules))
+    if edited.bounds:
+        first, *others = edited.bounds
+        return replace(edited, bounds=((*dropped, *first), *others))
+    return edited
