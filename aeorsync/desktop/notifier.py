@@ -41,11 +41,19 @@ class Notifier:
             return self._loop.run(asyncio.wait_for(sending, _TIMEOUT_S))
         except Exception as error:  # noqa: BLE001  # each backend has errors of its own
             _log.warning("cannot show a notification", title=title, error=error)
+            self._loop.close_resource(self._disconnect_if_no_daemon)
             return False
 
     def close(self) -> None:
         """Stop listening for clicks."""
         self._loop.close()
+
+    async def _disconnect_if_no_daemon(self) -> None:
+        """Close a D-Bus connection that found no daemon. The library opens one for each try."""
+        backend = getattr(self._notifier, "_backend", None)
+        bus = getattr(backend, "bus", None)
+        if bus is not None and getattr(backend, "interface", None) is None:
+            bus.disconnect()
 
     async def _send(
         self, title: str, text: str, on_click: Callable[[], object] | None, buttons: list[Button]

@@ -4,11 +4,13 @@
     data: {"seq":7}
     <empty line>
 
-Lines end in LF, CR LF or CR. Fields other than ``event``, ``data`` and ``id`` are skipped. A line
-or an event longer than the limit is an error, so memory does not depend on the peer.
+Lines end in LF, CR LF or CR. A leading byte-order mark, and fields other than ``event``, ``data``
+and ``id``, are skipped. A line or an event longer than the limit is an error, so memory does not
+depend on the peer.
 """
 
 import re
+from codecs import BOM_UTF8
 from typing import Final, NamedTuple
 
 from aeorsync.errors import BadRequestError
@@ -41,6 +43,7 @@ class EventDecoder:
         self._limit = limit
         self._rest = bytearray()
         self._searched = 0
+        self._is_first_line = True
         self._name = ""
         self._data: list[bytes] = []
         self._size = 0
@@ -73,6 +76,8 @@ class EventDecoder:
         return events
 
     def _handle_line(self, line: bytes) -> ServerEvent | None:
+        if self._is_first_line:
+            line, self._is_first_line = line.removeprefix(BOM_UTF8), False
         if not line:
             return self._finish_event()
         field, _, value = line.partition(b":")

@@ -225,6 +225,8 @@ def test_blobs_are_read_by_chunk_hash_or_by_file_hash(call: NodeClient) -> None:
     reply = call("GET", f"/blobs/{identity}")
     assert (reply.status_code, reply.content) == (200, b"one" + text)
     assert (reply.headers["x-aeordb-type"], reply.headers["x-aeordb-hash"]) == ("2", identity)
+    documented = call.json("GET", "/openapi.json")["paths"]["/blobs/{hash}"]["get"]["responses"]
+    assert documented["200"]["headers"]["X-AeorDB-Type"]["schema"] == {"enum": ["2"]}
     part = call("GET", f"/blobs/{identity}", headers={"Range": "bytes=2-3"})
     assert (part.status_code, part.content) == (206, b"et")
     assert [call.status("GET", f"/blobs/{one}") for one in (unknown, "xyz")] == [404, 400]

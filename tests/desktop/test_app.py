@@ -1,6 +1,7 @@
 """The desktop app under Xvfb, with a real notification daemon, panel, node and sync client."""
 
 import json
+import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -19,6 +20,14 @@ from tests.support.nodes import NodeProcess, wait_until
 __all__ = ["hosts", "machine"]
 
 MARKUP_NAME = "<b>a&b <i>.md"
+COUNT_OPEN_FILES = """
+import os
+from aeorsync.desktop.notifier import Notifier
+notifier = Notifier()
+for _ in range(10):
+    assert not notifier.show("title", "text")
+    print(len(os.listdir("/proc/self/fd")))
+"""
 
 
 @pytest.fixture(scope="module")
@@ -88,6 +97,13 @@ def test_a_notification_daemon_without_markup_gets_plain_text(session: DesktopSe
     session.run("desktop", "open", "Q&A.txt", code=Exit.USAGE)
     wait_until(session.notifications)
     assert session.notifications()[0][1].startswith("Q&A.txt is not")
+
+
+def test_notifications_without_a_daemon_leave_no_connections_open(session: DesktopSession) -> None:
+    done = session.run_program(sys.executable, "-c", COUNT_OPEN_FILES)
+    counts = [int(line) for line in done.stdout.splitlines() if line.isdigit()]
+    assert len(counts) == 10, done.stderr
+    assert counts[-1] <= counts[0] + 2  # the latest one may still be closing
 
 
 def test_the_tray_waits_for_the_panel_and_pauses_resumes_opens_and_quits(

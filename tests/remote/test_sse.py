@@ -66,3 +66,10 @@ def test_long_line_fed_byte_by_byte_takes_linear_time() -> None:
         decoder.feed(b"x")
     assert time.thread_time() - began < 2
     assert decoder.feed(b"\rdata: 1\r\r\n") == [ServerEvent("message", b"1")]
+
+
+@pytest.mark.parametrize("cut", range(5))
+def test_only_a_leading_byte_order_mark_is_skipped_also_if_it_is_split(cut: int) -> None:
+    stream, decoder = b"\xef\xbb\xbfdata: 1\n\n\xef\xbb\xbfdata: 2\n\n", EventDecoder()
+    events = decoder.feed(stream[:cut]) + decoder.feed(stream[cut:])
+    assert events == [ServerEvent("message", b"1")]

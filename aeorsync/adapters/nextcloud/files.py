@@ -16,7 +16,6 @@ from aeorsync.adapters.nextcloud.calls import (
     as_dav_call,
     derive_call,
     error_response,
-    is_rclone,
     is_sync_client,
 )
 from aeorsync.adapters.nextcloud.contacts import record_contacts
@@ -32,7 +31,12 @@ from aeorsync.adapters.nextcloud.property_changes import (
 )
 from aeorsync.api.bodies.streaming import with_recovery
 from aeorsync.api.dav import changes, moving, proppatch, reading
-from aeorsync.api.dav.clients import USER_AGENT_HEADER, dav_response, read_depth_header
+from aeorsync.api.dav.clients import (
+    USER_AGENT_HEADER,
+    dav_response,
+    is_rclone_client,
+    read_depth_header,
+)
 from aeorsync.api.dav.properties import PropfindRequest
 from aeorsync.api.dav.resources import (
     dav_etag,
@@ -112,7 +116,8 @@ async def _download(call: Call) -> Response:
     response = await reading.get(call)
     if date := response.headers.get("last-modified"):
         response.headers["last-modified"] = format_date(clamp_date(parse_date(date) or 0))
-    if is_rclone(call) and call.request.method == "GET" and b"range" not in call.headers():
+    is_whole_file = call.request.method == "GET" and b"range" not in call.headers()
+    if is_whole_file and is_rclone_client(call.request.scope):
         await with_recovery(call.node, _add_checksum, call)
     return response
 

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Container
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Final, NoReturn
 
 from starlette.responses import Response
 
@@ -24,6 +24,7 @@ from aeorsync.api.dav.clients import (
     request_headers,
 )
 from aeorsync.api.dav.conflict_copies import conflict_copies_of, find_conflict_copy
+from aeorsync.api.dav.failed_uploads import IS_CLEANUP
 from aeorsync.api.dav.locks_and_properties import remove_locks_and_properties
 from aeorsync.api.dav.preconditions import (
     WritePreconditions,
@@ -40,7 +41,7 @@ from aeorsync.api.files.uploads import CHECKSUM_HEADERS, UploadRequest, WriteRes
 from aeorsync.api.request.etag_headers import Headers
 from aeorsync.api.web.endpoint import ETAG, IDEMPOTENCY_KEY, Call, Routes, text_header
 from aeorsync.api.web.problems import MediaTypeError, MethodError
-from aeorsync.core.auth.access import Op
+from aeorsync.core.auth.access import Op, not_found_error
 from aeorsync.core.merge import VisibleVersions
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.restore_marker import RESTORED_BASE
@@ -65,6 +66,7 @@ from aeorsync.storage.changes.resolve import keep_both
 from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records.dav_reads import ReadRecord
+from aeorsync.storage.tree.views import View
 
 CONDITION_HEADERS: Final = (
     text_header("If-Match", "Only if the file still has this ETag."),
@@ -335,10 +337,22 @@ def _check_delete(call: Call) -> tuple[TreePath, TreePath, bool]:
         gate = WritePreconditions(call, view)
         reject_symlink_ancestor(view, parse_dav_path(call.raw_path), call.caller.access)
         gate.require_writable(gate.path, Op.DELETE, is_deep=True)
+        if call.request.scope.get(IS_CLEANUP):
+            _reject_upload_cleanup(call, view, gate.path)
         names_etag = _is_etag_conditional(
             request_headers(call), gate.etags, view.visible_at(gate.path)
         )
         return gate.path, gate.content_path(), names_etag
+
+
+def _reject_upload_cleanup(call: Call, view: View, path: TreePath) -> NoReturn:
+    """Refuse a deletion that is meant for a partial file; see `api.dav.failed_uploads`."""
+    if not (view.exists(path) or find_conflict_copy(call.node, view, path, call.caller.access)):
+        raise not_found_error(path)
+    raise DeniedError(
+        f"an upload to {path} has just failed, and left no partial file; nothing was deleted. To"
+        " delete the complete file that is there, repeat the request"
+    )
 
 
 def _must_keep_conflict_copies(

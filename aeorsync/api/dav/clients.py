@@ -62,6 +62,11 @@ def is_windows_client(scope: Scope) -> bool:
     return any(agent.lower().startswith(_WINDOWS_AGENTS) for agent in agents)
 
 
+def is_rclone_client(scope: Scope) -> bool:
+    """Whether rclone sent a request."""
+    return any(agent.startswith(b"rclone/") for agent in header_values(scope, b"user-agent"))
+
+
 def user_agent_digest(call: Call) -> bytes:
     """Return the digest that distinguishes the programs that use one key."""
     return blake3(call.headers().get(b"user-agent", b"")).digest(4)

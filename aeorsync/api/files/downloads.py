@@ -96,12 +96,12 @@ _QUERY_PARAMETERS = (
     flag_parameter("nofollow", "Return a symlink itself instead of its target."),
     *LISTING_PARAMETERS,
 )
-_TYPE_HEADER = Parameter(
+TYPE_HEADER = Parameter(
     "X-AeorDB-Type", {"enum": ["file", "directory", "symlink"]}, "The type of the entry.", "header"
 )
 FILE_HEADERS = (
     *VALIDATOR_HEADERS,
-    _TYPE_HEADER,
+    TYPE_HEADER,
     text_header("X-AeorDB-Path", "The requested path, percent-encoded."),
     text_header(
         "X-AeorDB-Link-Target",

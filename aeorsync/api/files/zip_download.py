@@ -70,7 +70,7 @@ _IMPLICIT_FOLDER_MODE: Final = stat.S_IFDIR | 0o755
 _DOS_FOLDER_ATTRIBUTE: Final = 0x10
 """The attribute that marks a folder for MS-DOS and Windows."""
 _UNIX_TIME: Final = struct.Struct("<2sHBl")
-"""Extra field with the time in UTC; the usual time field has no time zone."""
+"""Extra field with the time in UTC; the basic field has local time, without a zone."""
 # The range of times in a ZIP archive: from 1980 on, and until 2038 in the extra field.
 _UNIX_SYSTEM: Final = 3
 _MIN_TIMESTAMP_S: Final = 315_619_200
@@ -325,7 +325,7 @@ def _member_header_and_data(
     """Return the header of an entry in the archive, and its bytes."""
     version = None if member.data is None else decode_winner(member.data)
     time = _zip_timestamp(0 if version is None else version.mtime)
-    info = ZipInfo(member.name, time.timetuple()[:6])
+    info = ZipInfo(member.name, time.astimezone().timetuple()[:6])
     info.create_system = _UNIX_SYSTEM  # otherwise the modes from a Windows node would be ignored
     info.extra = _UNIX_TIME.pack(b"UT", 5, 1, int(time.timestamp()))
     info.external_attr = _st_mode(version) << 16

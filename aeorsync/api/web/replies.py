@@ -155,6 +155,7 @@ class FileReply(msgspec.Struct, frozen=True):
         content_hash: BLAKE3-256 of the content.
         etag: Value of the ETag header, including quotes. It covers only the versions that the
             writer has seen, never someone else's version, so it can be the base of the next write.
+        version: Id of this version, for ``?version=`` and, with ``etag``, for ``/sync/seen``.
         conflict: Whether someone else's version is kept alongside this one.
         kept: The versions that this write superseded in resolving a conflict, and how to restore
             each. Absent if there are none.
@@ -168,6 +169,7 @@ class FileReply(msgspec.Struct, frozen=True):
     hash: str
     content_hash: str
     etag: str
+    version: str
     conflict: bool = False
     kept: list[RetainedVersion] | UnsetType = UNSET
 

@@ -42,7 +42,7 @@ from aeorsync.errors import (
     UntrustedError,
 )
 from aeorsync.remote.ca_bootstrap import is_signed_by
-from aeorsync.remote.connection import Connection, TokenFactory
+from aeorsync.remote.connection import Connection, TokenFactory, was_never_sent
 from aeorsync.remote.invitations import redeem_invitation
 from aeorsync.remote.peer import PROBE_TIMEOUT_S, PeerClient
 from aeorsync.remote.trust import TLS_EXIT_CODE, MemberTrust
@@ -210,7 +210,8 @@ async def _request_join(remote: PeerClient, joining: JoiningNode) -> JoinReply:
             raise RemovedIdError(f"cannot join: {error.message}", EXIT_REFUSED) from error
         raise
     except AeorError as error:
-        if isinstance(error, UnavailableError) or error.may_have_been_applied:
+        is_unanswered = isinstance(error, UnavailableError) and not was_never_sent(error)
+        if is_unanswered or error.may_have_been_applied:
             raise UnconfirmedJoinError(error.message, joining.node_id) from error
         raise
 

@@ -625,14 +625,46 @@ def test_an_upload_resumes_and_previews_work_after_a_crash(node, password):
     )
 
 
-def test_rclone_uploads_in_parts_and_finds_no_difference(node, home_password, tmp_path):
-    rclone = ROOT / ".venv/rclone/bin/rclone"
-    if not rclone.exists():
+@pytest.fixture
+def rclone():
+    program = ROOT / ".venv/rclone/bin/rclone"
+    if not program.exists():
         programs.unavailable("no rclone 1.63 or later; run tests/support/install-rclone")
-    secret = run(tmp_path, rclone, "obscure", home_password).stdout.decode().strip()
-    remote = {"TYPE": "webdav", "URL": node.url + FILES, "VENDOR": "nextcloud", "USER": "ada"}
+    return program
+
+
+def rclone_remote(home, rclone, url, password, vendor="nextcloud"):
+    """Return the variables that define the remote ``nas``."""
+    secret = run(home, rclone, "obscure", password).stdout.decode().strip()
+    remote = {"TYPE": "webdav", "URL": url, "VENDOR": vendor, "USER": "ada"}
     remote |= {"PASS": secret, "NEXTCLOUD_CHUNK_SIZE": "5Mi"}
-    variables = {f"RCLONE_CONFIG_NAS_{name}": text for name, text in remote.items()}
+    return {f"RCLONE_CONFIG_NAS_{name}": text for name, text in remote.items()}
+
+
+@pytest.mark.parametrize(
+    ("route", "vendor", "size"),
+    [("/dav/ada/", "owncloud", None), (FILES, "nextcloud", 4_000_000), (FILES, "nextcloud", None)],
+    ids=["webdav", "nextcloud", "in-parts"],
+)
+def test_an_update_by_rclone_that_the_disk_refuses_leaves_the_earlier_file(
+    node, password, home_password, rclone, tmp_path, route, vendor, size
+):
+    secret = home_password if route == FILES else password
+    variables = rclone_remote(tmp_path, rclone, node.url + route, secret, vendor)
+    once = "--retries=1", "--low-level-retries=1"
+    (tmp_path / "own.txt").write_bytes(FILM[:size])
+    limit(node, resource.RLIMIT_FSIZE, 3_000_000)
+    update = run(tmp_path, rclone, "copy", *once, tmp_path / "own.txt", "nas:", **variables)
+    limit(node, resource.RLIMIT_FSIZE, None)
+    assert update.returncode != 0
+    assert node.read("/ada/own.txt") == b"/ada/own.txt"
+    deletion = run(tmp_path, rclone, "deletefile", *once, "nas:own.txt", **variables)
+    assert deletion.returncode == 0, deletion.stderr
+    assert "/ada/own.txt" not in node.paths()
+
+
+def test_rclone_uploads_in_parts_and_finds_no_difference(node, home_password, rclone, tmp_path):
+    variables = rclone_remote(tmp_path, rclone, node.url + FILES, home_password)
     (tmp_path / "local").mkdir()
     (tmp_path / "local/film.bin").write_bytes(FILM)
     for command in (["copy"], ["check", "--download"]):

@@ -294,3 +294,11 @@ def test_a_body_is_refused_when_there_is_no_memory_for_it(call: NodeClient) -> N
     assert budget.available == MAX_SMALL_BODY
     budget.available = left
     put(call, "/large", bytes(PIECE_SIZE))
+
+
+def test_the_response_to_a_put_is_enough_to_check_its_version_later(call: NodeClient) -> None:
+    written = put(call, "/a", b"1").json()
+    body = {"versions": {"/a": {"version": written["version"], "etag": written["etag"]}}}
+    assert call.json("POST", "/sync/seen", json=body) == {"stands": ["/a"], "past": []}
+    put(call, "/a", b"2")
+    assert call.json("POST", "/sync/seen", json=body) == {"stands": [], "past": ["/a"]}

@@ -2,6 +2,8 @@
 
 import io
 import random
+import struct
+import time
 import zipfile
 from pathlib import Path, PurePosixPath, PureWindowsPath
 from typing import Any
@@ -78,9 +80,22 @@ def test_times_executable_bits_and_links_are_kept(call: NodeClient) -> None:
         **dict.fromkeys(("d/plain", "d/old", "d/far"), 0o100644),
     }
     assert archive.read("d/l") == b"plain"
-    assert archive.getinfo("d/plain").date_time == (2023, 11, 14, 22, 13, 20)
+    assert archive.getinfo("d/plain").date_time == time.localtime(1_700_000_000)[:6]
     assert archive.getinfo("d/old").date_time[0] == 1980
     assert archive.getinfo("d/plain").compress_size < 100
+
+
+def test_the_basic_time_field_has_local_time_and_the_extra_field_utc(call: NodeClient) -> None:
+    put(call, "/a", mtime="1700000000000")  # 22:13:20 UTC
+    try:
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setenv("TZ", "JST-9")
+            time.tzset()
+            info = unpacked(download(call, "/a")).getinfo("a")
+    finally:
+        time.tzset()
+    assert info.date_time == (2023, 11, 15, 7, 13, 20)
+    assert struct.unpack("<2sHBl", info.extra) == (b"UT", 5, 1, 1_700_000_000)
 
 
 def test_archive_can_be_downloaded_with_get(call: NodeClient) -> None:

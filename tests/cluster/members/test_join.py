@@ -120,6 +120,26 @@ def test_join_that_may_have_been_granted_says_how_to_give_it_up(
     assert caught.value.exit_code == EXIT_UNREACHABLE
 
 
+@pytest.mark.parametrize("error", [httpx.ConnectError("refused"), httpx.ConnectTimeout("slow")])
+def test_join_without_a_connection_does_not_say_that_it_may_count(error: Exception) -> None:
+    with pytest.raises(RetryableStartupError) as caught:
+        run(join("http://a:6830", "e.y.J", US, Cluster(join=error).dial))
+    assert (caught.value.exit_code, "member" in caught.value.message) == (EXIT_UNREACHABLE, False)
+
+
+def test_join_whose_second_attempt_is_refused_may_have_been_granted() -> None:
+    errors = [httpx.ReadError("reset"), httpx.ConnectError("refused")]
+
+    def fail(_: httpx.Request) -> httpx.Response:
+        raise errors.pop(0)
+
+    def dial(address: str, mint: TokenFactory | None) -> PeerClient:
+        return PeerClient(Connection(address, mint, httpx.MockTransport(fail)))
+
+    with pytest.raises(RetryableStartupError, match=r"refused.*aeorsync cluster remove 7"):
+        run(join("http://a:6830", "e.y.J", US, dial))
+
+
 def test_invalid_address_cannot_be_joined() -> None:
     with pytest.raises(StartupError) as caught:
         run(join("nodeA:6830", API_KEY, US, Cluster().dial))
