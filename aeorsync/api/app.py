@@ -84,8 +84,8 @@ from aeorsync.api.console import (
 from aeorsync.api.console.pages import ConsolePages
 from aeorsync.api.dav import changes as dav_changes
 from aeorsync.api.dav import locking, moving, proppatch, reading
-from aeorsync.api.direct_reads import DirectRead, is_plain_request
 from aeorsync.api.dav.failed_uploads import FailedUploads
+from aeorsync.api.direct_reads import DirectRead, is_plain_request
 from aeorsync.api.files import (
     batch,
     changes,
@@ -241,7 +241,7 @@ class App:
         """Handle one HTTP request. The server supports neither lifespan events nor WebSockets."""
         scope["raw_path"] = _raw_path(scope)
         scope["request_id"] = _given_request_id(scope) or next(self._request_ids)
-        send = self._failed_uploads.watch(scope, receive, send)
+        send = self._failed_uploads.watch(scope, send)
         sender = _ResponseSender(scope, send, self._gate.node, self._cors)
         cleanups: _Cleanups = []
         try:

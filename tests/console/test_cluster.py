@@ -239,7 +239,9 @@ def test_join_command_adds_a_node_that_can_then_be_removed_permanently(
     press(page, "Cancel")
     choose_row_action(page, "Old laptop", "Remove permanently")
     check_dialog(page, "Remove Old laptop permanently?")
-    press(page.get_by_role("dialog", name="Remove Old laptop permanently?"), "Remove permanently")
+    dialog = page.get_by_role("dialog", name="Remove Old laptop permanently?")
+    expect(dialog).to_contain_text("has files that no other node has")
+    press(dialog, "Remove permanently")
     expect_text(page, containing("Removed Old laptop."))
     expect(page.get_by_role("heading", name=containing("Old laptop"))).to_be_hidden()
     members = client.get("/sync/members").json()["items"]

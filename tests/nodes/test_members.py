@@ -341,6 +341,16 @@ def write(node: NodeProcess, copies: int) -> None:
         node.request_json("PUT", path, content=body)
 
 
+def test_a_stopped_node_that_leaves_warns_of_content_that_only_others_store(
+    tmp_path: Path,
+) -> None:
+    with pair(tmp_path) as (_, leaver):
+        write(leaver, 1)
+        leaver.stop()
+        asked = aeorsync("leave", "-D", leaver.data, code=Exit.USAGE).stderr
+        assert_mentions(asked, "may lack the content of files that other nodes store", "Unsent")
+
+
 def test_leaving_node_hands_over_its_only_copies_before_it_may_be_switched_off(
     tmp_path: Path, run: Run
 ) -> None:

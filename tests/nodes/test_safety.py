@@ -218,6 +218,17 @@ def test_files_that_only_a_lost_node_knew_are_named_before_it_is_removed(nas, tm
         assert lines == [f"{last_report} Those that only it has will be lost."]
 
 
+def test_a_removal_is_called_harmless_only_while_the_node_reports(nas, tmp_path):
+    with nas.start_peer(tmp_path / "attic", "--name", "attic") as attic:
+        await_answer("There are no files yet." + NO_BACKUP, nas, attic)
+        route = f"/sync/members/{nas.link(attic)['node_id']}/orphans"
+        assert nas.get(route)["lines"] == []
+        attic.kill()
+        wait_until(lambda: nas.get(route)["lines"])
+        [line] = nas.get(route)["lines"]
+        assert line.startswith("It is not known whether attic has files that no other node has")
+
+
 def test_a_folder_for_a_zone_of_one_node_needs_one_copy(nas, tmp_path):
     with nas.start_peer(tmp_path / "attic", "--name", "attic", "--zone", "roof") as attic:
         wait_until(lambda: have_same_tree(nas, attic))

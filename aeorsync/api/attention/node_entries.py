@@ -139,8 +139,9 @@ def _damaged_data(node: Node) -> AttentionItem | None:
     if len(paths) > _MAX_NAMED_FILES:
         names += " and others"
     text = (
-        f"The node has damaged data in {names}. Check its disk. Then upload a good copy of each "
-        "file, from a device or a backup, or delete the file."
+        f"The node has damaged data in {names}. Check its disk, and start any node that is off, "
+        "since it may have a good copy. Otherwise upload one from a device or a backup, or delete "
+        "the file on all nodes."
     )
     return AttentionItem(id="files-damaged", kind="damage", text=text)
 

@@ -2,12 +2,14 @@
 
 import msgspec
 
+from aeorsync.api.cluster.node_reports import refresh_reports
 from aeorsync.api.cluster.placement import progress_of_all_nodes
 from aeorsync.api.request import permissions
 from aeorsync.api.request.credentials import parse_id
 from aeorsync.api.state.copies import view_cluster
 from aeorsync.api.web.endpoint import Call, Json, Routes, json_response
 from aeorsync.cluster.members.leave import Orphans, describe_orphans, find_orphans
+from aeorsync.cluster.safety.verdict import ClusterView
 from aeorsync.errors import NotFoundError
 from aeorsync.runtime import blocking
 
@@ -21,7 +23,8 @@ class OrphansReply(msgspec.Struct, frozen=True):
         orphans: The orphaned items.
         lacking: Number of files that other nodes should store but have not fetched yet. The node
             may have the only copy of them.
-        lines: The same information as human-readable sentences. Empty if nothing is orphaned.
+        lines: The same information as human-readable sentences, and a warning if the node may have
+            unsent files. Empty if nothing is orphaned.
     """
 
     orphans: Orphans
@@ -49,8 +52,17 @@ async def show_orphans(call: Call) -> Json[OrphansReply]:
             f"Other nodes still have to fetch {lacking:,} files, which may exist only on "
             f"{name}: see aeorsync cluster status"
         )
-    if node_id != member.node_id and (
-        at_risk := (await view_cluster(node)).describe_last_shortfall(node_id)
-    ):
-        lines.append(f"{at_risk} Those that only it has will be lost.")
+    if node_id != member.node_id:
+        await refresh_reports(node)
+        lines += _describe_unsent_files(await view_cluster(node), node_id)
     return json_response(OrphansReply(found, lacking, lines))
+
+
+def _describe_unsent_files(view: ClusterView, node_id: int) -> list[str]:
+    """Warn of files that only a node has, unless current reports show that there are none."""
+    if at_risk := view.describe_last_shortfall(node_id):
+        return [f"{at_risk} Those that only it has will be lost."]
+    if view.unknown:
+        name, reason = view.name(node_id), view.describe_unknown_nodes()
+        return [f"It is not known whether {name} has files that no other node has: {reason}."]
+    return []

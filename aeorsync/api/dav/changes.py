@@ -350,8 +350,8 @@ def _reject_upload_cleanup(call: Call, view: View, path: TreePath) -> NoReturn:
     if not (view.exists(path) or find_conflict_copy(call.node, view, path, call.caller.access)):
         raise not_found_error(path)
     raise DeniedError(
-        f"an upload to {path} has just failed, and left no partial file; nothing was deleted. To"
-        " delete the complete file that is there, repeat the request"
+        f"an upload to {path} seems to have failed, but left no partial file; nothing was deleted."
+        " To delete the complete file that is there, repeat the request"
     )
 
 

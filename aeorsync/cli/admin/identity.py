@@ -44,7 +44,8 @@ To replace all root keys with a new one:
     aeorsync emergency-reset -D {quoted}
 Folders synced with this node stop with an error. To continue syncing one:
     aeorsync sync forget FOLDER
-The other nodes keep their data. To stop them from waiting for this node:
+The other nodes keep their data, but lack any changes that this node had not
+sent. To stop them from waiting for this node:
     aeorsync cluster remove {node} --url URL
 Skip this if another machine still runs as that node from a copy of this folder."""
 
@@ -215,11 +216,16 @@ def leave(
             old = "whose key is lost"
         node = repository.head.node
         lines = describe_orphans(find_orphans(repository, node), f"node {node}")
+        if repository.placement.is_limited or repository.placement.has_missing_content:
+            lines.append(
+                "This node may lack the content of files that other nodes store. After leaving, "
+                "it cannot read those files."
+            )
         if yes and lines:
             typer.echo("\n".join(lines), err=True)
         question = (
             f"Leave cluster {old} with {data}? It keeps its files, keys and users and runs "
-            "standalone. Future changes will not sync in either direction."
+            "standalone. Unsent and future changes will not sync in either direction."
         )
         confirm("\n".join((*lines, question)), assume_yes=yes)
         new = make_standalone(folder, repository).fingerprint

@@ -77,7 +77,7 @@ def gc(
     """Collect garbage: remove unreferenced chunks and tree nodes to free disk space.
 
     Data written in the last 36 hours is kept even if unreferenced, unless the disk is full. After
-    --deleted, deleted files and old versions remain only on other nodes and in snapshots.
+    --deleted, deleted files and old versions are lost, unless another node or a snapshot has them.
     """
     _import_work_module().gc(data, dry_run=dry_run, deleted=deleted, as_json=as_json)
 
@@ -111,7 +111,7 @@ def export(
     ] = None,
     as_json: JsonOption = False,
 ) -> None:
-    """Export all data or a snapshot, including conflict history, to a new file.
+    """Export the current files or a snapshot, including conflict history, to a new file.
 
     Protect the export like the data folder: it contains all files and the hashes of API keys.
     """

@@ -104,7 +104,7 @@ def move_to_data_folder(settings: Settings, *, as_json: bool) -> None:
     print_text(
         f"The root key in {file} is valid only with --auth file://{file}. Other keys remain valid."
     )
-    print_text("The tables and the bucket are no longer used. You can remove them.")
+    print_text(f"You can remove this node's tables, and its objects in {_bucket_url(storage)}.")
 
 
 def _require_shared_storage(settings: Settings) -> tuple[SharedStoreLocation, Path]:

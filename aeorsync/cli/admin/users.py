@@ -243,8 +243,9 @@ def _describe_ended_role(name: str, reply: "JsonOf[ShareEnded]") -> Text:
 
 @users.command("remove", epilog=EPILOG)
 def remove(user: UserArgument, *, yes: YesOption = False, caller: RequestOptions) -> None:
-    """Delete a user and revoke all their keys. Their files are kept.
+    """Delete a user and revoke all their keys. Their files on the server are kept.
 
+    Their devices can no longer upload unsent changes.
     The command first lists what ends and what is kept, also for other users.
     To suspend a user instead, use aeorsync users set --disable.
     """

@@ -39,7 +39,7 @@ def offer_to_remove_service(
     else:
         print_notice("To stop this server and remove its service: aeorsync service remove node")
     print_notice(
-        f"Its data is kept in {folder.path.resolve()}, with all files and the cluster's keys. "
+        f"Its data is kept in {folder.path.resolve()}, with its files and the cluster's keys. "
         "Erase it before you give the disk away."
     )
 

@@ -114,10 +114,16 @@ def test_other_paths_and_programs_delete_at_once(
     assert (dav("DELETE", "/d/a", agent=deleter).status_code, call.read("/d/a")) == (204, None)
 
 
-def test_a_file_can_be_deleted_at_once_after_a_successful_retry(dav: Dav) -> None:
+@pytest.mark.parametrize(("has_arrived", "status"), [(True, 204), (False, 403)])
+def test_a_successful_retry_can_be_deleted_at_once_unless_its_response_was_lost(
+    dav: Dav, monkeypatch: pytest.MonkeyPatch, *, has_arrived: bool, status: int
+) -> None:
+    monkeypatch.setattr(failed_uploads, "CLEANUP_DELAY_S", 0)
     fail_upload(dav)
     assert dav("PUT", "/d/a", b"new", agent=RCLONE).status_code == 204
-    assert dav("DELETE", "/d/a", agent=RCLONE).status_code == 204
+    if has_arrived:
+        dav("PROPFIND", "/d/a", agent=RCLONE, depth=0)
+    assert dav("DELETE", "/d/a", agent=RCLONE).status_code == status
 
 
 def test_a_much_later_deletion_is_no_cleanup(dav: Dav, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -49,7 +49,7 @@ export async function disconnectPeer(peer) {
   const name = peerName(peer);
   const isConfirmed = await confirmDanger(
     t`Disconnect ${name}?`,
-    t`Both nodes keep all their files, but will sync only through other nodes. You can reconnect them later.`,
+    t`No files are deleted, but changes that have not synced yet can then arrive only through other nodes. You can reconnect them later.`,
     t`Disconnect`,
   );
   if (!isConfirmed) return;
@@ -61,11 +61,15 @@ export async function disconnectPeer(peer) {
 /** @param {Peer | Member} node */
 export async function removeMember(node) {
   const name = peerName(node);
-  const isConfirmed = await confirmDanger(
-    t`Remove ${name} permanently?`,
-    t`Use this for a machine that is lost, sold or broken. All nodes will reject it, but its files are not erased. It can rejoin only as a new node with an empty data folder.`,
-    t`Remove permanently`,
-  );
+  const page = location.hash;
+  /** @type {{lines: string[]}} */
+  const { lines } = await requestJson("GET", `/sync/members/${node.node_id}/orphans`).catch((error) => {
+    if (error.status !== 404) throw error;
+    return { lines: [] }; // a peer that never became a member
+  });
+  if (location.hash !== page) return;
+  const text = t`Use this for a machine that is lost, sold or broken. Data that exists only on that node stays there, and is lost to the cluster. All nodes will reject it. It can rejoin only as a new node.`;
+  const isConfirmed = await confirmDanger(t`Remove ${name} permanently?`, [...lines, text].join(" "), t`Remove permanently`);
   if (!isConfirmed) return;
   await limitAccess("DELETE", `/sync/members/${node.node_id}`);
   showNotice(t`Removed ${name}.`);

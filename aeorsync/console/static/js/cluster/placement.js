@@ -44,7 +44,7 @@ function describeAssignedShare({ folders, nodes, partitions }, node) {
 
 /** @param {NodePlacementStatus | undefined} work @param {boolean} isReplaced */
 function placementStatusCell(work, isReplaced) {
-  if (isReplaced) return [statusBadge("bad", t`Offline`), detailText(t`Other nodes now store its copies.`)];
+  if (isReplaced) return [statusBadge("bad", t`Offline`), detailText(t`Its copies are assigned to other nodes. Files that only it had are unavailable.`)];
   if (!work) return [statusBadge("off", t`No response`)];
   const { moves, leaving } = work;
   if (leaving.done && leaving.deleted)

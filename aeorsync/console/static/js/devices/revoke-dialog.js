@@ -60,7 +60,7 @@ export async function openRemoveUserDialog(id, name, onRemoved) {
   const page = location.hash;
   const preview = await getJson(`/system/users/${id}/removal`);
   if (location.hash !== page) return;
-  const parts = [...endingLists(preview, t`This ends`), softParagraph(t`Their files are kept. This cannot be undone.`)];
+  const parts = [...endingLists(preview, t`This ends`), softParagraph(t`Their files on the server are kept, but their devices can no longer upload unsent changes. This cannot be undone.`)];
   const remove = async () => {
     await limitAccess("DELETE", `/system/users/${id}`);
     await onRemoved();

@@ -58,7 +58,7 @@ function healthWarnings({ sizes, health: { status, unhealthy_peers: unhealthyPee
   const files = /** @type {string[]} */ (check?.result?.unreadable_files ?? []);
   const verify = t`For details, stop the node and run “aeorsync verify -D DATA”.`;
   if (lost) {
-    const damaged = t`${formatCount(lost, "damaged chunk")} could not be repaired, because no other node has a copy.`;
+    const damaged = t`${formatCount(lost, "damaged chunk")} could not be repaired, because no reachable node had a copy.`;
     const shown = files.slice(0, MAX_NAMED_FILES).map(displayName);
     const more = files.length > MAX_NAMED_FILES ? [t`${formatNumber(files.length - MAX_NAMED_FILES)} more`] : [];
     const unreadable = files.length ? t`Unreadable: ${formatList([...shown, ...more])}.` : "";

@@ -23,7 +23,7 @@ export function describeTaskResult(result) {
   if (!result) return "";
   if ("damaged_chunks" in result) {
     const left = figure("damaged_chunks") - figure("recovered_chunks");
-    if (left) return t`${formatCount(left, "damaged chunk")} not available on any other node`;
+    if (left) return t`${formatCount(left, "damaged chunk")} not found on any reachable node`;
     if (figure("damaged_nodes")) return t`The database has damaged records (${figure("damaged_nodes")})`;
     return figure("damaged_chunks")
       ? t`${formatCount(figure("damaged_chunks"), "damaged chunk")} repaired`

@@ -81,7 +81,7 @@ async function openGarbageCollectionDialog(start) {
     return [
       estimate,
       checkboxField(purgeCheckbox, t`Also purge deleted files and previous versions`),
-      softParagraph(t`Purged files can be restored only from snapshots or other nodes.`),
+      softParagraph(t`Purged files are lost, unless a snapshot or another node still has them.`),
       footerRow(plainButton(close, t`Cancel`), free),
     ];
   });
