@@ -414,6 +414,9 @@ class PassContext(msgspec.Struct):
             self._add_tombstones(gone)
             self.ledger.forget(gone)
             self.ledger.items.remove(gone)
+            journal = self.ledger.journal
+            for receipts in filter(None, (journal.reported_items, journal.reported_losses)):
+                receipts.remove(states)
             directories = {path for path, synced in states.items() if is_folder(synced)}
             self.ledger.items.adopt_synced(states.keys() - directories, directories)
             if self.save_bases is not None:

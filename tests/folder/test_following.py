@@ -65,6 +65,11 @@ NOT_MOVED_WITH_ITEMS = {
         "moves_in_use",
         "placeholders",
     ),
+    "a receipt is for the report of one path": (
+        "reported_for_siblings",
+        "reported_items",
+        "reported_losses",
+    ),
     "they end before a pass follows moves": ("replacing", "unconfirmed_commits"),
     "they move when the mount shows the new name (`OnlineFiles.move_pins`)": ("pins",),
     "they only list paths, which later steps examine again": ("backlog", "listing"),

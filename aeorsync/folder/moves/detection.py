@@ -124,7 +124,7 @@ def find_moved_files(
 
 
 def find_likely_targets(context: PassContext, changes: LocalChanges) -> dict[str, str]:
-    """Return the new paths to which the denials of synced files must extend, by synced path."""
+    """Return the new paths of the synced files that have at least likely moved, by old path."""
     moves = find_file_moves(context.root, changes)
     return {source: move.target for source, move in moves.items()}
 

@@ -1,0 +1,48 @@
+"""Remembers which reports a node has confirmed, so that none is repeated (`upload.vanished`).
+
+A repeated report would suspend a reader whom the owner has resumed. Each node gets its own report,
+because the first one may fail before it has told its peers. Blocking.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from aeorsync.folder.ledger.journal import PathRecords, Receipt
+
+OLD_NODE: Final = 0
+"""Stands for every node that is too old to state its ID, or to accept a report."""
+
+
+def select_unreported(
+    receipts: PathRecords[Receipt], subjects: Mapping[str, str], node: int, cursor: str | None
+) -> dict[str, str]:
+    """Return those of some paths, each with its `Receipt.subject`, that a node must be told of.
+
+    ``cursor`` is the node's current state, or None to ignore that. If it is the state before the
+    report, nobody was resumed since, and a restore may have undone the report.
+    """
+
+    def is_reported(path: str) -> bool:
+        receipt = receipts.get(path)
+        if receipt is None or receipt.subject != subjects[path] or node not in receipt.nodes:
+            return False
+        return node == OLD_NODE or receipt.cursor != cursor
+
+    return {path: subject for path, subject in subjects.items() if not is_reported(path)}
+
+
+def add(
+    receipts: PathRecords[Receipt], subjects: Mapping[str, str], node: int, cursor: str
+) -> None:
+    """Record that a node has confirmed a report of some paths."""
+    added = {}
+    for path, subject in subjects.items():
+        earlier = receipts.get(path)
+        nodes = earlier.nodes if earlier and earlier.subject == subject else []
+        added[path] = Receipt(subject, sorted({*nodes, node}), cursor)
+    receipts.update(added)
+
+
+def discard(receipts: PathRecords[Receipt], is_obsolete: Callable[[str], bool]) -> None:
+    """Remove the receipts of the paths that a test selects."""
+    receipts.remove(list(filter(is_obsolete, receipts.all())))
