@@ -11,7 +11,6 @@ from pathlib import Path
 import httpx
 import pytest
 
-from aeorsync import Client
 from aeorsync.core.versions import Kind
 from aeorsync.folder.ledger.journal import ChangeKind
 from aeorsync.folder.ledger.ledger import Ledger
@@ -61,7 +60,7 @@ def test_a_server_restored_to_before_a_rename_keeps_its_only_copy(place, tmp_pat
 
 
 @pytest.mark.parametrize("denied", ["hr", "hr/pay"])
-def test_a_renamed_directory_keeps_its_denials_on_a_restored_server(place, tmp_path, denied):
+def test_a_rename_that_a_restored_server_has_lost_suspends_denied_readers(place, tmp_path, denied):
     for path in ("hr/pay", "hr/unread", "open"):
         place.put(path, path.encode())
     denied = f"{place.root}/{denied}"
@@ -77,10 +76,8 @@ def test_a_renamed_directory_keeps_its_denials_on_a_restored_server(place, tmp_p
     place.mount.start()
     place.mount.await_in_sync()
     assert {b"hr/pay", b"hr/unread"} <= set(place.remote_files().values())
-    with Client(place.node.url, key) as reader:
-        visible = {entry.path.rpartition("/")[2] for entry in reader.walk(place.root)}
-    assert "open" in visible
-    assert "pay" not in visible
+    for path in place.remote_files():
+        assert place.node.request("GET", f"/files{place.root}/{path}", key).status_code != 200
 
 
 def test_a_file_stays_listed_if_a_restored_server_has_lost_its_new_mode(place, tmp_path):

@@ -16,8 +16,8 @@ from aeorsync.runtime import blocking
 
 _DENIED_MESSAGE: Final = (
     "someone is denied {items}, which may be uploaded under another name. This server is older "
-    "than 0.6.0 and protects denials less, so they may be able to read it there. Deny the new "
-    "path too, and upgrade the server"
+    "than 0.6.0 and protects denials less, so they may be able to read it there. If it has a "
+    "new path, deny that too. Then upgrade the server"
 )
 _UNKNOWN_MESSAGE: Final = (
     "this server is older than 0.6.0 and protects denials less. If someone is denied an item that "
