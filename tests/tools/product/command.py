@@ -36,7 +36,7 @@ from tests.tools.product.scripts import (
     Script,
     shrink,
 )
-from tests.tools.product.world import HOLD, WITHHELD
+from tests.tools.product.world import HOLD, SUSPENDED, WITHHELD
 
 
 def _say(text: str) -> None:
@@ -129,9 +129,11 @@ def _run_item_seeds(
         return items.run_items(base / str(seed), seed, released=released)
 
     pairs, shares, failed = set[tuple[str, str]](), Counter[str](), 0
+    questions = Counter[str]()
     for seed, result in zip(seeds, pool.map(run, seeds), strict=True):
         pairs |= result.pairs
         shares += result.shares
+        questions += result.questions
         failed += bool(result.kind)
         _say(f"seed {seed}: {result.kind or 'ok'}")
         if result.kind:
@@ -139,6 +141,7 @@ def _run_item_seeds(
     missing = set(itertools.combinations(sorted(items.FEATURES), 2)) - pairs
     _say(f"{len(pairs)} pairs of features were covered, but not: {sorted(missing)}")
     _say(f"shares: {dict(sorted(shares.items()))}")
+    _say(f"questions about {SUSPENDED}: {dict(sorted(questions.items()))}")
     _say(f"{len(seeds)} runs: {failed} failed")
     return 1 if failed else 0
 
@@ -182,7 +185,8 @@ def main() -> int:
                 _report(f"shrunk: {result.kind}", result)
     if covered:
         _say(f"\n{coverage_table(covered)}")
-    _say(f"questions: {questions[HOLD]} about {HOLD}, {questions[WITHHELD]} about {WITHHELD}")
+    counts = (f"{questions[kind]} about {kind}" for kind in (HOLD, WITHHELD, SUSPENDED))
+    _say(f"questions: {', '.join(counts)}")
     _say(f"{len(seeds)} runs in {time.monotonic() - began:.0f} s: {len(failures)} failed")
     return 1 if failures else 0
 

@@ -48,6 +48,7 @@ from tests.tools.product import (
     stale_steps,
     stored_once,
     subfolder_steps,
+    suspensions,
     syncing,
 )
 from tests.tools.product.checks import check_app_listing, renamed_denials
@@ -61,7 +62,7 @@ from tests.tools.product.merges import await_merges
 from tests.tools.product.model import InvariantError, versions_in
 from tests.tools.product.mounted_laptop import MountedLaptop
 from tests.tools.product.scripts import FEATURES, HOUSEHOLD, MOUNTED, ROUTES, Script, Step
-from tests.tools.product.world import World, changed_paths
+from tests.tools.product.world import SUSPENDED, World, changed_paths
 
 LENGTH: Final = 45
 _HOUSEHOLD_STEP_COST: Final = 3
@@ -194,10 +195,23 @@ def _perform(world: World, step: Step) -> None:
 def _observe(world: World) -> None:
     world.site.await_replication()
     await_merges(world)
+    if "key-rules" in world.features:
+        _resume_denied_readers(world)
     for node, before in [*world.trees.items()]:
         changed = changed_paths(before, world.observe(node))
         if len(world.trees) > 1 and not world.site.is_cut:
             world.cover("peer", changed, *["private"] * bool(world.diary))
+
+
+def _resume_denied_readers(world: World) -> None:
+    """Resume the limited keys. The model in `items` checks the denial of the item's new path."""
+    for node in world.site.nodes:
+        request = world.site.observer(node).request
+        for suspension in suspensions.list_lost_denials(request):
+            world.log.append(f"  the owner resumes {suspension['label']}")
+            world.questions[SUSPENDED] += 1
+            suspensions.resume(request, suspension)
+        world.site.await_replication()
 
 
 def _finish(world: World) -> None:

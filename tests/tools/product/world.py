@@ -62,7 +62,8 @@ from tests.tools.product.webdav import WebDavRoute
 
 HOLD: Final = "held deletions"
 WITHHELD: Final = "withheld work"
-"""The two kinds of questions that a client leaves to its user."""
+SUSPENDED: Final = "suspended readers"
+"""The kinds of questions that the product leaves to its users."""
 
 
 @dataclass

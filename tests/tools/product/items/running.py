@@ -4,7 +4,8 @@ Two laptops act on their own disks and sync when they like, so their work crosse
 on a node. A laptop of a released version, if there is one, syncs before and after each action. The
 second node is then of that version too, and this laptop uses it.
 After every change on a node, each link, guest, person and denied key tries to read everything.
-When all have synced, each key also reads the history of every path that was ever used.
+When all have synced, the owner denies the new path of each denied item that has vanished, and
+resumes its reader. Each key then also reads the history of every path that was ever used.
 """
 
 import io
@@ -38,6 +39,7 @@ from tests.support.commands.machines import accept
 from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, await_peer_connections, pair, pause
 from tests.support.synced_folders import SyncedFolder
+from tests.tools.product import suspensions
 from tests.tools.product.items.model import (
     BACKUP,
     MARKER,
@@ -81,6 +83,7 @@ class ItemsResult:
     Attributes:
         pairs: The pairs of features that were used between two moments at which all had synced.
         shares: How often a share was expected to work, and how often it did not, by situation.
+        questions: How often the owner had to resume a denied reader, by cause.
     """
 
     kind: str = ""
@@ -88,6 +91,7 @@ class ItemsResult:
     log: list[str] = field(default_factory=list)
     pairs: set[tuple[str, str]] = field(default_factory=set)
     shares: Counter[str] = field(default_factory=Counter)
+    questions: Counter[str] = field(default_factory=Counter)
 
 
 class _ReleasedNode(NodeProcess):
@@ -161,6 +165,8 @@ class _Run:
             laptop.consistency = "eventual"
         self.secrets: dict[Audience, str] = {}  # the address of a link, or a key
         self.people: dict[Audience, str] = {}  # their names
+        self.denials: dict[str, Audience] = {}  # by the id of the key
+        self.causes: dict[str, str] = {}  # why a laptop may report an item as vanished
         self.texts: dict[str, str] = {}  # by hash
         self.features: set[str] = set()
         self.is_partitioned = self.was_partitioned = False
@@ -550,6 +556,7 @@ class _Run:
         withheld = self._check_laptops(set(files.values()))
         self._log(f"all have synced: {files}, withheld {withheld}")
         self._check_audiences()
+        self._resume_denied_readers(files)
         deselection = self.model.audiences[0]
         # See "Renames" in docs/reference/known-issues.md.
         if "restore" in self.features:  # unsent work may have stayed under the old path
@@ -640,7 +647,8 @@ class _Run:
             body = {"rules": [{path: "--------"}, {f"{path}/**": "--------"}, {"**": "-r--l---"}]}
             if self._console("GET", "/blobs/config").json().get("items"):  # as `--deny` does
                 body["follow"] = [path]
-            secret = self._console("POST", "/auth/keys", json=body).json()["key"]
+            key = self._console("POST", "/auth/keys", json=body).json()
+            secret, self.denials[key["key_id"]] = key["key"], audience
         self.secrets[audience] = secret
         self.model.add_audience(audience)
         if self.is_partitioned:
@@ -710,6 +718,33 @@ class _Run:
         return audience.kind in {"guest", "denial"} and (
             self.has_released_node_moved or is_uncertain
         )
+
+    def _resume_denied_readers(self, files: dict[str, str]) -> None:
+        """Answer each suspension as a careful owner, who denies only what the node shows."""
+        for suspension in suspensions.list_lost_denials(self._console):
+            audience = self.denials[suspension["id"]]
+            self.result.questions[self._explain_question(audience)] += 1
+            directories = directory_items(files).items()
+            secret = {path for path, items in directories if audience.item in items}
+            inside = tuple(f"{path}/" for path in secret)
+            secret |= {
+                path.removesuffix(f" {text}")
+                for path, text in files.items()
+                if text not in audience.allowed and not path.startswith(inside)
+            }
+            paths = [f"{self.top}/{path}" for path in secret]
+            denied = suspensions.resume(self._console, suspension, paths)
+            self._log(f"the console resumes the reader of {audience.item}, and denies {denied}")
+            self._check_audiences()
+        self.causes.clear()
+
+    def _explain_question(self, audience: Audience) -> str:
+        """Return why the owner was asked. Ordinary renames and saves must suspend nobody."""
+        if audience in self.excused or self.model.is_disrupted:
+            return "after a partition or a lost node"
+        if audience.item in self.model.deleted:
+            return "after a deletion"
+        return self.causes.get(audience.item, "UNEXPLAINED")
 
     def _count_suspensions(self, files: dict[str, str]) -> None:
         """Check that each share of an item that was never deleted still works."""
