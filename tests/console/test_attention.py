@@ -9,8 +9,10 @@ from playwright.sync_api import Locator, Page, expect
 
 from tests.support.browser import (
     PHONE,
+    BrowserErrors,
     audit_accessibility,
     await_responses,
+    check_dialog,
     check_layout,
     containing,
     navigate,
@@ -76,6 +78,39 @@ def test_suspended_access_is_announced_explained_and_resumed_with_one_click(
     expect_text(page, "Nothing needs attention")
     expect(row).to_have_count(0)
     assert client.get("/auth/suspensions").json()["suspensions"] == []
+
+
+def test_the_owner_hides_the_new_paths_of_a_vanished_item_while_resuming(
+    page: Page, client: httpx.Client, folder: str, browser_errors: BrowserErrors
+) -> None:
+    browser_errors.expect("409")
+    hidden, moved = f"{folder}/hr", f"{folder}/<b>people and their contracts of the last years"
+    put(client, f"{hidden}/pay", b"pay")
+    put(client, f"{folder}/menu", b"soup")
+    rules = [{hidden: "--------"}, {f"{hidden}/**": "--------"}, {f"{folder}/**": "-r--l---"}]
+    made = client.post("/auth/keys", json={"label": "Eve", "rules": rules, "follow": [hidden]})
+    as_eve = {"Authorization": f"Bearer {made.json()['key']}"}
+
+    def report() -> None:
+        client.post("/sync/vanished", json={"items": {hidden: 0}}).raise_for_status()
+
+    report()
+    put(client, f"{moved}/pay", b"pay")
+    put(client, f"{folder}/note", b"note")
+    navigate(page, "attention")
+    expect_text(page, containing("may have been uploaded under another name"))
+    press(page, "Review")
+    check_dialog(page, "Key Eve")
+    page.get_by_role("checkbox", name=containing("<b>people")).check()
+    page.get_by_label("Other paths to hide").fill(f"{folder}/later")
+    report()
+    press(page, "Resume")
+    expect_text(page, containing("has changed since you saw the uploads"))
+    press(page, "Resume")
+    expect_text(page, "Eve has access again.")
+    put(client, f"{folder}/later", b"pay")
+    names = client.get(f"/files{folder}", headers=as_eve).json()["items"]
+    assert [entry["name"] for entry in names] == ["menu", "note"]
 
 
 @pytest.mark.usefixtures("old_backup")

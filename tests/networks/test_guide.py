@@ -436,7 +436,18 @@ def test_people_and_visitors_get_what_is_shared_with_them_until_it_ends(
     assert download(desktop, "/Ada/Trip/route.txt") is None
     page.run("--with everyone")
     assert download(desktop, "/photos/cat.jpg") == "content"
+    upload(laptop, "/photos/surprise/cake.jpg", "a cake")
+    page.run("--deny /photos/surprise")
+    sync_photos = f"aeorsync sync {laptop.path('photos')} /photos"
+    laptop.run(sync_photos)
+    laptop.run("cp -r photos/surprise photos/party")
+    laptop.run("rm -r photos/surprise")
+    laptop.run(sync_photos)
+    assert download(desktop, "/photos/cat.jpg") is None
     upload(desktop, "/Bo/essay.txt", "an essay")
+    assert "/photos/party/" in page.run("--deny /photos/party")
+    assert download(desktop, "/photos/cat.jpg") == "content"
+    assert download(desktop, "/photos/party/cake.jpg") is None
     page.run("--disable")
     assert download(desktop, "/Bo/essay.txt") is None
 

@@ -4,7 +4,7 @@ entries                              for whom
 -------                              --------
 this node's (`node_entries`)         administrators
 those that its peers have reported   administrators
-suspensions (`suspension_entries`)   whoever can resume them
+suspensions (`suspension_entries`)   whoever can resume them, or waits for that
 missing items (`missing_entries`)    the same people
 """
 

@@ -1,4 +1,4 @@
-"""Turns the suspensions that a caller can resume into entries of the attention list."""
+"""Turns the suspensions that a caller can resume, or waits for, into attention entries."""
 
 from typing import Final
 
@@ -11,14 +11,36 @@ from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.suspensions import SuspensionItem, explain
 
 _PATH_HASH_DIGITS: Final = 12
+_WAITING: Final = AttentionItem(
+    id="waiting",
+    kind="waiting",
+    text=(
+        "Your access to some or all folders is suspended until an administrator resumes it. "
+        "Your changes in those folders are uploaded afterwards."
+    ),
+)
+"""It names no path, because the cause is an item that is hidden from the caller."""
 
 
 def list_suspension_entries(node: Node, caller: Caller) -> list[AttentionItem]:
     """Return an entry for each suspension. Blocking; it reads all keys and shares."""
     try:
-        return [_to_entry(suspension) for suspension in find_suspensions(node, caller)]
+        entries = [_to_entry(suspension) for suspension in find_suspensions(node, caller)]
+        return [_WAITING, *entries] if _is_waiting(node, caller) else entries
     except CorruptError:  # damage must not hide the other entries, or fail a report
         return []
+
+
+def _is_waiting(node: Node, caller: Caller) -> bool:
+    """Whether a denial suspends the caller's user, key, or one of its grants."""
+    accounts = node.accounts
+    key = None if caller.key_id is None else accounts.by_id(caller.key_id)
+    if key is None or caller.is_root:
+        return False
+    user = accounts.users.get(key.user_id)
+    if user is not None and accounts.bindings.is_wholly_suspended(accounts.bindings.current(user)):
+        return True
+    return any(map(accounts.bindings.is_wholly_suspended, (key, *accounts.valid_grants(key))))
 
 
 def _to_entry(item: SuspensionItem) -> AttentionItem:

@@ -21,15 +21,27 @@ from aeorsync.cli.admin.key_names import (
     list_visible_keys,
     warn_of_numbered_keys,
 )
-from aeorsync.cli.admin.rules import AccessOptions, format_rules, warn_of_unmatched_denials
-from aeorsync.cli.admin.suspensions import find_suspension, list_suspensions, render_suspensions
+from aeorsync.cli.admin.rules import (
+    AccessOptions,
+    absolute_paths,
+    format_rules,
+    warn_of_unmatched_denials,
+)
+from aeorsync.cli.admin.suspensions import (
+    confirm_uploads,
+    find_suspension,
+    list_suspensions,
+    render_suspensions,
+    require_can_deny,
+)
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
+from aeorsync.cli.admin.unmatched_paths import advise_denying_folders, warn_of_unmatched_globs
 from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.devices.revocation import revoke_device
 from aeorsync.cli.node_requests import escape_json
 from aeorsync.cli.output.confirm import YesOption, confirm, confirm_at_terminal
-from aeorsync.cli.output.text import make_table
+from aeorsync.cli.output.text import join_printable, make_table
 from aeorsync.cli.people.requests import is_signed_in
 from aeorsync.cli.printing import print_notice, print_text
 from aeorsync.cli.server_options import RequestOptions
@@ -37,6 +49,7 @@ from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.auth.expiry import NEVER_MS
+from aeorsync.core.globs import escape
 from aeorsync.core.times import utc_datetime
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
@@ -44,7 +57,7 @@ from aeorsync.runtime.redact import escape_unprintable
 if TYPE_CHECKING:
     from aeorsync.api.accounts.replies import KeyItem, KeyMade, KeyRevoked, KeyUpdated
     from aeorsync.remote.admin import JsonOf
-    from aeorsync.wire.suspensions import SuspensionItem
+    from aeorsync.wire.suspensions import ResumeReply
 
 EPILOG: Final = """\
 Examples:
@@ -60,6 +73,8 @@ aeorsync keys create upload --rule '/inbox/**=c---l---'
 aeorsync keys revoke guest
 
 aeorsync keys resume guest
+
+aeorsync keys resume bo --deny docs/people
 """
 _ROOT_USER_ID: Final = str(UUID(int=0))
 
@@ -100,19 +115,42 @@ def resume(
     name: Annotated[str, argument("NAME", "Id or name of the link, device, key or user.")],
     path: Annotated[str | None, argument("PATH", "The suspended path, if it has several.")] = None,
     *,
+    deny: Annotated[
+        list[str] | None,
+        option("--deny PATH", "Deny the new path of a vanished item. It need not exist yet."),
+    ] = None,
+    yes: YesOption = False,
     caller: RequestOptions,
 ) -> None:
     """End a suspension, so that the access applies to what is at its path now.
 
-    Access is suspended when another file or folder takes the place of a shared one. aeorsync keys
-    list shows the suspensions.
+    Access is suspended when another file or folder takes the place of a shared one, or when a
+    denied one vanishes. aeorsync keys list shows the suspensions.
+
+    For a denied item, the command lists the recent uploads in a terminal, and asks before it
+    resumes. The paths of --deny are denied in the same step.
     """
-    item = find_suspension(caller.node, name, path)
-    body = {"id": item["id"], "path": item["path"]}
-    reply: JsonOf[SuspensionItem] = caller.request("POST", "/auth/suspensions/resume", body)
+    node, denied = caller.node, absolute_paths(deny or ())
+    item = find_suspension(node, name, path)
+    body: dict[str, object] = {"id": item["id"], "path": item["path"]}
+    if denied:
+        require_can_deny(item)
+        body["deny"] = denied
+    if item["reason"] == "denied_item_lost" and sys.stdin.isatty() and not yes:
+        body |= confirm_uploads(node, item, denied)
+    reply: JsonOf[ResumeReply] = caller.request("POST", "/auth/suspensions/resume", body)
     holder = "access of" if reply["holder"] == "user" else reply["holder"]
-    text = f"the {holder} {reply['label']} is resumed for {reply['path']}"
-    caller.show(reply, lambda _: [Text(text)])
+    subject = escape_unprintable(f"the {holder} {reply['label']}")
+    denials = f". Now denied: {join_printable(denied)}" if denied else ""
+    warn_of_unmatched_globs(node, "the denial", map(escape, denied))
+    if reply.get("is_still_suspended"):
+        raise CommandError(
+            f"this suspension has ended, but {subject} has another one{denials}. To see it: "
+            + node_command(node, "keys", "list"),
+            Exit.ATTENTION,
+        )
+    scope = "" if reply["reason"] == "denied_item_lost" else f" for {reply['path']}"
+    caller.report(reply, f"{subject} is resumed{escape_unprintable(scope)}{denials}")
 
 
 @keys.command("create", epilog=EPILOG)
@@ -162,6 +200,7 @@ def create(
     for text in created.get("warnings", ()):
         print_notice(f"warning: {text}")
     warn_of_unmatched_denials(node, api_rules)
+    advise_denying_folders(node, absolute_paths(rules.deny or ()))
     if _is_root_key(created) and not expects_root_key:
         text = "warning: a root key was created because no rule was given; pass --root to confirm"
         undo = node_command(node, "keys", "revoke", created["key_id"])

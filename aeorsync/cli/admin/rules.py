@@ -8,7 +8,7 @@
 *The longest path wins*, regardless of option order. For equal paths, the stricter option wins.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -77,7 +77,7 @@ class AccessOptions:
     def patch_fields(self, node: TargetNode) -> dict[str, object]:
         """Return the fields that change a user. Denials alone add to the rules, others replace."""
         if self.deny and not (self.rule or self.read or self.write):
-            hidden = ["/" + "/".join(_path_components(path)) for path in self.deny]
+            hidden = absolute_paths(self.deny)
             if "/" not in hidden:
                 return {"hide": hidden}
         rules = self.to_api_rules()
@@ -91,7 +91,12 @@ class AccessOptions:
             text = "warning: this node is too old to follow renames. A denial ends with a rename"
             print_text(text, err=True)
             return {}
-        return {"follow": ["/" + "/".join(_path_components(path)) for path in self.deny]}
+        return {"follow": absolute_paths(self.deny)}
+
+
+def absolute_paths(arguments: Iterable[str]) -> list[str]:
+    """Return the paths on the node that some arguments name."""
+    return ["/" + "/".join(_path_components(path)) for path in arguments]
 
 
 def follows_items(node: TargetNode) -> bool:

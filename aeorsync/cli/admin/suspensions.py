@@ -1,21 +1,34 @@
 """Shows the suspended links, devices, keys and users, and resumes them."""
 
+from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from rich.console import RenderableType
 from rich.text import Text
 
 from aeorsync.cli.node_requests import send_request
+from aeorsync.cli.output.confirm import confirm
+from aeorsync.cli.output.text import (
+    aligned_lines,
+    format_time,
+    join_printable,
+    print_lines,
+    printable_text,
+)
+from aeorsync.cli.printing import print_notice
 from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
+from aeorsync.core.equivalent_paths import to_nfc_path
+from aeorsync.core.paths import is_inside
+from aeorsync.core.plurals import format_count
 from aeorsync.errors import DeniedError, NotFoundError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.suspensions import explain
 
 if TYPE_CHECKING:
     from aeorsync.remote.admin import JsonOf
-    from aeorsync.wire.suspensions import SuspensionItem, SuspensionsReply
+    from aeorsync.wire.suspensions import SuspensionItem, SuspensionsReply, UploadsReply
 
 
 def list_suspensions(node: TargetNode) -> "list[JsonOf[SuspensionItem]]":
@@ -35,11 +48,16 @@ def render_suspensions(
     """Render each suspension with the command that resumes it."""
     lines: list[RenderableType] = []
     for item in suspensions:
-        text = explain(item["holder"], item["label"], item["path"], item["reason"])
+        text = _explain(item)
         command = node_command(node, "keys", "resume", item["id"], item["path"])
         lines.append(Text(indent + escape_unprintable(text), "yellow"))
         lines.append(Text(f"{indent}  {escape_unprintable(command)}", "cyan"))
     return lines
+
+
+def _explain(item: "JsonOf[SuspensionItem]") -> str:
+    others = item.get("other_paths", ())
+    return explain(item["holder"], item["label"], item["path"], item["reason"], others)
 
 
 def find_suspension(node: TargetNode, name: str, path: str | None) -> "JsonOf[SuspensionItem]":
@@ -47,7 +65,8 @@ def find_suspension(node: TargetNode, name: str, path: str | None) -> "JsonOf[Su
     matches = [
         item
         for item in list_suspensions(node)
-        if name in {item["id"], item["label"]} and path in {None, item["path"]}
+        if name in {item["id"], item["label"]}
+        and path in {None, item["path"], *item.get("other_paths", ())}
     ]
     if len(matches) == 1:
         return matches[0]
@@ -57,3 +76,69 @@ def find_suspension(node: TargetNode, name: str, path: str | None) -> "JsonOf[Su
         + node_command(node, "keys", "list"),
         Exit.USAGE if matches else Exit.NODE_REFUSED,
     )
+
+
+def confirm_uploads(
+    node: TargetNode, item: "JsonOf[SuspensionItem]", denied: Sequence[str]
+) -> dict[str, str]:
+    """Show what a denied reader could read after a resume, and ask whether to go on.
+
+    Returns the request field that ties the resume to this list.
+    """
+    print_notice(_explain(item))
+    try:
+        reply: JsonOf[UploadsReply] = send_request(
+            node, "GET", f"/auth/suspensions/{item['id']}/uploads"
+        )
+    except CommandError as error:
+        if not isinstance(error.__cause__, NotFoundError):
+            raise
+        print_notice("This node cannot list the recent uploads. Check them yourself.")
+        confirm("Resume?", assume_yes=False)
+        return {}
+    print_lines(*_render_uploads(reply, denied), err=True)
+    confirm("Resume?", assume_yes=False)
+    return {"state": reply["state"]}
+
+
+def _render_uploads(reply: "JsonOf[UploadsReply]", denied: Sequence[str]) -> Iterator[Text]:
+    def verdict(path: str) -> str:
+        is_denied = any(is_inside(to_nfc_path(path), to_nfc_path(one)) for one in denied)
+        return "denied" if is_denied else "readable"
+
+    rows = [
+        (
+            verdict(one["path"]),
+            "new" if one["is_new"] else "changed",
+            format_time(one["uploaded_at"]),
+            printable_text(one["path"]).append(
+                f"/ ({format_count(one['files'], 'file')})" if one["is_folder"] else ""
+            ),
+        )
+        for one in reply["uploads"]
+    ]
+    since = format_time(reply["since"])
+    if rows:
+        yield Text(f"\nUploaded since {since}:")
+        yield from aligned_lines(("WILL BE", "CHANGE", "TIME", "PATH"), rows)
+    else:
+        yield Text(f"\nNothing that they could read was uploaded since {since}.")
+    if reply["more"]:
+        yield Text(f"and {reply['more']:,} more. The timeline of each folder lists all changes.")
+    yield Text("")
+    if denied:
+        yield Text(f"To be denied: {join_printable(denied)}")
+    yield Text(
+        "A computer may still be uploading. To deny a path, also one that is not uploaded yet, "
+        "answer no and add --deny PATH."
+    )
+
+
+def require_can_deny(item: "JsonOf[SuspensionItem]") -> None:
+    """Fail unless the node will add denials in the commit that ends this suspension."""
+    if item.get("other_paths") is None:  # the field came with that ability
+        raise CommandError(
+            "this node is too old to deny paths while it resumes; nothing was changed. Upgrade "
+            "it, or deny the paths first and then resume without --deny",
+            Exit.NODE_REFUSED,
+        )

@@ -6,10 +6,11 @@ also be created later, so this is a warning and not an error.
 
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from aeorsync.cli.file_client import run_with_client
-from aeorsync.cli.printing import print_escaped_warning
+from aeorsync.cli.printing import print_escaped_warning, print_notice
 from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.equivalent_paths import to_nfc
@@ -36,6 +37,25 @@ def warn_of_unmatched_globs(node: TargetNode, what: str, globs: Iterable[str]) -
         with suppress(CommandError, BadRequestError, NotFoundError):
             if problem := _describe_mismatch(node, parse(text)):
                 print_escaped_warning(f"warning: {what} {problem}")
+
+
+def advise_denying_folders(node: TargetNode, denied: Iterable[str]) -> None:
+    """Say once that a denial protects a file less well than a folder, if it names a file."""
+    for path in denied:
+        with suppress(CommandError, BadRequestError, NotFoundError):
+            if run_with_client(node, partial(_is_file, path=parse(path))):
+                print_notice(
+                    f"note: {path} is a file. A copy beside it, such as an editor's backup, may "
+                    "be readable. It is safer to keep it in a folder of its own, and deny that."
+                )
+                return
+
+
+async def _is_file(client: "BaseClient", path: TreePath) -> bool:
+    if (await _find_closest_path(client, path)).path != path:
+        return False
+    entry = await client.stat(path)
+    return not (entry.is_folder or is_marker_type(entry.content_type))
 
 
 def _describe_mismatch(node: TargetNode, path: TreePath) -> str | None:

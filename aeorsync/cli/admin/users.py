@@ -13,12 +13,14 @@ from rich.text import Text
 
 from aeorsync.cli.admin.rules import (
     AccessOptions,
+    absolute_paths,
     format_rules,
     patch_user,
     warn_of_unmatched_denials,
 )
 from aeorsync.cli.admin.sso import warn_of_lost_sso
 from aeorsync.cli.admin.unconfirmed_nodes import merge_reports, warn_of_unconfirmed_nodes
+from aeorsync.cli.admin.unmatched_paths import advise_denying_folders
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.devices.revocation import describe_ending
 from aeorsync.cli.node_requests import JsonResponse, escape_json, send_request
@@ -119,6 +121,7 @@ def add(
         shown, lambda _: _render_added_user(escape_json(user), escape_json(key), caller.node)
     )
     warn_of_unmatched_denials(caller.node, rules.to_api_rules())
+    advise_denying_folders(caller.node, absolute_paths(rules.deny or ()))
 
 
 @users.command("set", epilog=EPILOG)
@@ -197,6 +200,7 @@ def change(  # noqa: PLR0913  # its options
         lambda _: [_users_table([escape_json(reply)]), *lines] if body else lines,
     )
     warn_of_unmatched_denials(node, api_rules)
+    advise_denying_folders(node, absolute_paths(rules.deny or ()))
     warn_of_unconfirmed_nodes(node, *limiting)
 
 

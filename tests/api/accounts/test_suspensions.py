@@ -216,6 +216,15 @@ def test_links_and_shares_of_the_own_folder_work_while_their_maker_is_suspended(
     assert suspensions(call) == []
 
 
+def test_the_suspended_person_is_told_why_they_wait_but_not_which_item_vanished(call, bo):
+    report(call, HR)
+    [entry] = bo.json("GET", "/attention")["items"]
+    assert "suspended until an administrator resumes it" in entry["text"]
+    assert HR not in str(entry)
+    resume(call)
+    assert bo.json("GET", "/attention")["items"] == []
+
+
 def test_nobody_can_resume_themselves(call, bo):
     report(call, HR)
     item = only_suspension(call)

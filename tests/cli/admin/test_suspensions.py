@@ -3,11 +3,13 @@
 import shlex
 
 import httpx
+import pytest
 
 from aeorsync import Client
+from aeorsync.cli.admin import suspensions
 from aeorsync.config.settings import Exit
 from tests.support.api.public_links import CURL
-from tests.support.commands.processes import Run, environment, node, run
+from tests.support.commands.processes import Run, aeorsync, environment, node, run
 from tests.support.nodes import NodeProcess
 
 __all__ = ["environment", "node", "run"]
@@ -52,3 +54,71 @@ def test_a_denial_follows_a_rename(run: Run, node: NodeProcess) -> None:
         client.move("/docs/hr", "/docs/people")
     with Client(node.url, key.decode()) as guest:
         assert [entry.name for entry in guest.list("/docs")] == ["menu"]
+
+
+def suspend_a_reader(run: Run, node: NodeProcess, name: str) -> str:
+    """Return a key that is denied NAME/hr, which was then uploaded again as NAME/people."""
+    node.put(f"/{name}/hr/pay")
+    node.put(f"/{name}/menu")
+    key = run("keys", "create", name, "--read", name, "--deny", f"{name}/hr").stdout.split()[0]
+    node.post("/sync/vanished", items={f"/{name}/hr": 0})
+    node.put(f"/{name}/people/pay")
+    return key.decode()
+
+
+def can_read(node: NodeProcess, key: str, path: str) -> bool:
+    return node.request("GET", f"/files{path}", key).is_success
+
+
+def test_a_terminal_shows_the_uploads_and_asks_before_it_resumes(
+    run: Run, node: NodeProcess
+) -> None:
+    key = suspend_a_reader(run, node, "asked")
+    shown = aeorsync("keys", "resume", "asked", typed=b"n\n", code=Exit.FAILED).stderr
+    assert "/asked/people/ (1 file)" in shown
+    assert "may still be uploading" in shown
+    assert not can_read(node, key, "/asked/menu")
+    aeorsync("keys", "resume", "asked", "--deny", "asked/people", typed=b"y\n")
+    assert can_read(node, key, "/asked/menu")
+    assert not can_read(node, key, "/asked/people/pay")
+
+
+def test_a_script_resumes_without_a_question(run: Run, node: NodeProcess) -> None:
+    key = suspend_a_reader(run, node, "script")
+    run("keys", "resume", "script", "--deny", "../people", code=Exit.USAGE)
+    assert not can_read(node, key, "/script/menu")
+    run("keys", "resume", "script")
+    assert can_read(node, key, "/script/menu")
+
+
+def test_a_node_that_cannot_deny_while_resuming_is_not_asked_to_resume(
+    run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    key = suspend_a_reader(run, node, "older")
+    listed = node.get("/auth/suspensions")["suspensions"]
+    older = [{name: one[name] for name in one.keys() - {"other_paths"}} for one in listed]
+    with monkeypatch.context() as patch:
+        patch.setattr(suspensions, "list_suspensions", lambda _: older)
+        done = run("keys", "resume", "older", "--deny", "older/people", code=Exit.NODE_REFUSED)
+    assert b"too old" in done.stderr
+    assert not can_read(node, key, "/older/menu")
+    run("keys", "resume", "older")
+
+
+def test_a_resume_fails_if_the_reader_still_has_no_access(run: Run, node: NodeProcess) -> None:
+    node.put("/both/hr/pay")
+    rules = "--read", "both", "--deny", "both/hr"
+    run("users", "add", "Flo", *rules)
+    run("keys", "create", "tablet", "--user", "Flo", *rules)
+    node.post("/sync/vanished", items={"/both/hr": 0})
+    done = run("keys", "resume", "tablet", code=Exit.ATTENTION)
+    assert (done.stdout, b"has another one" in done.stderr) == (b"", True)
+    run("keys", "resume", "Flo")
+
+
+def test_denying_a_file_advises_denying_a_folder(run: Run, node: NodeProcess) -> None:
+    node.put("/advice/hr/pay")
+    for command in (("users", "add", "Gus"), ("users", "set", "Gus"), ("keys", "create", "gus")):
+        done = run(*command, "--read", "advice", "--deny", "advice/hr/pay")
+        assert b"/advice/hr/pay is a file" in done.stderr
+    assert b"is a file" not in run("users", "set", "Gus", "--deny", "advice/hr").stderr

@@ -20,6 +20,7 @@ const KINDS = {
   node: { heading: t`Nodes`, href: "#/cluster" },
   certificate: { heading: t`Public address`, href: "#/server" },
   policy: { heading: t`Folder policies` },
+  waiting: { heading: t`Suspended access` },
   missing: { heading: t`A shared item is gone` },
 };
 
