@@ -9,7 +9,7 @@ from playwright.sync_api import Locator, Page, expect
 
 from tests.support.browser import (
     PHONE,
-    BrowserErrors,
+    PageErrors,
     audit_accessibility,
     await_responses,
     check_dialog,
@@ -81,7 +81,7 @@ def test_suspended_access_is_announced_explained_and_resumed_with_one_click(
 
 
 def test_the_owner_hides_the_new_paths_of_a_vanished_item_while_resuming(
-    page: Page, client: httpx.Client, folder: str, browser_errors: BrowserErrors
+    page: Page, client: httpx.Client, folder: str, browser_errors: PageErrors
 ) -> None:
     browser_errors.expect("409")
     hidden, moved = f"{folder}/hr", f"{folder}/<b>people and their contracts of the last years"

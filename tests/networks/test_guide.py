@@ -412,6 +412,21 @@ def test_files_come_back_from_the_trash_the_history_and_a_snapshot_until_they_ar
     assert download(nas, "/notes/plan.txt") == "by bike\n"
 
 
+def hide_a_folder_from_bo(page: Recipe, laptop: Machine, desktop: Machine) -> None:
+    laptop.run("aeorsync users set Bo --enable")
+    upload(laptop, "/photos/surprise/cake.jpg", "a cake")
+    page.run("--deny /photos/surprise")
+    laptop.run(f"aeorsync sync ~/photos {URL}/photos")
+    laptop.run("cp -r photos/surprise photos/party")
+    laptop.run("rm -r photos/surprise")
+    laptop.run(f"aeorsync sync ~/photos {URL}/photos")
+    assert download(desktop, "/photos/cat.jpg") is None
+    assert download(desktop, "/Bo/essay.txt") == "an essay"
+    assert "/photos/party/" in page.run("--deny /photos/party")
+    assert download(desktop, "/photos/cat.jpg") == "content"
+    assert download(desktop, "/photos/party/cake.jpg") is None
+
+
 def test_people_and_visitors_get_what_is_shared_with_them_until_it_ends(
     internet: Internet, nas: Machine, laptop: Machine, desktop: Machine
 ) -> None:
@@ -436,20 +451,10 @@ def test_people_and_visitors_get_what_is_shared_with_them_until_it_ends(
     assert download(desktop, "/Ada/Trip/route.txt") is None
     page.run("--with everyone")
     assert download(desktop, "/photos/cat.jpg") == "content"
-    upload(laptop, "/photos/surprise/cake.jpg", "a cake")
-    page.run("--deny /photos/surprise")
-    sync_photos = f"aeorsync sync {laptop.path('photos')} /photos"
-    laptop.run(sync_photos)
-    laptop.run("cp -r photos/surprise photos/party")
-    laptop.run("rm -r photos/surprise")
-    laptop.run(sync_photos)
-    assert download(desktop, "/photos/cat.jpg") is None
     upload(desktop, "/Bo/essay.txt", "an essay")
-    assert "/photos/party/" in page.run("--deny /photos/party")
-    assert download(desktop, "/photos/cat.jpg") == "content"
-    assert download(desktop, "/photos/party/cake.jpg") is None
     page.run("--disable")
     assert download(desktop, "/Bo/essay.txt") is None
+    hide_a_folder_from_bo(page, laptop, desktop)
 
     photo = f"{link_in(page.run('--password'))}/cat.jpg"
     assert desktop.http_status(photo) == 401

@@ -27,9 +27,7 @@ def resume(node: NodeProcess, **fields: object) -> None:
     node.post("/auth/suspensions/resume", id=item["id"], path=item["path"], **fields)
 
 
-@pytest.mark.parametrize(
-    "settings", ['remote = "{}/"', 'remote = "{}/Bo"\nhome = true']
-)
+@pytest.mark.parametrize("settings", ['remote = "{}/"', 'remote = "{}/Bo"\nhome = true'])
 def test_a_suspended_folder_deletes_nothing_and_uploads_its_edits_after_the_resume(
     tmp_path: Path, settings: str
 ) -> None:

@@ -18,10 +18,11 @@ from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.web.endpoint import IDEMPOTENCY_KEY, Audience, Call, Json, Routes, json_response
 from aeorsync.core import paths
 from aeorsync.core.auth.access import subtree_rules
-from aeorsync.core.auth.api_keys import NO_FLAGS, KeyRecord, read_rules
+from aeorsync.core.auth.api_keys import NO_FLAGS, KeyRecord, access_within, read_rules
 from aeorsync.core.auth.management import Manager
 from aeorsync.core.auth.people import EVERYONE
 from aeorsync.core.auth.tokens import ROOT
+from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import BadRequestError, ConflictError, NotFoundError
 from aeorsync.runtime import blocking
@@ -100,7 +101,7 @@ async def resume(call: Call) -> Json[ResumeReply]:
             resumed = resuming.resume_path(accounts, draft, ended.id, path)
         else:
             resumed = resuming.resume_lost(accounts, draft, ended.id, decision)
-        is_still_suspended = _is_stopped(accounts, resumed)
+        is_still_suspended = _is_still_suspended(accounts, resumed, ended)
         return ResumeReply(**msgspec.structs.asdict(ended), is_still_suspended=is_still_suspended)
 
     return await call.commit(partial(call.node.repository.commit, operation), json_response)
@@ -140,12 +141,21 @@ def _read_decision(item: SuspensionItem, request: ResumeRequest) -> Decision | N
     return Decision(request.state, _paths_of(item), denials, denied)
 
 
-def _is_stopped(accounts: Accounts, resumed: Reader) -> bool:
-    """Whether a resumed record, or the user of a resumed key, is still wholly suspended."""
-    if accounts.bindings.is_wholly_suspended(resumed):
+def _is_still_suspended(accounts: Accounts, resumed: Reader, ended: SuspensionItem) -> bool:
+    """Whether another suspension of a record, or of its user, withholds what was resumed."""
+    remaining = accounts.bindings.suspensions(resumed)
+    if ended.reason == "replaced":  # it was about one path, and not about all access
+        remaining = [one for one in remaining if one.reason != "replaced"]
+    if remaining:
         return True
-    user = _read_reader(accounts, resumed.user_id) if isinstance(resumed, KeyRecord) else None
-    return user is not None and accounts.bindings.is_wholly_suspended(user)
+    user = accounts.users.get(resumed.user_id)
+    if user is None or isinstance(resumed, UserRecord):
+        return False
+    user = accounts.bindings.current(user)
+    if not accounts.bindings.is_wholly_suspended(user):
+        return False
+    spared = access_within(accounts.bindings.in_force(user).rule_lists)
+    return not (ended.reason == "replaced" and spared.may_read(ended.path))
 
 
 def _review(node: Node, caller: Caller, reader_id: UUID) -> UploadsReply:

@@ -149,7 +149,9 @@ def resume(
             + node_command(node, "keys", "list"),
             Exit.ATTENTION,
         )
-    scope = "" if reply["reason"] == "denied_item_lost" else f" for {reply['path']}"
+    # An older node resumes only the one path.
+    is_whole = reply["reason"] == "denied_item_lost" and "other_paths" in reply
+    scope = "" if is_whole else f" for {reply['path']}"
     caller.report(reply, f"{subject} is resumed{escape_unprintable(scope)}{denials}")
 
 

@@ -2,6 +2,7 @@
 
 import pytest
 
+from aeorsync.storage.records import bound_rules, spared_folders
 from aeorsync.storage.records.accounts import KEY_SCHEMA
 from aeorsync.storage.records.json_records import RecordStore
 from tests.support.api.bindings import NONE, READ, WRITE, Holder, move, now, put, suspensions
@@ -214,6 +215,25 @@ def test_links_and_shares_of_the_own_folder_work_while_their_maker_is_suspended(
     assert resume(call).is_success
     assert link_works(call, other_link)
     assert suspensions(call) == []
+
+
+def test_a_link_in_the_spared_folder_is_resumed_as_usual(call, bo):
+    link = make_link(bo, "/bo/diary")
+    report(call, HR)
+    bo.json("DELETE", "/files/bo/diary")
+    put(call, "/bo/diary", text="another diary")
+    [item] = bo.json("GET", "/auth/suspensions")["suspensions"]
+    body = {"id": item["id"], "path": item["path"]}
+    assert bo.json("POST", "/auth/suspensions/resume", json=body)["is_still_suspended"] is False
+    assert link_works(call, link)
+
+
+def test_too_many_rules_spare_the_own_folder(call, bo, monkeypatch):
+    for module in (bound_rules, spared_folders):
+        monkeypatch.setattr(module, "MAX_FOLLOWED_RULES", 4)
+    move(call, HR, "/docs/people")
+    assert not bo.can_read(MENU)
+    assert bo.can_read("/bo/diary")
 
 
 def test_the_suspended_person_is_told_why_they_wait_but_not_which_item_vanished(call, bo):
