@@ -321,10 +321,3 @@ def suspended_paths(who: Person) -> list[str]:
     listed = who.root_request("GET", "/auth/suspensions").json()["suspensions"]
     paths = (one["path"] for one in listed if one["reason"] == "denied_item_lost")
     return [path for path in paths if path.startswith(who.remote)]
-
-
-def has_only(reader: Person, *contents: str) -> bool:
-    """Whether a reader has exactly these contents, or is suspended and has no others."""
-    if suspended_paths(reader):
-        return set(reader.all_contents) <= set(contents)
-    return reader.all_contents == sorted(contents)

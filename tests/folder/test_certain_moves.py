@@ -1,4 +1,4 @@
-"""Edits, deletions and links follow only a certain move. Denials follow a likely one too."""
+"""Edits, deletions and links follow only a certain move. A likely one leaks no denied item."""
 
 import asyncio
 import os

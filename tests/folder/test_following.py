@@ -659,7 +659,8 @@ def test_a_denial_covers_a_renamed_and_saved_file_that_someone_else_has_renamed_
     b.write("final.txt", "secret")
     b.delete("draft.txt")
     sync(b, c)
-    assert c.texts == {"other": "other"}
+    assert "secret" in b.all_contents
+    assert c.names == []
 
 
 @pytest.mark.parametrize("target", ["d/secret", "d/e/secret", "d/new/secret"])

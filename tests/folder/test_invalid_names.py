@@ -57,7 +57,7 @@ def test_deleting_the_item_under_its_invalid_name_deletes_it(a, b, name):
     assert a.texts.keys() == {"open"}
 
 
-def test_a_file_that_is_saved_under_its_invalid_name_keeps_its_denial(a, b, c):
+def test_a_file_that_is_saved_under_its_invalid_name_suspends_its_denied_reader(a, b, c):
     create_and_sync(a, b, "pay.txt", "open")
     deny(c, "pay.txt")
     b.move("pay.txt", f"{LATIN_1}.txt")
@@ -68,12 +68,12 @@ def test_a_file_that_is_saved_under_its_invalid_name_keeps_its_denial(a, b, c):
     b.move(f"{LATIN_1}.txt", "office.txt")
     sync(b, a, c)
     assert a.texts == {"open": "open", "office.txt": "new pay"}
-    assert c.all_contents == ["open"]
+    assert c.names == []
 
 
 @pytest.mark.parametrize("denied", ["work", "work/pay"])
 @pytest.mark.parametrize("meanwhile", ["renamed", "deleted"])
-def test_a_directory_keeps_its_denials_if_it_leaves_its_path_on_the_server_meanwhile(
+def test_denied_readers_are_suspended_if_a_directory_leaves_its_path_on_the_server_meanwhile(
     a, b, c, denied, meanwhile
 ):
     create_and_sync(a, b, "work/pay", "open")
@@ -86,7 +86,7 @@ def test_a_directory_keeps_its_denials_if_it_leaves_its_path_on_the_server_meanw
     b.move(LATIN_1, "office")
     sync(b, a, c)
     assert a.texts == b.texts
-    assert c.all_contents == ["open"]
+    assert c.names == []
 
 
 def test_an_unrelated_file_with_an_invalid_name_delays_no_deletion(a, b):

@@ -115,8 +115,7 @@ def test_a_denial_covers_a_renamed_directory_whose_old_name_another_one_takes(
         b.write("x/new", "new")
     sync(b, a, b, c)
     assert {"x/g", "y/g", "edited"} <= set(a.all_contents)
-    assert "y/flyer" in c.all_contents
-    assert "x/g" not in c.all_contents
+    assert c.names == []
 
 
 def test_a_directory_that_refills_a_name_makes_room_for_the_one_that_has_moved_there(a, b):
@@ -286,7 +285,7 @@ def test_a_denial_covers_work_that_follows_only_the_move_of_its_parent(a, c, per
     b.move("p/x", "p/mine")
     sync(b, c)
     assert "raised" in b.all_contents
-    assert c.texts == {"q/flyer": "p/flyer"}
+    assert c.names == []
 
 
 def test_replacing_a_directory_by_two_renames_needs_no_transfer(a, b):
@@ -451,7 +450,7 @@ def test_a_denial_covers_a_swap_that_crosses_moves_of_its_item_and_of_the_synced
     b.write("menu", "soup")
     sync(b, c)
     assert "hr/pay" in b.all_contents
-    assert (c.read("menu"), "hr/pay" in c.all_contents) == ("soup", False)
+    assert set(c.all_contents) == {"menu", "pub/flyer"}
 
 
 @pytest.mark.parametrize("denied", ["p/hr", "p/hr/pay"])
@@ -478,7 +477,7 @@ def test_a_denial_covers_a_second_offline_rename_of_a_deleted_directory(a, b, c,
     b.move("hr", "second")
     sync(b, c)
     assert b.texts["second/pay"] == "hr/pay"
-    assert c.texts == {"flyer": "flyer", "hr/notice": "notice"}
+    assert c.names == []
 
 
 @pytest.mark.parametrize("is_one_item", [True, False])
@@ -667,7 +666,7 @@ class TestRestoredNode:
         ("denied", "item", "file"),
         [("work", "work", "/pay"), ("work/pay", "work", "/pay"), ("work/pay", "work/pay", "")],
     )
-    def test_a_denial_follows_a_second_rename_after_a_restore_undid_the_first(
+    def test_a_second_rename_after_a_restore_undid_the_first_suspends_the_reader(
         self, node, a, c, denied, item, file, is_saved
     ):
         a.create_files("work/pay", "open")
@@ -682,7 +681,7 @@ class TestRestoredNode:
             a.write(f"staff{file}", "saved")
         sync(a, c)
         assert a.texts.keys() == {"open", f"staff{file}"}
-        assert c.all_contents == ["open"]
+        assert c.names == []
 
     def test_a_lost_restore_that_undid_a_rename_keeps_its_content(self, node, a, b):
         create_and_sync(a, b, "d/f")

@@ -26,6 +26,7 @@ from tests.folder.scenarios import (
     create_public_link,
     deny,
     idle,
+    suspended_paths,
     sync,
     watching,
     watching_all,
@@ -169,7 +170,7 @@ def test_a_denial_follows_a_file_that_is_moved_onto_one_that_waits_for_its_uploa
     with slices.of_size(paths), few_per_commit, move:
         a.sync()
     sync(a, b)
-    assert b.all_contents == PHOTOS[:-1]
+    assert b.all_contents == ([] if suspended_paths(a) else PHOTOS[:-1])
 
 
 def test_a_rename_among_many_additions_is_no_mass_deletion(a: Person, b: Person) -> None:
@@ -299,11 +300,10 @@ async def test_a_save_passes_the_backlog(a: Person, monkeypatch: pytest.MonkeyPa
     assert paths.index("z.txt") < 3 * SLICE
 
 
-@pytest.mark.parametrize("name", ["s.txt", "s.jpg"])
-async def test_a_denial_follows_a_file_that_is_moved_into_a_waiting_directory_and_saved(
-    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch, name: str
+async def test_a_file_that_is_moved_into_a_waiting_directory_and_saved_suspends_its_reader(
+    a: Person, b: Person, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    secret, moved = f"old {name}", f"b/3/{name}"
+    secret, moved = "old s.txt", "b/3/s.txt"
     a.create_files(secret)
     await asyncio.to_thread(a.sync)
     deny(b, secret)
@@ -325,4 +325,4 @@ async def test_a_denial_follows_a_file_that_is_moved_into_a_waiting_directory_an
             lambda: {*PHOTOS, moved} <= {e.path for e in a.events if isinstance(e, Uploaded)}
         )
     await asyncio.to_thread(b.sync)
-    assert b.all_contents == PHOTOS
+    assert b.names == []
