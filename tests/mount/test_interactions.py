@@ -80,6 +80,30 @@ def test_a_rename_that_a_restored_server_has_lost_suspends_denied_readers(place,
         assert place.node.request("GET", f"/files{place.root}/{path}", key).status_code != 200
 
 
+def test_a_denial_follows_renames_and_saves_and_a_deletion_suspends(place):
+    for path in ("hr/pay", "pub/open"):
+        place.put(path, path.encode())
+    denied = f"{place.root}/hr/pay"
+    rules = [{denied: "--------"}, {f"{denied}/**": "--------"}, {"**": "crudl---"}]
+    key = place.node.post("/auth/keys", rules=rules, follow=[denied])["key"]
+
+    def readable() -> list[str]:
+        await_idle(place.mount)
+        urls = {path: f"/files{place.root}/{path}" for path in place.remote_files()}
+        return [path for path in urls if place.node.request("GET", urls[path], key).is_success]
+
+    top = place.start({})
+    (top / "hr/pay").rename(top / "hr/wages")
+    assert readable() == ["pub/open"]
+    (top / "hr").rename(top / "staff")
+    assert readable() == ["pub/open"]
+    (top / "staff/saving.tmp").write_bytes(b"raised")
+    (top / "staff/saving.tmp").rename(top / "staff/wages")
+    assert readable() == ["pub/open"]
+    (top / "staff/wages").unlink()
+    assert readable() == []
+
+
 def test_a_file_stays_listed_if_a_restored_server_has_lost_its_new_mode(place, tmp_path):
     top = place.start({"script": b"text"})
     assert place.mount.stop() == 0
