@@ -28,7 +28,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import DeniedError, StartupError
 from aeorsync.runtime.redact import escape_unprintable
-from aeorsync.wire.attention import NO_BACKUP_ADVICE
+from aeorsync.wire.attention import NO_BACKUP_ADVICE, UNKNOWN_BACKUP
 
 if TYPE_CHECKING:
     from aeorsync.api.cluster.status import StatusReply
@@ -283,7 +283,8 @@ def _render_long_absence_notice(
 
 def _render_backup(backup: "JsonOf[BackupStatus] | None") -> Iterator[Text]:
     if backup:
-        yield Text(f"  last backup: {format_time(backup['last_success_at'] or 0) or 'none'}")
+        no_time = "unknown" if (backup["warning"] or "").startswith(UNKNOWN_BACKUP) else "none"
+        yield Text(f"  last backup: {format_time(backup['last_success_at'] or 0) or no_time}")
         if checked_ms := backup.get("last_checked_at"):
             yield Text(f"  backup fully checked: {format_time(checked_ms)}")
         if backup["warning"] == NO_BACKUP_ADVICE:

@@ -12,6 +12,7 @@ from typing import Final
 from aeorsync.api.state.backups import BackupMonitor
 from aeorsync.core.paths import SYSTEM, join
 from aeorsync.core.times import DAY_MS
+from aeorsync.errors import CorruptError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import processes
@@ -36,7 +37,10 @@ async def backup_loop(monitor: BackupMonitor) -> None:
     pause_s = _MIN_PAUSE_S
     while True:
         await sleep(pause_s)
-        state = await blocking.run(read_state, monitor.data)
+        try:
+            state = await blocking.run(read_state, monitor.data)
+        except CorruptError:
+            continue  # the attention list reports it
         if state is None or not state.is_automatic or not _is_due(monitor, state):
             pause_s = _MIN_PAUSE_S
             continue

@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager, closing
 from typing import NoReturn
 
 from aeorsync.adapters.aeordb.peers import AeordbPeers
-from aeorsync.adapters.aeordb.state_store import FILE_NAME, AeordbStateStore
+from aeorsync.adapters.aeordb.state_store import AeordbStateStore
 from aeorsync.api.app import App
 from aeorsync.api.state.files import FileServices
 from aeorsync.api.state.node import Node
@@ -32,7 +32,7 @@ async def serve_backup(backup: OpenedBackup, url: str) -> AsyncIterator[Connecti
     repository, wall = backup.repository, SystemClock()
     key = DataFolder.generate_signing_key()  # a throwaway key, since authentication is disabled
     accounts = Accounts(repository)
-    with closing(AeordbStateStore(backup.scratch / FILE_NAME)) as peer_states:
+    with closing(AeordbStateStore()) as peer_states:
         member = Member(
             repository,
             _refuse_peers,

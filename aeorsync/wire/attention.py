@@ -14,6 +14,8 @@ NO_BACKUP_ADVICE: Final = (
     "To back up to another disk, run on the server: aeorsync backup init DEST"
 )
 """Shown only in the status. Having no backup may be a choice, so it needs no attention."""
+UNKNOWN_BACKUP: Final = "The backup's status cannot be read"
+"""How the warning begins if a node cannot tell whether it has a backup."""
 
 
 class AttentionItem(msgspec.Struct, frozen=True, kw_only=True):

@@ -63,7 +63,7 @@ OWN = {
     "config.settings:parse_shared": "a startup setting",
     "storage.backup.copying:_commit": "names of records in our own database",
     "storage.backup.reader:FolderReader.compare": "names of records in our own database",
-    "storage.backup.state:read_state": "our own file; ignored if it is invalid",
+    "storage.backup.state:read_state": "our own file; reported if it is invalid",
     "storage.shared.opening:_read_credentials": "a file that the operator provides",
     "storage.shared.packs:ObjectPacks.read_index": "has a hash; `test_packs` damages it",
     "core.auth.access:_Rule.parse": "part of `Rules.parse`",

@@ -6,7 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from aeorsync.storage.backup.destination import SECRET_FILES, read_origin
+from aeorsync.storage.backup.destination import SECRET_FILES
+from aeorsync.storage.backup.inspection import read_origin
 from tests.support.backups import back_up, opened
 from tests.support.repositories import files
 

@@ -11,7 +11,7 @@ from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.signing_key import load_or_create_key
-from tests.support.repositories import entry_at, files, put
+from tests.support.repositories import entry_at, files, memory_repository, pull, put
 
 
 def opened(folder: Path) -> closing[Repository]:
@@ -26,6 +26,14 @@ def write_files(folder: Path, contents: dict[str, bytes]) -> Path:
         for path, content in contents.items():
             put(repository, path, content)
     return folder
+
+
+def write_conflict(folder: Path, path: str, *, winner: bytes, loser: bytes) -> None:
+    """Give a stopped node two concurrent versions of a new file."""
+    with opened(folder) as node, closing(memory_repository(8)) as peer:
+        put(peer, path, loser)  # its clock is in the past
+        put(node, path, winner)
+        pull(node, peer)
 
 
 def read_files(folder: Path) -> dict[str, bytes]:

@@ -341,6 +341,7 @@ def maintain_data_folder(run: Commands, home: Path) -> None:
     run("backup init copy -D data --same-disk --manual", "up to date")
     run("backup run copy -D data", "up to date")
     run("backup ls copy", "kept")
+    run("backup history copy /kept", "current")
     run("backup get copy /kept -o -", "kept")
     run("export -D data backup")
     run("import -D restored backup", "1 of them new")

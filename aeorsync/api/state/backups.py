@@ -6,10 +6,11 @@ from pathlib import Path
 import msgspec
 
 from aeorsync.core.times import HOUR_MS
+from aeorsync.errors import CorruptError
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.storage.backup.state import BackupState, describe_lacking, read_state
-from aeorsync.wire.attention import NO_BACKUP_ADVICE, AttentionItem
+from aeorsync.wire.attention import NO_BACKUP_ADVICE, UNKNOWN_BACKUP, AttentionItem
 
 
 class BackupStatus(msgspec.Struct, frozen=True):
@@ -53,21 +54,30 @@ class BackupMonitor:
         """Return the current status. Blocking."""
         try:
             state = read_state(self.data)
-        except OSError as error:
-            return BackupStatus(warning=_unreadable_state(error).text)
+        except CorruptError as error:
+            return BackupStatus(warning=_as_warning(self._unreadable_state(error)))
         if state is None:
             return BackupStatus(warning=None if has_peers else NO_BACKUP_ADVICE)
         trouble = self._trouble_of(state)
-        warning = None if trouble is None else f"{trouble.text} {trouble.command}".rstrip()
+        warning = None if trouble is None else _as_warning(trouble)
         return BackupStatus(state.good_ms, warning, state.checked_ms, state.lacking_files)
 
     def find_trouble(self) -> AttentionItem | None:
         """Return the backup's entry in the attention list. Blocking."""
         try:
             state = read_state(self.data)
-        except OSError as error:
-            return _unreadable_state(error)
+        except CorruptError as error:
+            return self._unreadable_state(error)
         return None if state is None else self._trouble_of(state)
+
+    def _unreadable_state(self, error: CorruptError) -> AttentionItem:
+        text = (
+            f"{UNKNOWN_BACKUP}, so automatic backups have stopped: {error.message}. Check that "
+            "file's owner and disk. To replace it, run on the server, with the backup's folder "
+            "as DEST:"
+        )
+        command = command_line("backup", "init", "DEST", "-D", self.data)
+        return AttentionItem(id="backup-unknown", kind="backup", text=text, command=command)
 
     def _trouble_of(self, state: BackupState) -> AttentionItem | None:
         run_command = command_line("backup", "run", state.destination, "-D", self.data)
@@ -118,6 +128,5 @@ def _failure(error: str, run_command: str) -> AttentionItem:
     return AttentionItem(id="backup-failed", kind="backup", text=text, command=run_command)
 
 
-def _unreadable_state(error: OSError) -> AttentionItem:
-    text = f"The backup's status cannot be read: {error}. Check that file's owner and disk."
-    return AttentionItem(id="backup-unknown", kind="backup", text=text)
+def _as_warning(trouble: AttentionItem) -> str:
+    return f"{trouble.text} {trouble.command}".rstrip()

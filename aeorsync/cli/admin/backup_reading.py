@@ -1,4 +1,4 @@
-"""Points ``aeorsync ls`` and ``get`` at a backup instead of a server."""
+"""Points ``aeorsync ls``, ``history`` and ``get`` at a backup instead of a server."""
 
 import logging
 from collections.abc import Callable
@@ -41,21 +41,21 @@ def read_backup(
     entries in those nodes. It then exits with a failure, because its result is incomplete.
     """
     log.set_up("pretty", level=logging.CRITICAL)  # the command itself reports each failure
-    try:
-        with inspect_backup(folder) as backup:
+    with inspect_backup(folder) as backup:
+        for sentence in backup.damage:
+            print_warning(f"In the backup, {sentence}.")
+        try:
             _run_command(command, backup, as_json=as_json)
-    except CommandError as error:
-        may_be_damaged_tree = not error.is_reported and NO_CONTENT in error.message
-        if not (may_repeat and may_be_damaged_tree):
-            raise
-        with inspect_backup(folder, salvage=True) as backup:
-            if not backup.gaps:
+        except CommandError as error:
+            may_be_damaged_tree = not error.is_reported and NO_CONTENT in error.message
+            gaps = backup.skip_gaps() if may_repeat and may_be_damaged_tree else []
+            if not gaps:
                 raise
-            for gap in backup.gaps:
+            for gap in gaps:
                 paths = escape_unprintable(describe_range(gap))
                 print_warning(f"The backup's list of files is damaged. Skipped: {paths}")
             _run_command(command, backup, as_json=as_json)
-        raise typer.Exit(Exit.FAILED) from error
+            raise typer.Exit(Exit.FAILED) from error
 
 
 def _run_command(command: Callable[..., None], backup: OpenedBackup, *, as_json: bool) -> None:

@@ -11,7 +11,7 @@ from aeorsync.cli.printing import print_text, print_warning
 from aeorsync.cli.start import warn_if_in_synced_folder
 from aeorsync.cluster.peers.records import load_connections
 from aeorsync.config.settings import Exit
-from aeorsync.errors import StartupError
+from aeorsync.errors import CorruptError, StartupError
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.storage.backup.activation import startable_database
 from aeorsync.storage.backup.copying import copy_folder
@@ -20,10 +20,10 @@ from aeorsync.storage.backup.destination import (
     explain_errors,
     mark_backup,
     name_damaged_database,
-    read_origin,
     refusal,
 )
 from aeorsync.storage.backup.disks import find_disk_risk
+from aeorsync.storage.backup.inspection import read_origin
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.backup.state import BackupState, describe_lacking, read_state, write_state
 
@@ -74,13 +74,27 @@ def init(  # one parameter per flag
         print_text("The running node updates it daily, and soon after access changes.")
 
 
-def run(data: str | None, destination: Path, *, force: bool, as_json: bool) -> None:
-    """Update a backup."""
+def run(data: str | None, destination: Path | None, *, force: bool, as_json: bool) -> None:
+    """Update a backup, by default the one that the node has recorded."""
+    folder = find_data_folder(data)
+    if destination is None:
+        folder.check_initialized()
+        destination = _recorded_destination(folder.path)
     with explain_errors(destination):
-        folder = find_data_folder(data).path
-        _back_up(folder, destination, force=force, as_json=as_json)
-        if risk := find_disk_risk(folder, destination):  # a backup there is better than none
+        _back_up(folder.path, destination, force=force, as_json=as_json)
+        if risk := find_disk_risk(folder.path, destination):  # a backup there is better than none
             print_warning(f"{destination} {risk}")
+
+
+def _recorded_destination(data: Path) -> Path:
+    advice = f"To set one up, run: {command_line('backup', 'init', 'DEST', '-D', data)}"
+    try:
+        state = read_state(data)
+    except CorruptError as error:
+        raise refusal(f"{error.message}, so the node's backup is unknown", advice) from error
+    if state is None:
+        raise StartupError(f"this node has not recorded a backup. {advice}", Exit.USAGE)
+    return Path(state.destination)
 
 
 def _back_up(
@@ -103,7 +117,7 @@ def _back_up(
             data, destination, error, is_automatic=bool(choices and choices.is_automatic)
         )
         raise
-    recorded = read_state(data)
+    recorded, state_problem = _try_read_state(data)
     state = _state_after_copy(recorded, destination, origin)
     if choices is not None:
         state.is_automatic = choices.is_automatic
@@ -112,13 +126,24 @@ def _back_up(
     # The warning of an automatic run has no reader, so the node's attention list shows it.
     is_disk_checked = state.is_automatic and not state.allows_any_disk
     state.disk_risk = find_disk_risk(data, destination) if is_disk_checked else None
-    _save_state(data, state, recorded)
+    # Only `backup init` replaces a damaged state, which needs attention until then.
+    if choices is not None or state_problem is None:
+        _save_state(data, state, recorded)
     if choices is None and recorded is None:
         command = command_line("backup", "init", destination, "-D", data)
-        print_warning(f"Automatic backups are off. To turn them on, run: {command}")
+        reason = "" if state_problem is None else f", because {state_problem}"
+        print_warning(f"Automatic backups are off{reason}. To turn them on, run: {command}")
     if state.error:
         raise StartupError(state.error, Exit.DAMAGED)
     _report(state, as_json=as_json)
+
+
+def _try_read_state(data: Path) -> tuple[BackupState | None, str | None]:
+    """Return the recorded state, or else why it is unreadable. That never prevents a backup."""
+    try:
+        return read_state(data), None
+    except CorruptError as error:
+        return None, error.message
 
 
 def _report(state: BackupState, *, as_json: bool) -> None:
@@ -149,7 +174,7 @@ def _record_failure(
     """
     if error.exit_code == Exit.DATA_LOCKED:  # another run is at work, and records its own result
         return
-    state = read_state(data)
+    state, _ = _try_read_state(data)
     was_automatic = state is not None and state.is_automatic
     is_resuming = is_automatic and not was_automatic and _is_backup_of(data, destination)
     if is_resuming:
@@ -169,8 +194,8 @@ def _state_after_copy(
     if origin.is_damaged:
         state.error = (
             f"the node is damaged. Its intact data was copied to {destination}, and no content "
-            "was removed there, so the backup may have good copies of the damaged files. To list "
-            "them, stop the node and run aeorsync verify"
+            "was removed there. If an earlier run copied the damaged files, the backup may have "
+            "good copies. To list those files, stop the node and run aeorsync verify"
         )
     else:
         state.error = None
@@ -196,7 +221,7 @@ def _save_state(data: Path, state: BackupState, recorded: BackupState | None) ->
 
 
 def _is_backup_of(data: Path, destination: Path) -> bool:
-    with suppress(StartupError), explain_errors(destination):
+    with suppress(StartupError):
         return read_origin(destination).database == startable_database(data)
     return False
 

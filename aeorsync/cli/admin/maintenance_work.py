@@ -31,8 +31,13 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import escape_unprintable, redact
-from aeorsync.storage.backup.destination import read_origin
-from aeorsync.storage.backup.inspection import inspect_backup
+from aeorsync.storage.backup.destination import is_backup, repair_marker
+from aeorsync.storage.backup.inspection import (
+    OpenedBackup,
+    explain_read_errors,
+    inspect_backup,
+    read_origin,
+)
 from aeorsync.storage.backup.state import describe_lacking, read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
 from aeorsync.storage.maintenance.collector import CollectionResult, GarbageCollector
@@ -63,8 +68,8 @@ def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None
 def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     """Check every chunk, every tree node and every file; list damage path by path."""
     folder = find_data_folder(data)
-    is_backup = os.access(folder.path, os.R_OK | os.X_OK) and folder.is_backup
-    if is_backup and not repair:
+    is_of_backup = is_backup(folder.path)
+    if is_of_backup and not repair:
         found = _verify_backup(folder.path, as_json=as_json)
     else:
         with (
@@ -72,24 +77,39 @@ def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
             show_progress(as_json=as_json) as report_progress,
         ):
             found = verify_store(repository, report_progress, repair=repair)
+    if is_of_backup and repair:
+        with inspect_backup(folder.path) as backup:
+            _add_backup_damage(found, backup)
     if as_json:
         print_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
     else:
-        _print_verify_result(found, repair=repair, is_backup=is_backup)
-        if not is_backup:
+        _print_verify_result(found, repair=repair, is_backup=is_of_backup)
+        if not is_of_backup:
             _recommend_backup(folder.path, found)
     if found.count:
         raise typer.Exit(Exit.DAMAGED)
 
 
 def _verify_backup(folder: Path, *, as_json: bool) -> VerificationResult:
-    """Verify a backup without writing to it."""
-    with inspect_backup(folder) as backup, show_progress(as_json=as_json) as report_progress:
+    """Verify all that a restore needs, without writing to the backup."""
+    with (
+        inspect_backup(folder) as backup,
+        explain_read_errors(folder),
+        show_progress(as_json=as_json) as report_progress,
+    ):
         result = verify_store(backup.repository, report_progress, repair=False)
-        if result.count and backup.has_changed():
-            text = f"{folder} was updated during the check. Run the command again"
-            raise StartupError(text, Exit.DATA_LOCKED)
+        _add_backup_damage(result, backup)
+        if result.count:
+            backup.require_unchanged()
     return result
+
+
+def _add_backup_damage(result: VerificationResult, backup: OpenedBackup) -> None:
+    """Add the damage that was found when the backup was opened."""
+    for sentence in backup.damage:
+        result.add("database", None, sentence)
+    for description in backup.salvage.lost_records:
+        result.add("database", None, f"lost: {description}")
 
 
 def export(
@@ -151,8 +171,9 @@ def _open_repository(folder: DataFolder, *, importing: bool = False) -> Iterator
     """Open the repository in a data folder, which an import may create."""
     if importing:
         folder.check_usable()
-    elif os.access(folder.path, os.W_OK) and folder.is_backup:
+    elif os.access(folder.path, os.W_OK) and is_backup(folder.path):
         read_origin(folder.path)  # refuses an unfinished backup and a newer format
+        repair_marker(folder.path)
     else:
         folder.check_initialized()
     was_there = folder.path.exists()
@@ -293,7 +314,11 @@ def _print_verify_result(found: VerificationResult, *, repair: bool, is_backup: 
 
 def _recommend_backup(data: Path, result: VerificationResult) -> None:
     """Say how to get a damaged file from the node's backup, if it has one."""
-    state = read_state(data)
+    try:
+        state = read_state(data)
+    except CorruptError as error:
+        print_text(f"{error.message}, so the node's backup is unknown.", "yellow")
+        return
     paths = [
         finding.path
         for finding in result.findings

@@ -15,7 +15,7 @@ The *default location* is the data folder that the user's service runs from. If 
 elsewhere, the default location is a link to it (`cli.devices.data_location`).
 """
 
-import sqlite3
+import os
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -36,26 +36,30 @@ from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import CorruptError, DiskFullError, StartupError
-from aeorsync.runtime import command_lines, log
+from aeorsync.runtime import log
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.durable import make_folders, sync_folder, write_atomically
 from aeorsync.runtime.system import user
 from aeorsync.storage import rotation_files
 from aeorsync.storage.backup.activation import (
     SERVICE_URL,
     activate,
+    forget_losses,
     is_retired_for,
     prepare_target,
     retire,
     startable_database,
 )
 from aeorsync.storage.backup.copying import copy_folder
-from aeorsync.storage.backup.destination import Origin, explain_errors, read_origin, refusal
+from aeorsync.storage.backup.database_copies import remove_database
+from aeorsync.storage.backup.destination import Origin, explain_errors, is_backup, refusal
 from aeorsync.storage.backup.disks import DiskRisk, find_disk_risk
-from aeorsync.storage.backup.salvaging import Salvage, salvage_backup
+from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup
+from aeorsync.storage.backup.peer_states import PEER_STATES
 from aeorsync.storage.backup.state import STATE_FILE, describe_lacking, read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.maintenance.verify import VerificationResult, verify
+from aeorsync.storage.maintenance.verify import CURRENT, verify
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
@@ -99,15 +103,14 @@ def restore(
     """Restore a node, sign its administrator in, and start its service."""
     new, default = _find_folders(data)
     with explain_errors(new):
-        with salvage_backup(backup) as salvage, ExitStack() as locks:
-            origin = read_origin(backup, salvage.database)
-            plan = _plan_restore(backup, new, default, origin, has_service=has_service)
-            _check_plan(plan, salvage)
+        with inspect_backup(backup) as opened, ExitStack() as locks:
+            plan = _plan_restore(backup, new, default, opened.origin, has_service=has_service)
+            _check_plan(plan, opened)
             for path in plan.folders_to_lock:
                 lock = _lock(path)
                 locks.callback(lock.release)
-            _confirm_restore(plan, origin, assume_yes=yes)
-            restored = _stage(plan, salvage)
+            _confirm_restore(plan, opened.origin, assume_yes=yes)
+            restored = _stage(plan, opened)
             if plan.originals and not restored.is_intact:  # they may still have that content
                 confirm("The backup is damaged. Replace the original node anyway?", assume_yes=yes)
             for path in plan.originals:
@@ -115,10 +118,8 @@ def restore(
         _install(plan)
         url = _recover_access(DataFolder(new), may_log_in=plan.is_default)
         _report_owner(new)
-    is_reusable = new != backup and salvage.database is None
-    destination = command_lines.quote(str(backup)) if is_reusable else "DEST"
-    print_warning(f"To resume automatic backups, run: aeorsync backup init {destination}")
-    if salvage.is_key_lost:
+    _advise_next_backup(plan, opened)
+    if opened.is_key_lost:
         text = (
             f"the data was restored to {new}, but the node cannot start without its signing key, "
             "which the backup has lost. Put a copy of signing.key there, or import the key"
@@ -136,8 +137,8 @@ def restore(
         raise StartupError(text, Exit.DAMAGED)
     if restored.lacking_files:
         print_warning(
-            f"The backup lacks {lacking}. They can be read once those nodes are connected. If "
-            "those nodes are lost, restore their backups too."
+            f"The backup lacks {lacking}. Connect those nodes to read them. If those nodes are "
+            "lost, restore their backups too."
         )
         raise typer.Exit(Exit.DAMAGED)
 
@@ -147,7 +148,7 @@ def _plan_restore(
 ) -> _RestorePlan:
     candidates = Path(origin.path).resolve(), default, new
     originals = {path for path in candidates if startable_database(path) == origin.database}
-    is_occupied = (new / "packs").exists() and not DataFolder(new).is_backup
+    is_occupied = (new / "packs").exists() and not is_backup(new)
     # The service and the default location are never taken from another node. They are used if
     # they belong to this node, if an interrupted restore has retired the node that was there, or
     # if a service is wanted and no node can start there.
@@ -159,18 +160,17 @@ def _plan_restore(
     return _RestorePlan(backup, new, originals, is_occupied, is_default)
 
 
-def _check_plan(plan: _RestorePlan, salvage: Salvage) -> None:
+def _check_plan(plan: _RestorePlan, backup: OpenedBackup) -> None:
     if plan.is_default:
         reject_whole_disk(plan.new)
-    is_database_damaged = salvage.database is not None
     # In place, the node would run on the damaged database: the saved rows only go into a copy.
-    if plan.new == plan.backup and is_database_damaged:
+    if plan.new == plan.backup and backup.salvage.is_needed:
         text = (
             f"the database in {plan.backup} is damaged; nothing was changed. To save everything "
             "that is readable, restore it into another folder"
         )
         raise StartupError(text, Exit.DATA_UNUSABLE)
-    if salvage.is_key_lost and any(DataFolder(path).has_key for path in plan.originals):
+    if backup.is_key_lost and any(DataFolder(path).has_key for path in plan.originals):
         reason = f"the database in {plan.backup} is damaged, and has lost the node's signing key"
         raise refusal(reason, "Keep the original node, or use another backup")
 
@@ -192,18 +192,28 @@ def _confirm_restore(plan: _RestorePlan, origin: Origin, *, assume_yes: bool) ->
     confirm(f"Restore it into {plan.new}{consequence}?", assume_yes=assume_yes)
 
 
-def _stage(plan: _RestorePlan, salvage: Salvage) -> _Restored:
-    """Copy the backup, unless it becomes the node itself."""
+def _stage(plan: _RestorePlan, backup: OpenedBackup) -> _Restored:
+    """Prepare the folder that becomes the node, and say what is damaged."""
     if plan.is_default:
         make_folders(app_directory("XDG_DATA_HOME").parent)
     if plan.new == plan.backup:
-        result = _verify(plan.backup)
-        return _Restored(is_intact=not result.count, lacking_files=result.elsewhere)
+        restored = _verify(plan.backup)
+        if backup.has_lost_peer_states:
+            remove_database(plan.backup / PEER_STATES)
+    else:
+        restored = _copy_backup(plan, backup)
+    if restored.is_intact and not restored.lacking_files:
+        forget_losses(plan.staged)
+    _report_damage(backup)
+    return restored._replace(is_intact=restored.is_intact and not backup.salvage.lost_records)
+
+
+def _copy_backup(plan: _RestorePlan, backup: OpenedBackup) -> _Restored:
     # The service's user may have another ID here than the owner of the backup.
     owned_like = plan.new if plan.is_occupied else plan.new.parent
     prepare_target(plan.backup, plan.staged, owned_like=owned_like)
     try:
-        is_intact = _copy(plan.backup, plan.staged, salvage.database)
+        restored = _copy(backup, plan.staged)
     except StartupError as error:
         if error.exit_code == Exit.DAMAGED:  # for a restore, that code means that it finished
             raise StartupError(error.message, Exit.DATA_UNUSABLE) from error
@@ -215,16 +225,21 @@ def _stage(plan: _RestorePlan, salvage: Salvage) -> _Restored:
             "for both. Move that folder to another disk, or restore to another disk with -D"
         )
         raise StartupError(text, error.exit_code) from error
-    _report_salvage(plan.backup, salvage)
-    return _Restored(
-        is_intact=is_intact and not salvage.lost_records,
-        lacking_files=read_origin(plan.staged).lacking_files or 0,
-    )
+    if not restored.is_intact:
+        backup.require_unchanged()
+    return restored
 
 
-def _report_salvage(backup: Path, salvage: Salvage) -> None:
-    if salvage.database:
-        print_warning(f"The database in {backup} is damaged. Make your next backup elsewhere.")
+def _report_damage(backup: OpenedBackup) -> None:
+    """Say what the restore did without."""
+    salvage = backup.salvage
+    for sentence in backup.damage:
+        print_warning(f"In the backup, {sentence}.")
+    if backup.has_lost_peer_states:
+        print_warning(
+            f"The node is restored without {PEER_STATES}. If it has AeorDB peers, it compares all "
+            "files with them again, and those that differ become conflicts."
+        )
     for description in salvage.lost_records[:_MAX_LISTED]:
         print_escaped_warning(f"Damaged: {description}")
     if salvage.lost_records:
@@ -232,6 +247,22 @@ def _report_salvage(backup: Path, salvage: Salvage) -> None:
             "The lost records may have withdrawn access, which would now work again. Check the "
             "node's peers, devices and keys, and repeat removals, key replacements and purges."
         )
+
+
+def _advise_next_backup(plan: _RestorePlan, backup: OpenedBackup) -> None:
+    """Print the command that resumes backups, with the old backup only if that can be updated."""
+    obstacle = None
+    if plan.new == plan.backup:
+        obstacle = "The backup has become the node"
+    elif backup.salvage.is_needed:
+        obstacle = f"The database in {plan.backup} is damaged"
+    elif not os.access(plan.backup, os.W_OK):
+        obstacle = f"{plan.backup} is read-only"
+    if obstacle:
+        print_warning(f"{obstacle}, so the next backup needs another folder as DEST.")
+    data_option = () if plan.is_default else ("-D", plan.new)
+    command = command_line("backup", "init", "DEST" if obstacle else plan.backup, *data_option)
+    print_warning(f"To resume automatic backups, run: {command}")
 
 
 def _install(plan: _RestorePlan) -> None:
@@ -348,7 +379,10 @@ def _is_abandoned(folder: Path, node: Path) -> bool:
     is_retired = DataFolder(folder).is_new and (folder / "meta.sqlite3.moved").is_file()
     if not is_retired or node.is_relative_to(folder):
         return False
-    state = read_state(node)
+    try:
+        state = read_state(node)
+    except CorruptError:
+        return False  # the backup may be anywhere
     return state is None or not Path(state.destination).resolve().is_relative_to(folder)
 
 
@@ -359,9 +393,10 @@ def _check_disk(old: Path, new: Path) -> None:
         raise refusal(f"{new} {risk}", "Choose a folder on a disk")
     if risk:
         print_warning(f"{new} {risk}. If you meant another disk, it is not mounted.")
-    if state := read_state(old):
-        backup = Path(state.destination)
-        with suppress(OSError):  # the backup's disk may be failing
+    # The backup's disk may be failing, and the attention list reports a damaged state.
+    with suppress(OSError, CorruptError):
+        if state := read_state(old):
+            backup = Path(state.destination)
             if backup.exists() and find_disk_risk(backup, new) is DiskRisk.SAME_DISK:
                 print_warning(f"{new} is on the same disk as the backup. Back up to another disk.")
 
@@ -377,25 +412,27 @@ def _lock(folder: Path) -> FolderLock:
         raise StartupError(text, Exit.DATA_LOCKED) from error
 
 
-def _copy(source: Path, target: Path, salvaged: sqlite3.Connection | None = None) -> bool:
-    """Copy what the target lacks, and return whether all content was intact."""
+def _copy(source: Path | OpenedBackup, target: Path) -> _Restored:
+    """Copy what the target lacks, and list what is damaged."""
     with show_progress(as_json=False) as progress:
-        origin = copy_folder(source, target, progress, force=True, salvaged=salvaged)
-    # A backup inherits a node's damage flags, although it may still have all the content.
-    # So the copy is verified before it counts as damaged.
-    if origin.is_damaged and _verify(target).count:
-        return False
-    if origin.unreadable_chunks and DataFolder(source).is_backup:
+        origin = copy_folder(source, target, progress, force=True)
+    if not origin.is_damaged:
+        return _Restored(is_intact=True, lacking_files=origin.lacking_files or 0)
+    # A backup inherits a node's damage flags, although it may still have all the content. So the
+    # copy is verified before it counts as damaged. That also tells lost files from those that
+    # other nodes store.
+    restored = _verify(target)
+    if restored.is_intact and origin.unreadable_chunks and isinstance(source, OpenedBackup):
         # Verification accepts that deleted files and those with limited copies lack content.
         print_warning(
-            "Some content is damaged. It belongs to deleted files, old versions, or files that "
-            "other nodes also store."
+            "Some content is damaged. It can belong to deleted files, old versions, files in "
+            "folders that limit their copies, or no file at all."
         )
-        return False
-    return True
+        return restored._replace(is_intact=False)
+    return restored
 
 
-def _verify(folder: Path) -> VerificationResult:
+def _verify(folder: Path) -> _Restored:
     """Verify a copy, and list what is damaged."""
     with (
         closing(open_repository(DataFolder(folder), new_node_id())) as repository,
@@ -406,7 +443,12 @@ def _verify(folder: Path) -> VerificationResult:
         print_escaped_warning(f"Damaged: {finding.path or finding.kind}: {finding.text}")
     if result.count > _MAX_LISTED:
         print_warning(f"... and {result.count - _MAX_LISTED} more")
-    return result
+    if any(one.kind == "node" and one.path and one.tree == CURRENT for one in result.findings):
+        print_warning(
+            "A folder with such a range of damaged entries cannot be listed. Its other files can "
+            "be downloaded by name."
+        )
+    return _Restored(is_intact=not result.count, lacking_files=result.elsewhere)
 
 
 def _hand_over(old: Path, new: Path) -> None:
@@ -421,8 +463,8 @@ def _hand_over(old: Path, new: Path) -> None:
         for name in (STATE_FILE, "root.key", *rotation_files.FILE_NAMES):
             with suppress(FileNotFoundError):
                 write_atomically(new / name, (old / name).read_bytes())
-        is_intact = _copy(old, new)
-        if not is_intact:
+        copied = _copy(old, new)
+        if not copied.is_intact:
             text = "the node is damaged, so it was not moved. Stop it and run aeorsync verify"
             raise StartupError(text, Exit.DAMAGED)
         retire(old, new)

@@ -13,6 +13,7 @@ from typing import BinaryIO
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.file_client import InProcessNode, ServerPath
+from aeorsync.cli.files.backup_conflicts import warn_of_omitted_versions
 from aeorsync.cli.files.batches import (
     MISSING_ON_SERVER,
     BatchTransfer,
@@ -86,6 +87,8 @@ def cat(where: ServerPath, part: str | None, state: ReadSource, at: int | None) 
         async with client.open(path, start=start, stop=stop, **chosen) as download:
             async for piece in download:
                 await blocking.run(_write_and_flush, sys.stdout.buffer, piece)
+        if chosen_state == ReadSource():
+            await warn_of_omitted_versions(client, [where])
 
     run_on_paths([where], work, PrivateCheck.PARENTS)
     sys.stdout.buffer.flush()
@@ -153,6 +156,8 @@ class _Downloader:
             except _UnusableNameError as error:
                 self._report.problems.append((one.path, str(error)))
         await run_transfer_jobs(jobs, self._report, raise_errors=is_one)
+        if at is None and self._source == ReadSource():
+            await warn_of_omitted_versions(client, paths)
 
     async def _start_download(
         self,

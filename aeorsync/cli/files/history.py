@@ -55,6 +55,7 @@ aeorsync cat /docs/plan.txt --at 'yesterday 15:00'
 _COLOURS: Final = {None: "green", "deleted": "red", "given up": "magenta", "in conflict": "yellow"}
 _PAGE_SIZE: Final = 1000
 _DEFAULT_VERSION_LIMIT: Final = 200
+_MAX_LIMIT: Final = 100_000
 _DEFAULT_TIMELINE_LIMIT: Final = 20
 
 commands = Commands()
@@ -71,7 +72,7 @@ def history(
             f"Versions to show ({_DEFAULT_VERSION_LIMIT}), or lines of a "
             f"timeline ({_DEFAULT_TIMELINE_LIMIT}).",
             min=1,
-            max=100_000,
+            max=_MAX_LIMIT,
         ),
     ] = None,
     before: Annotated[
@@ -121,6 +122,17 @@ def history(
     caller.show(found.reply, lambda it: history_lines(it, limit or _DEFAULT_VERSION_LIMIT))
     if found.no_timeline_reason:
         print_warning(f"note: {escape_unprintable(found.no_timeline_reason)}")
+
+
+def show_versions_in_backup(path: str, *, caller: RequestOptions) -> None:
+    """Show all versions of a file, for ``backup history``."""
+    where = resolve_path(path, caller)
+    if read_path(where, lambda client: is_folder(client, where.path)):
+        raise UsageError(
+            f"{where.path} is a folder. To see its past, give backup ls a time as --at"
+        )
+    reply = read_path(where, lambda client: _fetch_history(client, where, _MAX_LIMIT))
+    caller.show(reply, lambda it: history_lines(it, _MAX_LIMIT, is_backup=True))
 
 
 class _PathHistory(NamedTuple):
@@ -228,7 +240,9 @@ def _explain_no_versions(where: ServerPath) -> str | None:
     return None
 
 
-def history_lines(reply: "JsonOf[HistoryReply]", limit: int) -> Iterator[Text]:
+def history_lines(
+    reply: "JsonOf[HistoryReply]", limit: int, *, is_backup: bool = False
+) -> Iterator[Text]:
     """Yield the lines that describe each version, with its id and snapshot."""
     import msgspec  # noqa: PLC0415  # loaded by now
 
@@ -246,7 +260,8 @@ def history_lines(reply: "JsonOf[HistoryReply]", limit: int) -> Iterator[Text]:
         yield line
         yield Text(f"    {one.id}", "dim")
         if one.content_missing:
-            yield Text("    its content is not on this node; another node may have it", "yellow")
+            place = "in the backup" if is_backup else "on this node; another node may have it"
+            yield Text(f"    its content is not {place}", "yellow")
         if one.snapshot is not None:
             yield Text(f"    in snapshot {one.snapshot}", "dim")
     for move in reply.get("earlier_paths", ()):
@@ -254,9 +269,11 @@ def history_lines(reply: "JsonOf[HistoryReply]", limit: int) -> Iterator[Text]:
             f"Moved from {escape_unprintable(move['path'])} {format_moment(move['moved_at'])}"
         )
     if target := reply.get("moved_to"):
-        command = command_line("history", target)
-        yield Text(f"It was moved. Its history continues: {escape_unprintable(command)}")
-    if versions and versions[0].kind == "directory":
+        sequel = target if is_backup else command_line("history", target)
+        yield Text(f"It was moved. Its history continues: {escape_unprintable(sequel)}")
+    if is_backup:
+        yield Text("To get one: aeorsync backup get DEST PATH --version ID", "dim")
+    elif versions and versions[0].kind == "directory":
         yield Text("To see what changed: aeorsync restore PATH --at yesterday --dry-run", "dim")
     elif len(versions) > 1:
         yield Text("Compare: aeorsync diff PATH --version ID", "dim")

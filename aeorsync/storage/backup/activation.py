@@ -12,10 +12,18 @@ from typing import Final
 from aeorsync.errors import AeorError
 from aeorsync.runtime.durable import sync_folder, write_atomically
 from aeorsync.runtime.system import files
-from aeorsync.storage.backup.destination import SECRET_FILES, mark_backup, open_backup, refusal
+from aeorsync.storage.backup.destination import (
+    SECRET_FILES,
+    is_backup,
+    mark_backup,
+    open_backup,
+    refusal,
+)
+from aeorsync.storage.backup.peer_states import clear_checksum
 from aeorsync.storage.backup.reader import FolderReader
 from aeorsync.storage.data_folder import BACKUP_MARKER, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
+from aeorsync.storage.store.base import LOST_CHUNKS, PACKS_MISSING_SINCE
 from aeorsync.storage.store.local_records import TEXT, LocalRecord
 from aeorsync.storage.store.movable import MOVED_TO
 
@@ -40,9 +48,10 @@ def prepare_target(source: Path, target: Path, *, owned_like: Path | None = None
 
 def startable_database(folder: Path) -> int | None:
     """Return the database id of the node that could start from a folder, if any."""
+    if not os.access(folder, os.W_OK) or is_backup(folder):
+        return None
     with suppress(AeorError, OSError, sqlite3.Error), closing(FolderReader(folder)) as reader:
-        if os.access(folder, os.W_OK) and not DataFolder(folder).is_backup:
-            return DATABASE_ID.read(reader)
+        return DATABASE_ID.read(reader)
     return None
 
 
@@ -62,6 +71,18 @@ def retire(old: Path, new: Path) -> None:
         files.replace(old / "meta.sqlite3-wal", old / "meta.sqlite3.moved-wal")
 
 
+def forget_losses(folder: Path) -> None:
+    """Remove the original node's records of lost content from a copy that was found complete.
+
+    A backup of the restored node would otherwise report it as damaged, until the node has run for
+    long enough to remove them itself.
+    """
+    with closing(open_backup(folder)) as store:
+        PACKS_MISSING_SINCE.remove(store)
+        for name in LOST_CHUNKS.all(store):
+            LOST_CHUNKS.at(name).remove(store)
+
+
 def activate(folder: Path, *, is_restored: bool) -> None:
     """Let a node start from a copy. Only a restored node learns that it may have lost data."""
     with closing(open_backup(folder)) as store:
@@ -69,6 +90,7 @@ def activate(folder: Path, *, is_restored: bool) -> None:
             if content := SECRET_FILES.at(name).read(store):
                 write_atomically(folder / name, content)
                 SECRET_FILES.at(name).remove(store)
+        clear_checksum(folder)
         MOVED_TO.remove(store)
     if is_restored:
         files.remove(folder / "opened")  # see `storage.store.startup_checks`

@@ -22,9 +22,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.core.hashing import node_id
-from aeorsync.core.tree.nodes import decode_node
 from aeorsync.errors import BusyError, CorruptError, DiskFullError, StartupError
-from aeorsync.runtime import databases
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress, ignore_progress
@@ -38,12 +36,15 @@ from aeorsync.storage.backup.destination import (
     CheckRound,
     Origin,
     explain_errors,
+    is_backup,
     name_damaged_database,
     open_backup,
     refusal,
     require_backup,
 )
-from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_corruption
+from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup
+from aeorsync.storage.backup.peer_states import read_peer_states, write_peer_states
+from aeorsync.storage.backup.reader import FolderReader, is_corruption, is_node
 from aeorsync.storage.backup.walking import BackupWalk, may_lack_content
 from aeorsync.storage.data_folder import DATA_DAMAGED, DATA_UNUSABLE, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
@@ -74,46 +75,50 @@ _ATTEMPTS: Final = 10
 _MIN_REFUSED_LOSS: Final = 10_000_000
 _MIN_FREE_BYTES: Final = 128 << 10
 _MIN_GARBAGE_FRACTION: Final = 0.2  # a pack with less garbage is not worth rewriting
-_PEER_STATES: Final = "foreign.sqlite3"
 
 
 def copy_folder(
-    source: Path,
+    source: Path | OpenedBackup,
     destination: Path,
     progress: Progress = ignore_progress,
     *,
     force: bool = False,
-    salvaged: sqlite3.Connection | None = None,
 ) -> Origin:
     """Copy a data folder or a backup into a marked folder, or raise `StartupError`.
 
-    ``force`` accepts a source that is older or much emptier than the destination. ``salvaged``
-    replaces the source's database (see `storage.backup.salvaging`).
+    ``force`` accepts a source that is older or much emptier than the destination.
     """
+    if isinstance(source, Path) and is_backup(source):
+        with inspect_backup(source) as backup:
+            return copy_folder(backup, destination, progress, force=force)
+    databases = source if isinstance(source, Path) else source.scratch
     with (
         explain_errors(destination),
-        name_damaged_database(source, "Stop the node and run aeorsync verify"),
-        closing(FolderReader(source, salvaged)) as reader,
+        name_damaged_database(databases, "Stop the node and run aeorsync verify"),
+        closing(_open_source(source)) as reader,
         closing(_open_destination(destination, progress)) as target,
         closing(sqlite3.connect("")) as peer_states,
     ):
         reject_moved_store(reader)
         # The backup's peer states may be older than its store, but never newer. They are
         # therefore read before the snapshot, and written after the commit.
-        has_peer_states = (source / _PEER_STATES).exists()
-        if has_peer_states:
-            with closing(connect_read_only(source / _PEER_STATES)) as original:
-                original.backup(peer_states)
+        has_peer_states = read_peer_states(databases, peer_states)
         previous = _prepare_backup(target, destination)
         origin = _update(reader, target, destination, previous, progress, force=force)
         with name_damaged_database(destination, "Make a backup in a new folder"):
             if has_peer_states:
-                with closing(databases.connect(destination / _PEER_STATES)) as copy:
-                    peer_states.backup(copy)
+                write_peer_states(peer_states, destination)
+            if origin.has_peer_states != has_peer_states:  # recorded once the file is there
+                origin.has_peer_states = has_peer_states
+                ORIGIN.write(target, origin)
             if not origin.is_damaged:
                 progress("removing old data", 0, 0)
                 _remove_old_data(reader, target, origin)
         return origin
+
+
+def _open_source(source: Path | OpenedBackup) -> FolderReader:
+    return FolderReader(source) if isinstance(source, Path) else source.open_reader()
 
 
 def _open_destination(destination: Path, progress: Progress) -> EmbeddedStore:
@@ -222,7 +227,7 @@ def _copy_nodes(reader: FolderReader, target: EmbeddedStore) -> None:
     for bodies in reader.column_batches("new_nodes", "body", 500):
         # The source's names may be damaged, so each body is stored under its own hash. If the
         # body is damaged instead, the walk finds the node missing.
-        target.put_nodes({node_id(body): body for body in filter(_is_node, bodies)})
+        target.put_nodes({node_id(body): body for body in filter(is_node, bodies)})
 
 
 def _refuse_older_or_emptier(
@@ -262,7 +267,7 @@ def _refuse_gap(reader: FolderReader, destination: Path, walk: BackupWalk) -> No
     """Raise `StartupError` if a current tree has a gap, so that the previous head stays."""
     if walk.has_current_trees:
         return
-    if DataFolder(reader.folder).is_backup:
+    if reader.is_backup:
         return  # this is a restore, which recovers whatever is left
     text = (
         f"the database in {reader.folder} is damaged, so {destination} keeps its earlier "
@@ -278,14 +283,6 @@ def _unreadable_backup_error(destination: Path) -> StartupError:
         f"Check the disk. If the error stays, update the backup again after {command}"
     )
     return StartupError(text, DATA_DAMAGED)
-
-
-def _is_node(body: bytes | None) -> bool:
-    try:
-        decode_node(body or b"")
-    except CorruptError:
-        return False
-    return True
 
 
 def _is_already_walked(
@@ -347,6 +344,7 @@ def _commit(
         lost |= previous.spared
     for sizes in reader.chunk_batches("old_chunks"):
         origin.spared |= lost.intersection(sizes)
+    origin.has_peer_states = previous is not None and previous.has_peer_states
     origin.checked = END.read(target) or START_OF_PACKS
     notes[ORIGIN.key] = ORIGIN.encoding.encode(origin)
     notes[MOVED_TO.key] = BACKUP_GUARD.encode()
@@ -357,7 +355,7 @@ def _take_snapshot(reader: FolderReader) -> tuple[MovableStoreState, Origin]:
     """Return the source's current state, and the origin that a copy of that state has."""
     now_ms = SystemClock().now_ms()
     snapshot = reader.compare()
-    if DataFolder(reader.folder).is_backup:  # a copy of a backup has the same origin
+    if reader.is_backup:  # a copy of a backup has the same origin
         origin = ORIGIN.encoding.decode(snapshot.notes[ORIGIN.key])
         origin.unreadable_chunks = 0
     else:
@@ -420,7 +418,7 @@ def _sample_new_chunks(reader: FolderReader) -> Iterator[StoredChunk]:
 def _read_secret_files(reader: FolderReader, target: EmbeddedStore) -> dict[str, bytes]:
     """Return the key files. A missing or damaged key never replaces the one in the backup."""
     folder = DataFolder(reader.folder)
-    secrets = SECRET_FILES.all(target) | SECRET_FILES.all(reader)
+    secrets = SECRET_FILES.all(target) | SECRET_FILES.all(reader) | reader.secret_files
     if folder.has_key:
         secrets["signing.key"] = folder.read_signing_key().to_file().encode()
     with suppress(FileNotFoundError):

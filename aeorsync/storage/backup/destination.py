@@ -1,6 +1,7 @@
 """Marks, recognizes and opens the folder of a backup, and defines the backup's own records."""
 
 import errno
+import re
 import sqlite3
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
@@ -10,11 +11,12 @@ from typing import Final
 import msgspec
 
 from aeorsync.errors import AeorError, CorruptError, StartupError
+from aeorsync.runtime import command_lines
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import FileDescriptor
-from aeorsync.storage.backup.reader import FolderReader, is_corruption
+from aeorsync.storage.backup.reader import connect_immutable, is_corruption
 from aeorsync.storage.data_folder import (
     BACKUP_MARKER,
     DATA_LOCKED,
@@ -25,8 +27,11 @@ from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.local_records import RAW, LocalRecord, LocalRecordMap, as_json
 from aeorsync.storage.store.lock import LockedError
+from aeorsync.storage.store.movable import BACKUP_GUARD, MOVED_TO
 
 _FORMAT: Final = b"aeorsync backup 1\n"
+_NEWER_FORMAT: Final = re.compile(rb"aeorsync backup ([2-9]|[1-9][0-9]+)\n")
+_MAX_MARKER_BYTES: Final = 64
 START_OF_PACKS: Final = (0, 0)
 """The pack number and offset that no chunk precedes."""
 
@@ -60,6 +65,7 @@ class Origin(msgspec.Struct):
     # How many current files the copy lacks because only other nodes store them. None if an older
     # version made the copy.
     lacking_files: int | None = None
+    has_peer_states: bool = False  # whether the source had a `foreign.sqlite3`
 
 
 ORIGIN: Final = LocalRecord("backup", "origin", as_json(Origin))
@@ -122,16 +128,11 @@ def mark_backup(source: Path, destination: Path, *, owned_like: Path | None = No
 
     If root runs this, the folder goes to the owner of ``owned_like``, or else of ``source``.
     """
-    folder = DataFolder(destination)
     if destination.resolve().is_relative_to(source.resolve()):
         raise refusal(f"{destination} is inside {source}", "Choose another folder")
-    if not folder.is_backup:
-        folder.create()
-        # An interrupted attempt may have left the marker's temporary file.
-        ignored_prefixes = ("lost+found", ".backup.")
-        if any(not entry.name.startswith(ignored_prefixes) for entry in destination.iterdir()):
-            raise refusal(f"{destination} contains other files", "Choose a new or empty folder")
-        write_atomically(destination / BACKUP_MARKER, _FORMAT)
+    if not is_backup(destination):
+        with _advise_on_permissions(destination):
+            _create_backup_folder(destination)
         if owned_like:
             files.restore_ownership(owned_like, [destination])
         files.restore_ownership(source, [destination])
@@ -141,31 +142,90 @@ def mark_backup(source: Path, destination: Path, *, owned_like: Path | None = No
         return files.is_private(directory)
 
 
+def _create_backup_folder(destination: Path) -> None:
+    DataFolder(destination).create()
+    # An interrupted attempt may have left the marker's temporary file.
+    ignored_prefixes = ("lost+found", ".backup.")
+    if any(not entry.name.startswith(ignored_prefixes) for entry in destination.iterdir()):
+        raise refusal(f"{destination} contains other files", "Choose a new or empty folder")
+    write_atomically(destination / BACKUP_MARKER, _FORMAT)
+
+
+@contextmanager
+def _advise_on_permissions(destination: Path) -> Iterator[None]:
+    """Say how to get a folder on a disk that belongs to another user, as a new disk does."""
+    try:
+        yield
+    except (PermissionError, StartupError) as error:
+        if not isinstance(error.__cause__ or error, PermissionError):
+            raise
+        advice = (
+            "Have an administrator create that folder and make you its owner. On Linux and macOS: "
+            f'sudo install -d -o "$USER" {command_lines.quote(str(destination))}'
+        )
+        raise refusal(f"you have no permission to write to {destination}", advice) from error
+
+
+def is_backup(folder: Path) -> bool:
+    """Whether a folder is a backup or an unfinished copy, even if its marker is lost."""
+    with suppress(OSError):
+        if DataFolder(folder).is_backup:
+            return True
+    with (
+        suppress(sqlite3.Error, UnicodeDecodeError),
+        closing(connect_immutable(folder / "meta.sqlite3")) as database,
+    ):
+        query = "SELECT 1 FROM notes WHERE space = ? AND name = ? AND value = ?"
+        return bool(database.execute(query, MOVED_TO.row(BACKUP_GUARD)).fetchall())
+    return False
+
+
+def has_intact_marker(folder: Path) -> bool:
+    """Whether a backup's marker is readable, and names the format that this version writes."""
+    return _read_marker(folder) == _FORMAT
+
+
+def repair_marker(folder: Path) -> None:
+    """Write a damaged marker again. Raises `StartupError` like `require_backup`."""
+    require_backup(folder)
+    if not has_intact_marker(folder):
+        write_atomically(folder / BACKUP_MARKER, _FORMAT)
+        files.restore_ownership(folder, [folder / BACKUP_MARKER])
+
+
+def _read_marker(folder: Path) -> bytes:
+    with suppress(OSError), files.open_reader(folder / BACKUP_MARKER) as file:
+        return file.read(_MAX_MARKER_BYTES)
+    return b""
+
+
 def require_backup(folder: Path) -> None:
     """Raise `StartupError` unless a folder is a backup in a format that this version reads."""
-    if not DataFolder(folder).is_backup:
-        advice = "Mount its disk, or make a first backup with aeorsync backup init"
-        raise refusal(f"{folder} has no backup", advice)
-    if (folder / BACKUP_MARKER).read_bytes() != _FORMAT:
+    if not is_backup(folder):
+        raise _no_backup_error(folder)
+    if _NEWER_FORMAT.match(_read_marker(folder)):
         raise refusal(f"{folder} was written by a newer aeorsync", "Upgrade this one")
+
+
+def _no_backup_error(folder: Path) -> StartupError:
+    """Say what is at a path. A disk that is not mounted leaves no folder, or an empty one."""
+    mount_advice = "The backup's disk may be unplugged. Mount its disk, or check the path"
+    try:
+        is_empty = not any(folder.iterdir())
+    except FileNotFoundError:
+        return refusal(f"{folder} does not exist", mount_advice)
+    except OSError as error:
+        advice = "Check the path, its permissions and its disk"
+        return refusal(f"{folder} cannot be read: {error.strerror}", advice)
+    if is_empty:
+        return refusal(f"{folder} is empty", mount_advice)
+    return refusal(f"{folder} is not a backup", "Name the folder that backup init was given")
 
 
 def open_backup(folder: Path, progress: Progress = ignore_progress) -> EmbeddedStore:
     """Lock a marked folder and open its store for writing."""
-    require_backup(folder)
+    repair_marker(folder)
     if DataFolder(folder).is_new and any(folder.glob("packs/*")):
         raise refusal(f"the database of {folder} is gone", "Make a backup in a new folder")
     with name_damaged_database(folder, "Make a backup in a new folder"):
         return EmbeddedStore(folder, first_head(new_node_id()), progress=progress)
-
-
-def read_origin(folder: Path, salvaged: sqlite3.Connection | None = None) -> Origin:
-    """Return the origin of a complete backup. Needs no write access."""
-    require_backup(folder)
-    with (
-        name_damaged_database(folder, "Make a backup in a new folder"),
-        closing(FolderReader(folder, salvaged)) as reader,
-    ):
-        if origin := ORIGIN.read(reader):
-            return origin
-    raise refusal(f"the first backup to {folder} was not finished", "Use another backup")

@@ -1,4 +1,4 @@
-"""Reads a data folder or a backup without its lock, and without write access."""
+"""Reads the source of a copy without its lock, and without write access."""
 
 import errno
 import os
@@ -8,19 +8,21 @@ from pathlib import Path
 from typing import Any, Final
 
 from aeorsync.core.hashing import node_id
+from aeorsync.core.tree.nodes import decode_node
 from aeorsync.errors import CorruptError
 from aeorsync.runtime import databases
 from aeorsync.runtime.sqlite_uri import sqlite_uri
-from aeorsync.runtime.system import files, volumes
+from aeorsync.runtime.system import files
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.store.base import LOST_CHUNKS, StoredChunk
 from aeorsync.storage.store.compression import is_intact
 from aeorsync.storage.store.database import CLONES_VERSION, SCHEMA_VERSION, sql_id_batches
 from aeorsync.storage.store.movable import MovableStoreState
+from aeorsync.storage.store.packs import Location
+from aeorsync.storage.store.position_index import PositionIndex
 from aeorsync.storage.store.startup_checks import require_own_log
 from aeorsync.storage.store.tables import HEAD, RETAINED_SEQ, EmbeddedRecords
 
-_LOG_INDEX_BYTES: Final = 65536  # SQLite needs this much free space even to read
 _CHUNKS_PER_BATCH: Final = 64
 
 # The `new_` tables list what only the source (`main`) has, and the `old_` tables what only the
@@ -48,26 +50,15 @@ CREATE INDEX temp.old_chunk_ids ON old_chunks (id);
 
 
 def connect_read_only(path: Path) -> sqlite3.Connection:
-    """Open an existing database, which may be on read-only media or in a backup on a full disk."""
-    if _must_open_immutable(path):
-        uri = f"{sqlite_uri(path, 'ro')}&immutable=1"
-        return sqlite3.connect(uri, uri=True, isolation_level=None)
+    """Open an existing database, which may be on read-only media."""
+    if not os.access(path.parent, os.W_OK) and not Path(f"{path}-wal").exists():
+        return connect_immutable(path)
     return databases.connect(path, "ro", isolation_level=None)
 
 
-def _must_open_immutable(path: Path) -> bool:
-    """Whether SQLite cannot create its files beside a database, and no log has changes for it.
-
-    SQLite reads an immutable database without creating any file, but it then ignores the log.
-    """
-    folder = path.parent
-    log = Path(f"{path}-wal")
-    if DataFolder(folder).is_backup and volumes.space(folder).free < _LOG_INDEX_BYTES:
-        # A failed update leaves an empty log, which can be ignored. That holds only for a backup:
-        # in a node's folder, an empty log may belong to the running node.
-        has_logged_changes = log.exists() and log.stat().st_size > 0
-        return not has_logged_changes
-    return not os.access(folder, os.W_OK) and not log.exists()
+def connect_immutable(path: Path) -> sqlite3.Connection:
+    """Open a database without creating any file beside it. SQLite then ignores the log."""
+    return sqlite3.connect(f"{sqlite_uri(path, 'ro')}&immutable=1", uri=True, isolation_level=None)
 
 
 def is_sound(database: sqlite3.Connection, table: str | None = None) -> bool:
@@ -83,8 +74,9 @@ def is_sound(database: sqlite3.Connection, table: str | None = None) -> bool:
     return report == [("ok",)]
 
 
-def is_corruption(error: sqlite3.Error) -> bool:
+def is_corruption(error: sqlite3.Error | UnicodeDecodeError) -> bool:
     """Whether an error means a damaged file, rather than a full or failing disk."""
+    # Errors without a code come from damaged text, in a row or in SQLite's own message.
     code = getattr(error, "sqlite_errorcode", sqlite3.SQLITE_CORRUPT)
     primary_code = code & 0xFF  # without the details of an extended result code
     return primary_code in {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB}
@@ -96,19 +88,34 @@ def find_damaged_nodes(database: sqlite3.Connection) -> dict[bytes, bytes]:
     return {name: body for name, body in database.execute(query) if node_id(body) != name}
 
 
-class FolderReader(EmbeddedRecords):
-    """Reads local records and chunks. Raises `sqlite3.Error` and `OSError` unconverted."""
+def is_node(body: bytes | None) -> bool:
+    """Whether bytes have the form of a tree node."""
+    try:
+        decode_node(body or b"")
+    except CorruptError:
+        return False
+    return True
 
-    def __init__(self, folder: Path, salvaged: sqlite3.Connection | None = None) -> None:
-        """Open a folder. ``salvaged`` replaces its database, and is closed by the caller."""
+
+class FolderReader(EmbeddedRecords):
+    """Reads local records and chunks. Raises `sqlite3.Error` and `OSError` unconverted.
+
+    `storage.backup.inspection` provides the reader of a backup.
+    """
+
+    is_backup = False
+
+    def __init__(self, folder: Path) -> None:
+        """Open a data folder."""
         if DataFolder(folder).is_new:
             DataFolder(folder).check_initialized()  # explains why there is no database
         require_own_log(folder / "meta.sqlite3")
         self.folder = folder
         self._is_sound = True
-        self._is_salvaged = salvaged is not None
-        self._connection = salvaged or connect_read_only(folder / "meta.sqlite3")
+        self.secret_files: dict[str, bytes] = {}  # key files that a backup holds, by name
+        self._connection = connect_read_only(folder / "meta.sqlite3")
         self._database = self  # type: ignore[assignment]  # reading records only needs `rows`
+        self.positions = PositionIndex(self, None)  # type: ignore[arg-type]  # it is never built
 
     @property
     def has_clones(self) -> bool:
@@ -119,18 +126,19 @@ class FolderReader(EmbeddedRecords):
         """Return all rows of a query."""
         return self._connection.execute(query, values).fetchall()
 
+    def stream_rows(self, query: str) -> Iterator[Any]:
+        """Like `rows`, for a result that is too large for memory."""
+        return self._connection.execute(query)
+
     def close(self) -> None:
         """Close the database."""
-        if not self._is_salvaged:
-            self._connection.close()
+        self._connection.close()
 
     def check_database(self) -> bool:
         """Return whether the tables, indexes and tree nodes are intact.
 
         Raises `CorruptError` if local records may be missing, which a copy could not notice.
         """
-        if self._is_salvaged:
-            return False
         self._is_sound = is_sound(self._connection)
         if self._is_sound:
             return not find_damaged_nodes(self._connection)
@@ -228,16 +236,19 @@ class FolderReader(EmbeddedRecords):
         """Return the chunk to which a row of the index points, or None unless it is intact."""
         if not all(isinstance(number, int) and number >= 0 for number in row):
             return None  # the row itself is damaged
-        pack, offset, stored, size, codec = row
+        chunk = self._read_stored(name, Location(*row))
+        return chunk if chunk is not None and is_intact(chunk) else None
+
+    def _read_stored(self, name: bytes, location: Location) -> StoredChunk | None:
+        """Return the unchecked bytes at a location, or None if they are lost."""
         try:
-            with files.open_reader(f"{self.folder}/packs/{pack:08d}.pack") as file:
-                file.seek(offset)
-                chunk = StoredChunk(name, codec, size, file.read(stored))
+            with files.open_reader(f"{self.folder}/packs/{location.pack:08d}.pack") as file:
+                file.seek(location.at)
+                return StoredChunk(name, location.codec, location.size, file.read(location.stored))
         except OSError as error:
             if error.errno not in {errno.ENOENT, errno.EIO}:
                 raise
             return None
-        return chunk if is_intact(chunk) else None
 
     def _locate_chunk(self, name: bytes) -> list[Any]:
         query = "SELECT pack, at, stored, size, codec FROM main.chunks WHERE "

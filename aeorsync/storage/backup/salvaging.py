@@ -1,119 +1,203 @@
-"""Saves what is readable in the damaged database of a backup, so that a restore can use it.
+"""Checks the temporary copy of a backup's database, and replaces it with its readable rows.
 
-The rows go into a temporary database without a name, and the backup is not changed.
-
-    table       what replaces damaged rows
-    -----       --------------------------
-    nodes       nothing; verifying the restored node lists the missing paths
-    conflicts   nothing; verifying the restored node lists them
-    chunks      the record headers in the packs
-    notes       the checksum corrects one flipped bit; other damaged records are reported
+table       what replaces damaged rows
+-----       --------------------------
+(schema)    the first page of a new database, whose tables begin at the same pages
+nodes       the hash of a body corrects its name; verifying lists the paths of other nodes
+conflicts   the entries of the tree (`storage.backup.conflict_list`)
+chunks      the record headers in the packs
+notes       the checksum corrects one flipped bit; other damaged records are reported
+(others)    nothing, because a restore does not need them
 """
 
 import sqlite3
 import zlib
 from collections.abc import Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, suppress
 from pathlib import Path
 from string import ascii_lowercase
-from tempfile import TemporaryDirectory
 from typing import Any, Final, NamedTuple
 
+from aeorsync.core.hashing import node_id
 from aeorsync.errors import StartupError
-from aeorsync.storage.backup.destination import ORIGIN, SECRET_FILES, require_backup
-from aeorsync.storage.backup.reader import FolderReader, connect_read_only, is_corruption, is_sound
-from aeorsync.storage.data_folder import DATA_UNUSABLE, DataFolder
+from aeorsync.runtime import databases
+from aeorsync.runtime.system import files
+from aeorsync.storage.backup.conflict_list import repair_conflict_list
+from aeorsync.storage.backup.database_copies import remove_database
+from aeorsync.storage.backup.destination import ORIGIN, refusal
+from aeorsync.storage.backup.reader import (
+    FolderReader,
+    find_damaged_nodes,
+    is_corruption,
+    is_node,
+    is_sound,
+)
+from aeorsync.storage.data_folder import DATA_UNUSABLE
 from aeorsync.storage.random_ids import DATABASE_ID
+from aeorsync.storage.store.database import CLONES_VERSION, SCHEMA_VERSION, Database
 from aeorsync.storage.store.packs import BorrowedPacks
-from aeorsync.storage.store.startup_checks import require_own_log
-from aeorsync.storage.store.tables import HEAD, RETAINED_SEQ, insert_locations, write_local_record
+from aeorsync.storage.store.tables import (
+    HEAD,
+    RETAINED_SEQ,
+    insert_locations,
+    insert_nodes,
+    write_local_record,
+)
 
+_DATABASE: Final = "meta.sqlite3"
+_PAGE_COUNT: Final = slice(28, 32)
+"""Where SQLite's header has the number of pages. With 0, the file's size counts."""
+_WRONG_TYPES: Final = {
+    "nodes": "typeof(name) || typeof(born) || typeof(body) <> 'blobintegerblob'",
+    "chunks": (
+        "typeof(id) <> 'blob' OR typeof(pack + at + stored + size + touched + codec) <> 'integer'"
+        " OR typeof(max(pack, at, stored, size, touched, codec)) <> 'integer'"
+    ),
+    "conflicts": "typeof(key) <> 'blob'",
+    "notes": "typeof(space) || typeof(name) || typeof(value) <> 'texttextblob'",
+}
+"""For each table that a restore needs, the condition for a row with a value of a wrong type."""
 _MAX_CORRECTED_BYTES: Final = 4096  # the time for a correction grows with the square of the size
 # Damage can change the type of a value, so the queries in this module cast what they read.
 _NOTE_COLUMNS: Final = (
     "CAST(coalesce(space, '') AS BLOB), CAST(coalesce(name, '') AS BLOB),"
     " CAST(coalesce(value, '') AS BLOB), CAST(sum AS INTEGER)"
 )
-_NOTES_QUERY: Final = f"SELECT {_NOTE_COLUMNS} FROM notes"  # noqa: S608
 
 
 class Salvage(NamedTuple):
-    """The readable part of a backup's database."""
+    """The damage that was found in a backup's database."""
 
-    database: sqlite3.Connection | None  # None if the backup's own database is intact
+    is_needed: bool  # whether a node must not run on the backup's own database
+    repairs: list[str]  # one sentence for each kind of damage that the copy no longer has
     lost_records: list[str]  # descriptions of the local records that could not be saved
-    is_key_lost: bool  # whether the signing key may have been among them
 
 
-@contextmanager
-def salvage_backup(folder: Path) -> Iterator[Salvage]:
-    """Check a backup's database, and save its readable rows if it is damaged.
+def salvage_database(scratch: Path, backup: Path) -> Salvage:
+    """Make the database in ``scratch``, a copy of the one in ``backup``, sound.
 
-    Raises `StartupError` if too little is left for a restore.
+    Raises `StartupError` if too little of it is left, or if a newer version wrote it.
     """
-    require_backup(folder)
-    if DataFolder(folder).is_new:
-        DataFolder(folder).check_initialized()  # explains why there is no database
-    require_own_log(folder / "meta.sqlite3")
-    with closing(sqlite3.connect("", uri=True, isolation_level=None)) as saved:
-        try:
-            with closing(connect_read_only(folder / "meta.sqlite3")) as original:
-                is_intact = _is_intact(original)
-                lost_records = [] if is_intact else _save_tables(folder, original, saved)
-        except sqlite3.DatabaseError as error:
-            if not is_corruption(error):
-                raise
-            raise _unusable_error(folder) from error
-        is_key_lost = bool(lost_records) and not _has_signing_key(folder, saved)
-        yield Salvage(None if is_intact else saved, lost_records, is_key_lost)
-
-
-def _has_signing_key(folder: Path, saved: sqlite3.Connection) -> bool:
-    return SECRET_FILES.at("signing.key").read(FolderReader(folder, saved)) is not None
+    repairs, lost_records = [], []
+    is_needed = not _is_intact(scratch, backup)
+    if is_needed:
+        repairs.append(f"{_DATABASE} is damaged, so only its readable rows are used")
+        lost_records = _rebuild(scratch, backup)
+    with closing(FolderReader(scratch)) as reader:
+        head = HEAD.read(reader)
+    with closing(databases.connect(scratch / _DATABASE)) as database, database:
+        if bodies := list(filter(is_node, find_damaged_nodes(database).values())):
+            repairs.append("some tree nodes do not match their names")
+            insert_nodes(database, {node_id(body): body for body in bodies})
+        if head is not None and repair_conflict_list(database, head.root):
+            repairs.append("the list of conflicts is damaged, so it is derived from the files")
+            is_needed = True
+    return Salvage(is_needed, repairs, lost_records)
 
 
 def _unusable_error(folder: Path) -> StartupError:
     text = (
-        f"the database in {folder} is damaged in a part that every restore needs; nothing was "
+        f"the database in {folder} is damaged in a part that every reader needs; nothing was "
         "changed. Use another backup"
     )
     return StartupError(text, DATA_UNUSABLE)
 
 
-def _is_intact(database: sqlite3.Connection) -> bool:
-    """Whether SQLite finds no damage, and all local records have the right types and checksums."""
-    if not is_sound(database):
-        return False
-    types = database.execute(
-        "SELECT DISTINCT typeof(space), typeof(name), typeof(value) FROM notes"
-    )
-    if set(types) - {("text", "text", "blob")}:
-        return False
-    for space, name, value, checksum in database.execute(_NOTES_QUERY):
-        # Older versions write no checksum.
-        if checksum is not None and checksum != zlib.crc32(b"\0".join((space, name, value))):
+def _is_intact(scratch: Path, backup: Path) -> bool:
+    """Whether the database passes the checks of ``verify``, and all values have their types."""
+    with closing(FolderReader(scratch)) as reader:
+        try:
+            ((version,),) = reader.rows("PRAGMA user_version")
+            if version > CLONES_VERSION:
+                raise refusal(f"{backup} was written by a newer aeorsync", "Upgrade this one")
+            if version < SCHEMA_VERSION:  # no backup was ever written with an older one
+                return False
+            if any(_has_wrong_types(reader, table) for table in _WRONG_TYPES):
+                return False
+            return not reader.check_metadata(repair=False)
+        except (sqlite3.DatabaseError, UnicodeDecodeError) as error:
+            _require_damage(error)
             return False
-    return True
 
 
-def _save_tables(
-    folder: Path, original: sqlite3.Connection, saved: sqlite3.Connection
-) -> list[str]:
-    """Fill the empty database ``saved``, and return the descriptions of lost records."""
-    saved.execute("BEGIN")
-    for (definition,) in original.execute("SELECT sql FROM sqlite_schema WHERE type = 'table'"):
-        saved.execute(definition)
-    ((version,),) = original.execute("PRAGMA user_version")
-    saved.execute(f"PRAGMA user_version = {version}")
+def _has_wrong_types(reader: FolderReader, table: str) -> bool:
+    return bool(reader.rows(f"SELECT 1 FROM {table} WHERE {_WRONG_TYPES[table]} LIMIT 1"))  # noqa: S608
+
+
+def _require_damage(error: sqlite3.DatabaseError | UnicodeDecodeError) -> None:
+    """Raise an error again, unless damage has caused it. A damaged schema makes queries fail."""
+    is_invalid_query = getattr(error, "sqlite_errorcode", None) == sqlite3.SQLITE_ERROR
+    if not (is_invalid_query or is_corruption(error)):
+        raise error
+
+
+def _rebuild(scratch: Path, backup: Path) -> list[str]:
+    """Replace the database with a new one, and return the descriptions of lost records."""
+    damaged, rebuilt = scratch / _DATABASE, scratch / "rebuilt.sqlite3"
+    Database(rebuilt).close()
+    is_index_intact = _is_chunk_index_intact(scratch)
+    if not _has_schema(damaged):
+        _replace_first_page(damaged, rebuilt)
+    try:
+        with (
+            closing(databases.connect(damaged, isolation_level=None)) as original,
+            closing(databases.connect(rebuilt)) as saved,
+            saved,
+        ):
+            if not is_index_intact:
+                _index_packs(scratch, backup, saved)
+            lost_records = _save_tables(original, saved)
+    except (sqlite3.DatabaseError, UnicodeDecodeError) as error:
+        _require_damage(error)
+        raise _unusable_error(backup) from error
+    remove_database(damaged)
+    files.replace(rebuilt, damaged)
+    _complete_records(scratch, backup)
+    return lost_records
+
+
+def _is_chunk_index_intact(scratch: Path) -> bool:
+    """Whether the table of chunks, which has no checksums, agrees with the position index."""
+    with (
+        suppress(sqlite3.DatabaseError, UnicodeDecodeError),
+        closing(FolderReader(scratch)) as reader,
+    ):
+        is_table_sound = reader.rows("PRAGMA integrity_check(chunks)") == [("ok",)]
+        has_types = is_table_sound and not _has_wrong_types(reader, "chunks")
+        return has_types and not reader.positions.is_damaged()
+    return False
+
+
+def _has_schema(path: Path) -> bool:
+    with (
+        suppress(sqlite3.DatabaseError, UnicodeDecodeError),
+        closing(databases.connect(path)) as database,
+    ):
+        for table, condition in _WRONG_TYPES.items():
+            database.execute(f"SELECT 1 FROM {table} WHERE {condition} LIMIT 0")  # noqa: S608
+        database.execute(f"SELECT {_NOTE_COLUMNS} FROM notes LIMIT 0")  # noqa: S608
+        return True
+    return False
+
+
+def _replace_first_page(damaged: Path, empty: Path) -> None:
+    """Give a database the header and schema of an empty one. A truncated file then opens too."""
+    with closing(databases.connect(empty)) as database:
+        ((page_size,),) = database.execute("PRAGMA page_size")
+    page = bytearray(empty.read_bytes()[:page_size])
+    page[_PAGE_COUNT] = bytes(4)
+    with damaged.open("r+b") as file:
+        file.write(page)
+
+
+def _save_tables(original: sqlite3.Connection, saved: sqlite3.Connection) -> list[str]:
+    """Add the readable rows to ``saved``, and return the descriptions of lost records."""
     _save_nodes(original, saved)
-    _save_chunks(folder, original, saved)
+    _save_chunks(original, saved)
     after_all_keys = b"\xff"  # keys are UTF-8, which never has this byte
     conflicts = _read_table(original, "conflicts", "key", "CAST(key AS BLOB)", [after_all_keys])
     saved.executemany("INSERT OR IGNORE INTO conflicts VALUES (?)", conflicts)
-    lost_records = _save_records(original, saved)
-    _complete_records(folder, saved)
-    saved.execute("COMMIT")
-    return lost_records
+    return _save_records(original, saved)
 
 
 def _save_nodes(original: sqlite3.Connection, saved: sqlite3.Connection) -> None:
@@ -126,8 +210,7 @@ def _save_nodes(original: sqlite3.Connection, saved: sqlite3.Connection) -> None
     saved.executemany("INSERT OR IGNORE INTO nodes (name, body, born) VALUES (?, ?, 0)", rows)
 
 
-def _save_chunks(folder: Path, original: sqlite3.Connection, saved: sqlite3.Connection) -> None:
-    """Save the readable rows of the chunk index, and recover any others from the packs."""
+def _save_chunks(original: sqlite3.Connection, saved: sqlite3.Connection) -> None:
     columns = (
         "CAST(id AS BLOB), CAST(pack AS INTEGER), CAST(at AS INTEGER), CAST(stored AS INTEGER),"
         " CAST(size AS INTEGER), 0, CAST(codec AS INTEGER)"
@@ -139,18 +222,18 @@ def _save_chunks(folder: Path, original: sqlite3.Connection, saved: sqlite3.Conn
         " VALUES (?, ?, ?, ?, ?, ?, ?)",
         rows,
     )
-    if is_sound(original, "chunks"):
-        return
-    pack_numbers = [
-        int(pack.stem) for pack in folder.glob("packs/*.pack") if pack.stem.isdecimal()
-    ]
-    with (
-        TemporaryDirectory(prefix="aeorsync-") as scratch,
-        closing(BorrowedPacks(Path(scratch, "packs"), folder / "packs", 0, 0)) as packs,
-    ):
+
+
+def _index_packs(scratch: Path, backup: Path, saved: sqlite3.Connection) -> None:
+    """Index the chunks by their headers in the packs, which then overrule the damaged rows."""
+    numbers = [int(pack.stem) for pack in backup.glob("packs/*.pack") if pack.stem.isdecimal()]
+    with closing(BorrowedPacks(scratch / "packs", backup / "packs", 0, 0)) as packs:
         # The newest copy of a chunk comes first, because it may have replaced a damaged one.
-        for number in sorted(pack_numbers, reverse=True):
-            insert_locations(saved, dict(packs.records(number)), 0, is_newest=False)
+        for number in sorted(numbers, reverse=True):
+            locations = {}
+            with suppress(OSError):  # the records before a bad sector are kept
+                locations.update(packs.records(number))
+            insert_locations(saved, locations, 0, is_newest=False)
 
 
 def _save_records(original: sqlite3.Connection, saved: sqlite3.Connection) -> list[str]:
@@ -197,17 +280,19 @@ def _correct_record(record: bytes, checksum: int | None) -> bytes | None:
     return None
 
 
-def _complete_records(folder: Path, saved: sqlite3.Connection) -> None:
+def _complete_records(scratch: Path, backup: Path) -> None:
     """Require the head and the origin, and derive the database id and retained seq from them."""
-    reader = FolderReader(folder, saved)
-    head, origin = HEAD.read(reader), ORIGIN.read(reader)
+    with closing(FolderReader(scratch)) as reader:
+        head, origin = HEAD.read(reader), ORIGIN.read(reader)
+        retained_seq = RETAINED_SEQ.read(reader)
     if head is None or origin is None:
-        raise _unusable_error(folder)
-    if origin.database is not None:
-        write_local_record(saved, *DATABASE_ID.row(origin.database))
-    # Without this record, the restored node would remove the trees of its snapshots.
-    if RETAINED_SEQ.read(reader) is None:
-        write_local_record(saved, *RETAINED_SEQ.row(head.seq))
+        raise _unusable_error(backup)
+    with closing(databases.connect(scratch / _DATABASE)) as saved, saved:
+        if origin.database is not None:
+            write_local_record(saved, *DATABASE_ID.row(origin.database))
+        # Without this record, the restored node would remove the trees of its snapshots.
+        if retained_seq is None:
+            write_local_record(saved, *RETAINED_SEQ.row(head.seq))
 
 
 def _read_table(

@@ -6,6 +6,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.plurals import format_count
+from aeorsync.errors import CorruptError
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.system import files
 
@@ -32,11 +33,19 @@ def describe_lacking(count: int) -> str:
 
 
 def read_state(data: Path) -> BackupState | None:
-    """Return a node's backup state. A missing or damaged file means that it has no backup."""
+    """Return a node's backup state, or None if no backup was set up.
+
+    Raises `CorruptError` if the file is damaged or unreadable, since there may be a backup then.
+    """
+    path = data / STATE_FILE
     try:
-        return msgspec.json.decode((data / STATE_FILE).read_bytes(), type=BackupState)
-    except (FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
+        return msgspec.json.decode(path.read_bytes(), type=BackupState)
+    except FileNotFoundError:
         return None
+    except OSError as error:
+        raise CorruptError(f"{path} cannot be read: {error.strerror}") from error
+    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        raise CorruptError(f"{path} is damaged") from error
 
 
 def write_state(data: Path, state: BackupState) -> None:

@@ -17,7 +17,7 @@ from aeorsync.core.internal_files import classify_folder
 from aeorsync.errors import StartupError
 from aeorsync.runtime.clock import SystemClock
 from tests.storage.stores import flip_bit, pack_files
-from tests.support.backups import leave_to_other_nodes, opened, ruin_page, write_files
+from tests.support.backups import leave_to_other_nodes, opened, read_files, ruin_page, write_files
 
 
 @pytest.fixture
@@ -61,7 +61,7 @@ def test_an_extra_copy_hides_no_failure_of_the_automatic_backup(data: Path) -> N
         backup.run(usb)
     backup.init(data.with_name("extra"), same_disk=True, manual=True)
     assert state(data)["is_automatic"]
-    assert "usb has no backup" in state(data)["error"]
+    assert "usb does not exist" in state(data)["error"]
     backup.init(away.rename(usb), same_disk=True, manual=True)
     assert (state(data)["is_automatic"], state(data)["error"]) == (False, None)
 
@@ -202,3 +202,50 @@ def test_init_warns_of_the_files_of_peers_only_if_some_do_not_reach_the_node(
         PeerConnectionStore(node).save(peer)
     backup.init(data.with_name("usb"), same_disk=True)
     assert ("lacks" in capsys.readouterr().err) == (sync_paths is not None)
+
+
+def test_a_run_without_a_folder_updates_the_recorded_backup(data: Path) -> None:
+    with pytest.raises(StartupError, match="backup init DEST"):
+        backup.run()
+    backup.init(usb := data.with_name("usb"), same_disk=True)
+    write_files(data, {"/b": b"second"})
+    backup.run()
+    assert read_files(usb) == {"/a": b"first", "/b": b"second"}
+
+
+@pytest.mark.parametrize("leaves_folder", [False, True])
+def test_an_unplugged_disk_is_not_said_to_have_no_backup(
+    data: Path, *, leaves_folder: bool
+) -> None:
+    backup.init(usb := data.with_name("usb"), same_disk=True)
+    usb.rename(data.with_name("away"))
+    if leaves_folder:
+        usb.mkdir()
+    with pytest.raises(StartupError, match="may be unplugged") as failure:
+        backup.run()
+    assert "backup init" not in failure.value.message
+
+
+@pytest.mark.parametrize(
+    "step", ["data_folder.make_private_directory", "backup.destination.write_atomically"]
+)
+def test_init_says_how_to_get_a_folder_on_a_disk_of_root(
+    data: Path, monkeypatch: pytest.MonkeyPatch, step: str
+) -> None:
+    denied = Mock(side_effect=PermissionError(13, "Permission denied"))
+    monkeypatch.setattr(f"aeorsync.storage.{step}", denied)
+    with pytest.raises(StartupError, match=r"no permission.*sudo install -d .*usb"):
+        backup.init(data.with_name("usb"), same_disk=True)
+
+
+def test_a_damaged_state_needs_attention_until_the_backup_is_set_up_again(data: Path) -> None:
+    backup.init(usb := data.with_name("usb"), same_disk=True)
+    (data / "backup.json").write_bytes(bytes(100))
+    monitor = BackupMonitor(data, SystemClock())
+    assert "backup.json is damaged" in monitor.status(has_peers=True).warning
+    with pytest.raises(StartupError, match=r"backup\.json is damaged"):
+        backup.run()
+    backup.run(usb)
+    assert monitor.find_trouble().id == "backup-unknown"
+    backup.init(usb, same_disk=True)
+    assert monitor.find_trouble() is None

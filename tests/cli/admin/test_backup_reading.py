@@ -128,7 +128,7 @@ def test_a_missing_file_gets_a_hint_about_earlier_times(usb: Path) -> None:
 def test_a_full_temporary_folder_is_named(usb: Path) -> None:
     full = OSError(errno.ENOSPC, "No space left on device")
     with (
-        patch("shutil.copyfileobj", side_effect=full),
+        patch("aeorsync.storage.backup.database_copies._copy_file", side_effect=full),
         pytest.raises(StartupError, match=f"temporary folder {re.escape(gettempdir())} is full"),
         inspect_backup(usb),
     ):

@@ -433,6 +433,17 @@ def test_a_restore_does_not_advise_backing_up_into_a_damaged_database(data, tmp_
     assert "aeorsync backup init DEST" in read_warnings(capsys)
 
 
+@pytest.mark.parametrize("is_read_only", [False, True])
+def test_a_restore_advises_backing_up_only_to_a_place_that_can_be_written(
+    tmp_path, capsys, monkeypatch, is_read_only
+):
+    usb, access = tmp_path / "usb", os.access
+    if is_read_only:
+        monkeypatch.setattr(os, "access", lambda path, mode: path != usb and access(path, mode))
+    restore(usb, None)
+    assert f"backup init {'DEST' if is_read_only else usb}" in read_warnings(capsys)
+
+
 def test_a_restore_finds_the_chunks_of_a_malformed_page_in_the_packs(data, tmp_path):
     back_up(write_files(data, NOTES), tmp_path / "usb")
     with closing(sqlite3.connect(tmp_path / "usb/meta.sqlite3")) as database:

@@ -1,5 +1,6 @@
 """A backup follows its node, and no failure or wrong source costs it data."""
 
+import os
 import shutil
 import sqlite3
 import subprocess
@@ -241,6 +242,20 @@ def test_a_backup_is_read_from_read_only_media(
         subprocess.run(["mount", "-o", "remount,ro", disk], check=True)
         back_up(disk / "usb", data.with_name("restored"))
     assert read_files(data.with_name("restored")) == OLD | NEW
+
+
+@pytest.mark.starts_process
+def test_a_backup_whose_log_has_only_a_header_is_read_from_read_only_media(
+    data: Path, backup: Path
+) -> None:
+    with tmpfs(data.with_name("disk"), "64m") as disk:
+        with closing(sqlite3.connect(backup / "meta.sqlite3")) as database:
+            database.execute("PRAGMA application_id = 1")
+            shutil.copytree(backup, disk / "usb")
+        os.truncate(disk / "usb/meta.sqlite3-wal", 32)
+        subprocess.run(["mount", "-o", "remount,ro", disk], check=True)
+        back_up(disk / "usb", data.with_name("restored"))
+    assert read_files(data.with_name("restored")) == OLD
 
 
 @pytest.mark.starts_process

@@ -1,30 +1,40 @@
-"""A flipped bit on either side never leads to a false success or a worse backup."""
+"""Damage on either side never leads to a false success or a worse backup."""
 
 import errno
+import os
 import shutil
 import sqlite3
+from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 from random import Random
 from unittest.mock import patch
 
 import pytest
+import typer
 
+from aeorsync.adapters.aeordb.state_store import AeordbStateStore, PullProgress
+from aeorsync.cli.admin import backup as commands
+from aeorsync.cli.admin import maintenance_work, relocation
 from aeorsync.cluster.placement.confirmations import HISTORY_FETCHED_FOR
+from aeorsync.config.values import CommandError
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import TreePath, to_key
-from aeorsync.errors import BadRequestError, StartupError
+from aeorsync.errors import BadRequestError, CorruptError, StartupError
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import ORIGIN, mark_backup, open_backup
 from aeorsync.storage.backup.inspection import inspect_backup
+from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.snapshots.snapshots import _save, commit, make_fork, make_snapshot
+from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from tests.storage.stores import flip_bit, pack_files
-from tests.support.backups import back_up, collect, opened, read_files, write_files
+from tests.support.backups import back_up, collect, opened, read_files, write_conflict, write_files
+from tests.support.repositories import get
 
 OLD = {f"/note-{number:03}": Random(number).randbytes(200) for number in range(150)}
 NEW = {"/new": Random(-1000).randbytes(500)}
@@ -330,3 +340,242 @@ def test_the_temporary_copy_of_a_backup_has_no_signing_key(template: Path, tmp_p
     with inspect_backup(backup) as opened_backup:
         copies = opened_backup.scratch.glob("meta.sqlite3*")
         assert not [path for path in copies if key in path.read_bytes()]
+
+
+# All commands that read a backup agree
+
+CURRENT = {f"/note-{number}": Random(number).randbytes(300) for number in range(4)}
+CURRENT |= {"/edited": b"second draft", "/both": b"the winner"}
+PACK = "packs/00000001.pack"
+TABLES = [*(place for place in PLACES if place != "packs"), "chunk_positions", "chunk_totals"]
+FILE_DAMAGE = [
+    (name, kind)
+    for name in ("backup", "foreign.sqlite3", "meta.sqlite3", PACK)
+    for kind in ("flipped", "first sector", "truncated", "missing", "unreadable")
+]
+FILE_DAMAGE += [("lock", "unreadable"), ("opened", "missing")]
+TABLE_DAMAGE = [(table, kind) for table in TABLES for kind in ("flipped", "zeroed")]
+# These hold the only copy of something. Damage anywhere else must cost nothing.
+IRREPLACEABLE = {"meta.sqlite3", PACK, "nodes", "notes"}
+
+
+@pytest.fixture(scope="module")
+def lone_backup(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The backup of a lost node, with `CURRENT`, an old version, a conflict and peer states."""
+    folder = tmp_path_factory.mktemp("lone")
+    data = write_files(folder / "data", {"/edited": b"first draft"})
+    write_conflict(data, "/both", winner=CURRENT["/both"], loser=b"the loser")
+    write_files(data, {path: CURRENT[path] for path in CURRENT.keys() - {"/both"}})
+    with closing(AeordbStateStore(data / "foreign.sqlite3")) as states:
+        states.save_pull_progress(1, PullProgress(node="attic"))
+    back_up(data, folder / "usb")
+    shutil.rmtree(data)
+    return folder / "usb"
+
+
+@pytest.fixture
+def usb(lone_backup: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("XDG_DATA_HOME", str(tmp_path / "share"))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    monkeypatch.setattr("aeorsync.runtime.log.set_up", lambda *_, **__: None)
+    return shutil.copytree(lone_backup, tmp_path / "usb", ignore=shutil.ignore_patterns("reserve"))
+
+
+def exit_code(command: Callable[..., None], *arguments: object, **options: object) -> int:
+    try:
+        command(*arguments, **options)
+    except (CommandError, StartupError, typer.Exit) as failure:
+        return failure.exit_code
+    return 0
+
+
+def read_tree(top: Path) -> dict[str, bytes]:
+    paths = filter(Path.is_file, top.rglob("*"))
+    return {f"/{path.relative_to(top).as_posix()}": path.read_bytes() for path in paths}
+
+
+def damage_file(path: Path, kind: str, random: Random) -> None:
+    content = bytearray(path.read_bytes())
+    path.unlink()
+    if kind == "flipped":
+        used = [offset for offset, byte in enumerate(content) if byte]
+        content[random.choice(used)] ^= 0xFF
+        path.write_bytes(content)
+    elif kind == "first sector":
+        path.write_bytes(bytes(len(content[:512])) + content[512:])
+    elif kind == "truncated":
+        path.write_bytes(content[: random.randrange(len(content))])
+    elif kind == "unreadable":  # permissions would not stop root
+        path.mkdir()
+
+
+def zero_table(folder: Path, table: str) -> None:
+    with closing(sqlite3.connect(folder / "meta.sqlite3")) as database:
+        ((page,),) = database.execute("SELECT rootpage FROM sqlite_schema WHERE name = ?", [table])
+    with (folder / "meta.sqlite3").open("r+b") as file:
+        file.seek((page - 1) * 8192)
+        file.write(bytes(8192))
+
+
+def restore(usb: Path, node: Path) -> int:
+    return exit_code(commands.restore, usb, data=str(node), yes=True, no_service=True)
+
+
+def next_backup(node: Path) -> int:
+    return exit_code(commands.init, node.with_name("next"), data=str(node), same_disk=True)
+
+
+def readable_files(node: Path) -> dict[str, bytes]:
+    found = {}
+    with opened(node) as repository:
+        for path in CURRENT:
+            with suppress(CorruptError):
+                found[path] = get(repository, path)
+    return found
+
+
+def assert_whole(node: Path) -> None:
+    """Check a restored node's files, conflict, history, key, peer states and next backup."""
+    assert read_files(node) == CURRENT
+    with opened(node) as repository:
+        (conflict,) = repository.conflicts()
+        assert b"".join(repository.read(conflict.visible.losers[0].content)) == b"the loser"
+        assert verify(repository).findings == []
+        assert repository.store.peek([chunk_id(b"first draft")])
+    assert DataFolder(node).read_signing_key()
+    with closing(AeordbStateStore(node / "foreign.sqlite3")) as states:
+        assert states.pull_progress(1) in {None, PullProgress(node="attic")}
+    assert next_backup(node) == 0
+
+
+def compare_commands(usb: Path, capsys: pytest.CaptureFixture[str]) -> tuple[int, int]:
+    """Require that the commands agree, and return the exit codes of verify and restore."""
+    before, node, out = read_tree(usb), usb.with_name("node"), usb.with_name("out")
+    verified = exit_code(maintenance_work.verify, str(usb), repair=False, as_json=False)
+    listed = exit_code(commands.ls, usb)
+    fetched = exit_code(commands.get, usb, ["/"], output=str(out))
+    capsys.readouterr()
+    restored = restore(usb, node)
+    warnings = capsys.readouterr().err
+    assert read_tree(usb) == before
+    assert read_tree(out).items() <= CURRENT.items()
+    assert (fetched == 0) == (read_tree(out) == CURRENT)
+    if verified == 5:
+        assert (listed, fetched, restored) == (5, 5, 5)
+        assert not node.exists()
+        return verified, restored
+    assert (verified, restored) in {(0, 0), (20, 0), (20, 20)}
+    assert ("damaged" in warnings.lower()) == (verified == 20)
+    assert readable_files(node) == read_tree(out)
+    if restored == 0:
+        assert (listed, fetched) == (0, 0)
+        assert_whole(node)
+    elif fetched:
+        assert next_backup(node) == 20
+    return verified, restored
+
+
+@pytest.mark.parametrize(("name", "kind"), FILE_DAMAGE)
+def test_all_commands_agree_on_a_backup_with_a_damaged_file(
+    usb: Path, capsys: pytest.CaptureFixture[str], name: str, kind: str
+) -> None:
+    damage_file(usb / name, kind, Random(f"{name} {kind}"))
+    verified, restored = compare_commands(usb, capsys)
+    if name not in IRREPLACEABLE or (name, kind) == ("meta.sqlite3", "first sector"):
+        assert restored == 0
+    if kind != "flipped":  # a flipped byte may be one that nothing reads
+        assert (verified == 0) == (name in {"lock", "opened"})
+
+
+@pytest.mark.parametrize(("table", "kind"), TABLE_DAMAGE)
+def test_all_commands_agree_on_a_backup_with_a_damaged_table(
+    usb: Path, capsys: pytest.CaptureFixture[str], table: str, kind: str
+) -> None:
+    if kind == "flipped":
+        flip_random_bit(usb, table, Random(table))
+    else:
+        zero_table(usb, table)
+    verified, _ = compare_commands(usb, capsys)
+    if table not in IRREPLACEABLE:
+        assert read_tree(usb.with_name("out")) == CURRENT
+        with opened(usb.with_name("node")) as repository:
+            assert [conflict.path for conflict in repository.conflicts()] == ["/both"]
+    if kind == "zeroed":
+        assert verified != 0
+
+
+def test_damage_to_the_data_of_one_file_costs_only_that_file(
+    usb: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    flip_bit(usb / PACK, (usb / PACK).read_bytes().index(CURRENT["/note-2"]))
+    assert compare_commands(usb, capsys) == (20, 20)
+    assert read_tree(usb.with_name("out")).keys() == CURRENT.keys() - {"/note-2"}
+
+
+def test_a_bad_sector_in_the_database_does_not_end_the_reading(
+    usb: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    read_at, database = files.read_at, (usb / "meta.sqlite3").stat()
+
+    def fail_at_the_start(descriptor: int, size: int, offset: int) -> bytes:
+        if offset == 0 and os.path.samestat(os.fstat(descriptor), database):
+            raise OSError(errno.EIO, "Input/output error")
+        return read_at(descriptor, size, offset)
+
+    with patch.object(files, "read_at", fail_at_the_start):
+        assert compare_commands(usb, capsys) == (20, 0)
+
+
+@pytest.mark.parametrize("name", ["backup", "foreign.sqlite3"])
+def test_an_update_and_a_restore_in_place_replace_a_damaged_file(usb: Path, name: str) -> None:
+    damage_file(usb / name, "first sector", Random(0))
+    assert restore(usb, usb) == 0
+    assert_whole(usb)
+    damage_file(usb.with_name("next") / name, "first sector", Random(0))
+    assert exit_code(commands.run, data=str(usb)) == 0
+    with inspect_backup(usb.with_name("next")) as backup:
+        assert backup.damage == []
+
+
+def test_a_backup_lists_and_returns_old_versions_and_names_the_loser_of_a_conflict(
+    usb: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    out = usb.with_name("out")
+    commands.get(usb, ["/edited"], output=str(out / "edited"))
+    assert "conflict" not in capsys.readouterr().err
+    commands.get(usb, ["/"], output=str(out))
+    warning = " ".join(capsys.readouterr().err.split())
+    assert "/both is in conflict" in warning
+    commands.get(usb, ["/both"], output=str(out / "loser"), version=warning.split()[-1])
+    assert (out / "loser").read_bytes() == b"the loser"
+    commands.list_versions(usb, "/edited")
+    listing = capsys.readouterr().out.splitlines()
+    oldest = [line.strip() for line in listing if line.startswith("    ")][-1]
+    commands.get(usb, ["/edited"], output=str(out / "old"), version=oldest)
+    assert (out / "old").read_bytes() == b"first draft"
+    assert "backup get" in listing[-1]
+
+
+@pytest.mark.parametrize("loss", ["all packs", "a chunk that no file needs"])
+def test_a_whole_restore_does_not_inherit_the_losses_of_its_original(usb: Path, loss: str) -> None:
+    first, second, moved = map(usb.with_name, ("first", "second", "moved"))
+    assert restore(usb, first) == 0
+    assert exit_code(commands.init, usb, data=str(first), same_disk=True) == 0
+    if loss == "all packs":
+        shutil.rmtree(first / "packs")
+    with opened(first) as node:
+        if loss != "all packs":
+            LOST_CHUNKS.at(chunk_id(b"garbage").hex()).write(node, 0)
+    assert exit_code(commands.run, data=str(first)) == 20
+    assert restore(usb, second) == 0
+    relocation.move(str(second), moved, as_json=False)
+    assert exit_code(commands.run, usb, data=str(moved)) == 0
+
+
+def test_a_restore_does_not_attribute_lost_files_to_other_nodes(usb: Path) -> None:
+    first = usb.with_name("first")
+    assert restore(usb, first) == 0
+    shutil.rmtree(write_files(first, NEW) / "packs")
+    assert back_up(write_files(first, {}), usb).is_damaged
+    with pytest.raises(StartupError, match=r"the backup is damaged\. See"):
+        commands.restore(usb, data=str(usb.with_name("second")), yes=True, no_service=True)

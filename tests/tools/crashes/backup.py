@@ -5,7 +5,7 @@ from pathlib import Path
 from random import Random
 
 from aeorsync.errors import StartupError
-from aeorsync.storage.backup.destination import explain_errors, read_origin
+from aeorsync.storage.backup.inspection import read_origin
 from tests.support.backups import back_up, collect, opened, read_files, write_files
 from tests.tools.crashes.stories import Moment
 from tests.tools.disk.disk import RecordedDisk
@@ -34,8 +34,7 @@ class BackupStory:
     def judge(self, moment: Moment) -> None:
         backup, restored = moment.folder / "backup", moment.folder / "restored"
         try:
-            with explain_errors(backup):
-                read_origin(backup)
+            read_origin(backup)
         except StartupError:
             assert None in moment.allowed, "a finished backup is gone"
         else:
