@@ -21,6 +21,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.client.call import RETRY_TIMEOUT_S
+from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.roaming import roaming_for
@@ -28,6 +29,7 @@ from aeorsync.config.settings_file import set_remote_path
 from aeorsync.config.target import TargetNode, resolve_target
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.modes import READ_BITS
 from aeorsync.errors import (
     AeorError,
     BusyError,
@@ -46,6 +48,7 @@ from aeorsync.folder.model import events
 from aeorsync.folder.model.events import Event
 from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
+from aeorsync.folder.top_directory import create_local_top, fetch_closed_bits
 from aeorsync.remote.bandwidth import BandwidthLimit
 from aeorsync.runtime import blocking
 from aeorsync.runtime.command_lines import command_line
@@ -327,7 +330,8 @@ class FolderRunner:
             if self._sync_options.dry_run:
                 await blocking.run(self._refuse_overlaps)
             else:
-                self._create_folder_and_record()
+                closed = await self._fetch_closed_bits(client) if private is None else READ_BITS
+                self._create_folder_and_record(closed)
                 if private is not None:
                     await blocking.run(self._mark_folder_private)
                 # Before the first pass, which drops the records that a warning is based on.
@@ -519,13 +523,23 @@ class FolderRunner:
         own = {record.folder.name for record, _ in self._registry.all()}
         refuse_other_users_overlaps(self._folder, self._status.status_record, own)
 
-    def _create_folder_and_record(self) -> None:
+    async def _fetch_closed_bits(self, client: FolderClient) -> int:
+        """Return the users to whom the folder is closed if it has to be created (`core.modes`)."""
+        if not await blocking.run(self._must_create_folder):
+            return 0
+        return await fetch_closed_bits(client.with_same_connection(ReadCalls), self._current_path)
+
+    def _must_create_folder(self) -> bool:
+        # Only before the first sync: later, a missing folder means an unmounted disk.
+        return not (self._record.has_ledger or self._folder.local.is_dir())
+
+    def _create_folder_and_record(self, closed: int) -> None:
         """Create the folder and its record before the first sync."""
         try:
             self._record.create_directory()
-            if not self._record.has_ledger:
-                # Only before the first sync: later, a missing folder means an unmounted disk.
-                self._folder.local.mkdir(parents=True, exist_ok=True)
+            if self._must_create_folder():
+                self._folder.local.parent.mkdir(parents=True, exist_ok=True)
+                create_local_top(self._folder.local, closed)
         except FileExistsError as error:
             if self._folder.local.is_symlink() and not self._folder.local.exists():
                 target = self._folder.local.readlink()

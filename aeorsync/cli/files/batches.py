@@ -33,6 +33,7 @@ from aeorsync.folder.model.events import Downloaded, Event, Progress, Uploaded
 from aeorsync.folder.model.local import parent
 from aeorsync.folder.model.remote import RemoteScope, RemoteState, Server, read_page
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.top_directory import create_remote_top
 from aeorsync.folder.transfers import TransferManager
 from aeorsync.folder.watch.progress import ProgressMeter
 from aeorsync.runtime import blocking
@@ -198,6 +199,13 @@ class BatchTransfer:
                     self._bytes_done += size
             case _:
                 pass
+
+
+async def create_remote_folder(client: BaseClient, folder: Path, path: str) -> None:
+    """Create a missing folder on the server with the mode of a local one, if that is closed."""
+    private, scope = as_private_client(client), RemoteScope.from_path(path)
+    if private is None or private.root != path:
+        await create_remote_top(_remote_backend(client, scope), scope, folder)
 
 
 def _remote_backend(client: BaseClient, scope: RemoteScope) -> Server:

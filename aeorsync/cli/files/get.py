@@ -50,6 +50,7 @@ from aeorsync.client.calls.downloads import download_file, is_other_entry
 from aeorsync.client.folder_at_time import FolderAtTime, fetch_folder_at_time
 from aeorsync.client.model import Entry
 from aeorsync.config.values import CommandError
+from aeorsync.core.modes import READ_BITS
 from aeorsync.core.paths import is_system
 from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
 from aeorsync.folder.disk.root import SafeRoot
@@ -58,6 +59,7 @@ from aeorsync.folder.model.entry_state import to_remote_state
 from aeorsync.folder.model.local import name, parent
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import Plan
+from aeorsync.folder.top_directory import fetch_closed_bits
 from aeorsync.remote.backup_transport import NO_CONTENT
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
@@ -244,7 +246,8 @@ class _Downloader:
         may_exist = own not in found and not impossible_name_reason(own)
         if may_exist and await blocking.run(is_local_folder, to / own):
             self._report.warn_of_same_name_folder(own, str(to))
-        tag = await blocking.run(create_target_folder, to, path)
+        closed = await self._fetch_closed_bits(client, path)
+        tag = await blocking.run(create_target_folder, to, path, closed)
         async with open_local_root(to, tag, client) as root, AsyncExitStack() as cleanup:
             target_folder = await blocking.run(
                 TargetFolder, root, scope, found, self._report, force=self._force
@@ -281,6 +284,13 @@ class _Downloader:
                     )
                 )
             await run_transfer_jobs(jobs, self._report, raise_errors=False)
+
+    async def _fetch_closed_bits(self, client: BaseClient, path: str) -> int:
+        """Return the users to whom a new copy of a folder is closed (`core.modes`)."""
+        private, state = as_private_client(client), self._source
+        if private is not None and private.root == path:
+            return READ_BITS
+        return await fetch_closed_bits(client, path, snapshot=state.snapshot, fork=state.fork)
 
     def _skip_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
         """Remove files that fail authentication. The listing shows them as empty."""

@@ -19,6 +19,7 @@ from aeorsync.cli.commands import UsageError
 from aeorsync.cli.file_client import ServerPath
 from aeorsync.cli.files.batches import (
     BatchTransfer,
+    create_remote_folder,
     is_local_folder,
     list_remote_folder,
     open_local_root,
@@ -190,6 +191,7 @@ class _Uploader:
     async def _upload_folder(self, client: BaseClient, source: Path, path: str) -> None:
         contents = await blocking.run(SourceFolder, source, path, self._options)
         if not (contents.uploads or contents.problems or self._options.fork):
+            await create_remote_folder(client, source, path)
             await client.mkdir(path)
         beside = _destination_path(path, source)
         own = beside.rpartition("/")[2]
@@ -217,6 +219,8 @@ class _Uploader:
         elif contents.uploads:
             if self._options.base is not None:
                 contents.existing_paths = await self._find_existing_paths(client, contents)
+            if contents.is_whole_folder:
+                await create_remote_folder(client, contents.folder, contents.scope.absolute(""))
             async with open_local_root(contents.folder, _UNUSED_TEMP_FILE_TAG, client) as root:
                 batch = BatchTransfer(client, root, contents.scope, self._report, self._progress)
                 await batch.execute_plan(push, contents.plan)

@@ -57,6 +57,11 @@ class SourceFolder:
         self._is_private = make_private_folder_predicate()
         self.uploads = list(self._scan())
 
+    @property
+    def is_whole_folder(self) -> bool:
+        """Whether the folder itself is stored, and not just some of its entries."""
+        return self._only_names is None
+
     def skip_path(self, path: str, reason: str) -> None:
         """Remove a path and its contents from the uploads."""
         rest = [one for one in self.uploads if not f"{one.path}/".startswith(f"{path}/")]

@@ -40,6 +40,7 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.local import Fingerprint
 from aeorsync.folder.model.remote import RemoteScope, RemoteState
 from aeorsync.folder.model.steps import Download, Plan
+from aeorsync.folder.top_directory import create_local_top
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files, locks
 from aeorsync.runtime.system.interface.locks import DirectoryLock
@@ -50,26 +51,25 @@ MAX_BATCHED_FILE_BYTES: Final = 8 * MIB
 _PLACEHOLDER_REASON: Final = "the local file is a cloud placeholder; it was not overwritten"
 
 
-def create_folders(folder: Path) -> None:
-    """Create a folder and its missing parents, even where the system limits ordinary paths."""
+def create_folders(folder: Path, closed: int = 0) -> None:
+    """Create a folder and its missing parents, even where the system limits ordinary paths.
+
+    ``closed`` (`core.modes`) applies to the folder itself.
+    """
     if is_local_folder(folder):
         return
     if folder.parent != folder:  # a missing drive is its own parent
         create_folders(folder.parent)
-    try:
-        files.make_directory(folder)
-    except FileExistsError:
-        if not is_local_folder(folder):
-            raise
+    create_local_top(folder, closed)
 
 
-def create_target_folder(folder: Path, path: str) -> str:
+def create_target_folder(folder: Path, path: str, closed: int) -> str:
     """Create the folder that a folder of a server goes to; returns the tag of its temporary files.
 
     Raises:
         OSError: It cannot be made.
     """
-    create_folders(folder)
+    create_folders(folder, closed)
     return short_hash(f"{folder.resolve()}\0{path}", 8)
 
 

@@ -183,7 +183,7 @@ def _make_local_sync_private(
     record: FolderRecord, local: Path, where: ServerPath, cluster: str, key: FolderKey
 ) -> None:
     """Make the next sync of the local folder an encrypted one. Blocking."""
-    local.mkdir(parents=True, exist_ok=True)
+    local.mkdir(mode=0o700, parents=True, exist_ok=True)
     private_marker.mark(local)
     stored = read_key(record.folder)
     if stored is None or stored.secret != key.secret:

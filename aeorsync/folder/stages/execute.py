@@ -8,9 +8,11 @@ from aeorsync.folder.conflicts import merge_new_conflicts, push_copy_edits, upda
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.download.local_writer import LocalWriter
 from aeorsync.folder.download.pull import pull
+from aeorsync.folder.model.local import WHOLE_FOLDER
 from aeorsync.folder.model.steps import ConflictCopyEdit, Plan, paths_of
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan import deleted_directories
+from aeorsync.folder.top_directory import create_remote_top
 from aeorsync.folder.upload.push import push
 from aeorsync.runtime import blocking
 
@@ -31,6 +33,8 @@ async def _execute_in_order(pair: SyncPair, context: PassContext, plan: Plan) ->
         # A few saves must not wait for a long download.
         is_brief = pair.is_watching and 0 < len(plan.uploads) < len(first.downloads)
         await pull(context, first, pair.clock, is_brief=is_brief)
+    if plan.uploads and await blocking.run(_lacks_remote_top, pair):
+        await create_remote_top(pair.server, pair.scope, pair.root.path)
     if plan.uploads or plan.remote_deletes:
         await push(context, plan)
         if not pair.is_watching:
@@ -50,6 +54,13 @@ async def _execute_in_order(pair: SyncPair, context: PassContext, plan: Plan) ->
         )
     if last.downloads or last.local_deletes:
         await pull(context, last, pair.clock)
+
+
+def _lacks_remote_top(pair: SyncPair) -> bool:
+    """Whether an upload may create the server's copy of the user's own top directory. Blocking."""
+    if pair.mount is not None or pair.private is not None or pair.scope.is_home:
+        return False
+    return pair.ledger.items.at([WHOLE_FOLDER])[WHOLE_FOLDER].reported is None
 
 
 def _postpone_copies_with_their_files(context: PassContext, plan: Plan) -> list[ConflictCopyEdit]:
