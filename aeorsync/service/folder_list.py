@@ -14,10 +14,12 @@ from aeorsync.config.folders import SyncFolder
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import AeorError, StartupError
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord
+from aeorsync.folder.ledger.registry import FolderRecord, FolderState, StatusRecord
 from aeorsync.folder.ledger.user_pauses import Pauses
 from aeorsync.folder.model.events import ProblemReason, Side
 from aeorsync.folder.plan import holds
+from aeorsync.runtime.command_lines import command_line
+from aeorsync.service.failures import sync_command
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.service.mounts import MountState, mount_states
 from aeorsync.service.user_records import record_of, user_registry
@@ -92,6 +94,33 @@ def list_folders() -> FolderList:
 def _status_before_first_sync(folder: SyncFolder) -> FolderStatus:
     empty = StatusRecord(local=str(folder.local), url=folder.remote.url, path=folder.remote.path)
     return FolderStatus(empty, ClientState.NONE, pause=user_pauses().find(folder.local))
+
+
+def list_unstarted_folders() -> list[tuple[FolderStatus, FolderRecord]]:
+    """Return the folders of ``aeorsync.toml`` that have no status, as after ``sync forget``."""
+    try:
+        configured = folders.load_if_exists(folders.find_config_file())
+    except StartupError:  # a running client reports that
+        return []
+    registry, found = user_registry(), []
+    recorded = {Path(stored.local) for _, stored in registry.all()}
+    for folder in configured:
+        if registry.recorded_spelling(folder.local) in recorded:
+            continue
+        status = _status_before_first_sync(folder)
+        stored = replace(
+            status.status_record,
+            direction=folder.direction.value,
+            state=FolderState.WAITING,
+            reason="It is listed in aeorsync.toml, but its sync has not started or was forgotten.",
+        )
+        advice = (
+            f"To sync it, run `{sync_command(folder)}`. To take it off the list, run"
+            f" `{command_line('remove', folder.local)}`."
+        )
+        status = replace(status, status_record=stored, advice=advice)
+        found.append((status, record_of(registry, folder)))
+    return found
 
 
 def list_running_mounts() -> list[ListedFolder]:

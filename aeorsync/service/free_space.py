@@ -45,23 +45,35 @@ async def free_space(folder: SyncFolder, *, dry_run: bool = False) -> FreedSpace
         AeorError: The folder or its server cannot be used now. Files that were already removed
             are on the server.
     """
-    async with _open_freer(folder, dry_run=dry_run) as freer:
+    record, inner_folders = await blocking.run(_find_record, folder)
+    async with _open_freer(folder, record, inner_folders, dry_run=dry_run) as freer:
         return await freer.run()
 
 
-async def find_local_only(folder: SyncFolder) -> list[KeptFile]:
+async def find_local_only(
+    folder: SyncFolder, mount_record: FolderRecord | None = None
+) -> list[KeptFile]:
     """Return the paths in a whole folder that the server does not hold unchanged.
+
+    This asks the server, because the ledger does not know what the server has lost since. With
+    ``mount_record``, the folder is the backing folder of that mount.
 
     Raises:
         AeorError: The folder or its server cannot be used now.
     """
-    async with _open_freer(replace(folder, exclude=("*",)), dry_run=True) as freer:
+    if mount_record is None:
+        record, inner_folders = await blocking.run(_find_record, folder)
+    else:
+        record, inner_folders = mount_record, set()
+    whole = replace(folder, exclude=("*",))
+    async with _open_freer(whole, record, inner_folders, dry_run=True) as freer:
         return await freer.find_local_only()
 
 
 @asynccontextmanager
-async def _open_freer(folder: SyncFolder, *, dry_run: bool) -> AsyncIterator[SpaceFreer]:
-    record, inner_folders = await blocking.run(_find_record, folder)
+async def _open_freer(
+    folder: SyncFolder, record: FolderRecord, inner_folders: set[str], *, dry_run: bool
+) -> AsyncIterator[SpaceFreer]:
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(await blocking.run(create_client, folder))
         if not dry_run:
@@ -89,7 +101,8 @@ def _find_record(folder: SyncFolder) -> tuple[FolderRecord, set[str]]:
     record = record_of(registry, folder)
     stored = record.read()
     if stored is None or not record.has_ledger:
-        raise ConflictError(f"{folder.local} has never been synced, so no file was removed")
+        reason = f"{folder.local} has never been synced, or its records were forgotten"
+        raise ConflictError(f"{reason}. No file was removed")
     here = folder.local.resolve()
     inner_folders = set()
     for other, status in registry.all():

@@ -26,12 +26,12 @@ def find_unsent_changes(state: MountState) -> list[str]:
     if state.record.has_ledger:
         with suppress(AeorError):
             return find_unsent(state.backing, state.record.ledger)
-    return _backing_files(state)
+    return find_backing_files(state)
 
 
 def find_unsynced_files(state: MountState) -> list[str]:
     """Return the files that the server has no version of, such as ignored ones. Blocking."""
-    paths = _backing_files(state)
+    paths = find_backing_files(state)
     if paths and state.record.has_ledger:
         with suppress(AeorError), Ledger(state.record.ledger, read_only=True) as ledger:
             copies = ledger.conflict_copies()
@@ -43,7 +43,8 @@ def find_unsynced_files(state: MountState) -> list[str]:
     return paths
 
 
-def _backing_files(state: MountState) -> list[str]:
+def find_backing_files(state: MountState) -> list[str]:
+    """Return the files that are completely on this disk, outside the cache. Blocking."""
     return sorted(
         Path(parent, name).relative_to(state.backing).as_posix()
         for parent, _, names in os.walk(state.backing)

@@ -415,6 +415,22 @@ def test_forget_keeps_ignored_files_unless_told_to_discard_them(
     assert node.read(f"{root}/a.txt") == b"a.txt"
 
 
+def test_forget_keeps_pinned_files_until_the_server_confirms_that_it_has_them(
+    node: NodeProcess, root: str, relay: Relay, mount: MountProcess
+) -> None:
+    mount.run("mount", "pin", mount.path / "a.txt")
+    assert mount.stop() == Exit.OK
+    relay.cut()
+    refusal = mount.run("mount", "forget", mount.path, code=Exit.PROBLEMS).stderr
+    assert "could not confirm" in " ".join(refusal.split())
+    relay.restore()
+    node.delete(f"{root}/a.txt")
+    refusal = mount.run("mount", "forget", mount.path, code=Exit.PROBLEMS).stderr
+    assert "only on this disk: a.txt" in " ".join(refusal.split())
+    node.put(f"{root}/a.txt", b"a.txt")
+    mount.run("mount", "forget", mount.path)
+
+
 # Private folders and the past
 
 

@@ -81,8 +81,8 @@ def _advise(target: ServerPath) -> str:
     mount = command_line("mount", url, "DIR", "--allow-other", "--service")
     return (
         "To keep the files only in the node, upload them in parts with `aeorsync put`, and delete "
-        f"each part here once it is on the server. Then give programs a mount: `{mount}`. "
-        f"See {_GUIDE_PAGE}"
+        "each part here only if that succeeds and names no skipped files. Then give programs a "
+        f"mount: `{mount}`. See {_GUIDE_PAGE}"
     )
 
 

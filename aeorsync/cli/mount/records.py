@@ -1,5 +1,6 @@
 """``aeorsync mount release``, ``restore`` and ``forget``, which change a mount's records."""
 
+import asyncio
 import json
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -11,8 +12,10 @@ from aeorsync.cli.commands import UsageError
 from aeorsync.cli.devices.service import MountService
 from aeorsync.cli.sync.records import release_in_record
 from aeorsync.cli.sync.release_withheld import release_withheld_in
+from aeorsync.config.folders import RemoteLocation, SyncFolder
 from aeorsync.config.values import Exit
 from aeorsync.config.xdg import app_directory
+from aeorsync.core.paths import TreePath
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import AeorError, BusyError, CorruptError, StartupError
 from aeorsync.folder.disk.root import SafeRoot
@@ -27,10 +30,12 @@ from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import fuse
 from aeorsync.service.folder_list import user_pauses
+from aeorsync.service.free_space import find_local_only
 from aeorsync.service.mount_point import find_mount, mounts_containing, parse_real_path
 from aeorsync.service.mounts import MountPoint, MountState, remove_tree
 from aeorsync.service.unsent import (
     describe_unsent,
+    find_backing_files,
     find_unsent_changes,
     find_unsynced_files,
     list_some,
@@ -161,7 +166,7 @@ def _require_all_uploaded(state: MountState) -> None:
             f"Some ignored files exist only on this disk: {list_some(paths)}."
             f" To copy them elsewhere, first run `{state.names.command}`."
         )
-    else:
+    elif not (reason := _explain_unconfirmed_files(state)):
         return
     discard = command_lines.folder_command("forget", state.backing, "--discard-unsent")
     raise StartupError(
@@ -169,6 +174,33 @@ def _require_all_uploaded(state: MountState) -> None:
         f" `{discard}`",
         Exit.PROBLEMS,
     )
+
+
+def _explain_unconfirmed_files(state: MountState) -> str:
+    """Say why pinned or uploaded files may be the last copies; empty if the server has them."""
+    if not find_backing_files(state):
+        return ""
+    settings = state.settings
+    remote = RemoteLocation(settings.url, TreePath(settings.path))
+    start_over = command_lines.start_over_command(state.backing)
+    advice = (
+        f"To sync them, run `{state.names.command}`."
+        f" If the server was replaced, first run `{start_over}`."
+    )
+    try:
+        folder = SyncFolder(state.backing, remote, settings.profile)
+        local_only = asyncio.run(find_local_only(folder, state.record))
+        with Ledger(state.record.ledger, read_only=True) as ledger:
+            copies = ledger.conflict_copies()
+    except AeorError as error:
+        cause = state.names.hide_backing(error.message).rstrip(".")
+        return (
+            f"The server could not confirm that it has the files on this disk: {cause}. {advice}"
+        )
+    in_conflict = {*copies, *(copy.path for copy in copies.values())}
+    if paths := [one.path for one in local_only if one.path not in in_conflict]:
+        return f"Some files may exist only on this disk: {list_some(paths)}. {advice}"
+    return ""
 
 
 def _mounts_at(text: str) -> list[MountState]:

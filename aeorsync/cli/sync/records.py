@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from aeorsync.cli.commands import UsageError
 from aeorsync.cli.path_syntax import is_url
+from aeorsync.cli.sync.held_deletions import put_commands_on_own_lines
 from aeorsync.config.folders import parse_local, parse_remote
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import RawValue
@@ -27,7 +28,7 @@ from aeorsync.folder.plan import holds
 from aeorsync.runtime import command_lines, private_marker
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import redact
-from aeorsync.service.folder_list import user_pauses
+from aeorsync.service.folder_list import list_unstarted_folders, user_pauses
 from aeorsync.service.mounts import refuse_mount
 from aeorsync.service.moved_paths import remember_origin
 from aeorsync.service.overlaps import remove_sync_marker
@@ -47,16 +48,22 @@ def forget_folder(text: str | None, *, as_json: bool) -> None:
         print(json.dumps({"forgotten": fields}))  # noqa: T201 - this line is the product
         return
     print(  # noqa: T201 - these lines are the product
-        f"forgot {_format_sync_pair(stored)}\nAll local and remote files are unchanged. If the "
-        "two are synced again, they are\ncompared from scratch. A file that differs becomes a "
-        "conflict, unless the server\nkeeps it as an older version. An unchanged file that was "
-        "deleted on the server\nis deleted locally too, if the server can restore it."
+        f"forgot {_format_sync_pair(stored)}\n"
+        "All local and remote files are unchanged, and the server may not have all local\n"
+        "ones. If the two are synced again, they are compared from scratch. A file that\n"
+        "differs becomes a conflict, unless the server keeps it as an older version. An\n"
+        "unchanged file that was deleted on the server is deleted locally too, if the\n"
+        "server can restore it."
     )
     if is_watched:
         print(  # noqa: T201
             "The waiting client no longer syncs it, until you sync it again or restart that\n"
             "client. To stop syncing a listed folder, run: aeorsync remove FOLDER"
         )
+    for status, _ in list_unstarted_folders():
+        if status.status_record.local == stored.local:
+            advice = f"It is still listed in aeorsync.toml. {status.advice}"
+            print(put_commands_on_own_lines(redact(advice)))  # noqa: T201
     for problem in stored.problems:
         if problem.why == ProblemReason.WITHHELD.value:
             text = "is no longer withheld: ignore or move it, or the next sync uploads it"

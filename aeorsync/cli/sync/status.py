@@ -42,7 +42,11 @@ from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import MountNames, command_line
 from aeorsync.runtime.redact import redact
 from aeorsync.service.attention import AttentionList, read_attention
-from aeorsync.service.folder_list import list_running_mounts, read_held_deletions
+from aeorsync.service.folder_list import (
+    list_running_mounts,
+    list_unstarted_folders,
+    read_held_deletions,
+)
 from aeorsync.service.folder_status import ClientState, FolderStatus, describe_pause, read_status
 from aeorsync.service.mounts import refuse_mount
 from aeorsync.service.user_records import user_registry
@@ -88,14 +92,16 @@ _STATES_WORST_FIRST: Final = (
 def show_status(local: str | None, *, as_json: bool, with_attention: bool = True) -> int:
     """Print the status of folders, and return the exit code of the worst."""
     registry = user_registry()
-    found = registry.all()
+    found, unstarted = registry.all(), list_unstarted_folders()
     if local is not None:
         path = registry.recorded_spelling(parse_local(RawValue(local, "LOCAL")))
         refuse_mount(path, "status")
         found = registry.containing(path)
-        if not found:
+        unstarted = [one for one in unstarted if path.is_relative_to(one[0].status_record.local)]
+        if not (found or unstarted):
             raise UsageError(f"{path} is not in a synced folder; aeorsync sync status lists them")
     shown = [(status, record) for record, _ in found if (status := read_status(record))]
+    shown += unstarted
     statuses = [status for status, _ in shown]
     mounts = list_running_mounts() if local is None else []
     attention = read_attention([*statuses, *(mount.status for mount in mounts)])
@@ -289,6 +295,8 @@ def _describe_state(stored: StatusRecord, client: ClientState) -> str:
     match stored.state:
         case FolderState.SYNCED:
             text = "in sync" if is_current else "in sync at the last pass"
+            if stored.problems:  # skipped on purpose, as local changes are in a one-way folder
+                text += ", except for the paths below"
         case FolderState.WAITING:
             count = max(stored.waiting, stored.problem_count)
             left = f", {decimal(stored.bytes_left)} to go" if stored.bytes_left else ""
