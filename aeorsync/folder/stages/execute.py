@@ -33,8 +33,8 @@ async def _execute_in_order(pair: SyncPair, context: PassContext, plan: Plan) ->
         # A few saves must not wait for a long download.
         is_brief = pair.is_watching and 0 < len(plan.uploads) < len(first.downloads)
         await pull(context, first, pair.clock, is_brief=is_brief)
-    if plan.uploads and await blocking.run(_lacks_remote_top, pair):
-        await create_remote_top(pair.server, pair.scope, pair.root.path)
+    if plan.uploads:
+        await _create_missing_top(pair)
     if plan.uploads or plan.remote_deletes:
         await push(context, plan)
         if not pair.is_watching:
@@ -56,11 +56,13 @@ async def _execute_in_order(pair: SyncPair, context: PassContext, plan: Plan) ->
         await pull(context, last, pair.clock)
 
 
-def _lacks_remote_top(pair: SyncPair) -> bool:
-    """Whether an upload may create the server's copy of the user's own top directory. Blocking."""
+async def _create_missing_top(pair: SyncPair) -> None:
+    """Create the synced path on the server with the folder's mode, unless the server has it."""
     if pair.mount is not None or pair.private is not None or pair.scope.is_home:
-        return False
-    return pair.ledger.items.at([WHOLE_FOLDER])[WHOLE_FOLDER].reported is None
+        return  # the local mode is not that of the server's directory
+    identities = await blocking.run(pair.ledger.items.at, [WHOLE_FOLDER])
+    if identities[WHOLE_FOLDER].reported is None:
+        await create_remote_top(pair.server, pair.scope, pair.root.path)
 
 
 def _postpone_copies_with_their_files(context: PassContext, plan: Plan) -> list[ConflictCopyEdit]:

@@ -123,6 +123,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     monkeypatch.setattr(runner, "FolderSync", FakeFolderSync)
     monkeypatch.setattr(runner, "find_record_and_cluster", find_record_without_server)
     monkeypatch.setattr(runner, "find_root", find_no_private_root)
+    monkeypatch.setattr(runner, "fetch_closed_bits", AsyncMock(return_value=0))
     monkeypatch.setattr(FolderClient, "prefetching_config", nullcontext)
     monkeypatch.setattr(Reporter, "_send", AsyncMock())
     FakeFolderSync.play = pass_returning(Outcome())
