@@ -5,7 +5,6 @@ all. Holding a key or a grant is not enough, or a guest could give themselves th
 """
 
 from collections.abc import Iterator
-from functools import partial
 from typing import Final, NamedTuple, assert_never
 from uuid import UUID
 
@@ -104,7 +103,7 @@ async def resume(call: Call) -> Json[ResumeReply]:
         is_still_suspended = _is_still_suspended(accounts, resumed, ended)
         return ResumeReply(**msgspec.structs.asdict(ended), is_still_suspended=is_still_suspended)
 
-    return await call.commit(partial(call.node.repository.commit, operation), json_response)
+    return await call.commit(lambda by: call.node.repository.commit(operation, by), json_response)
 
 
 def _find_suspension(node: Node, caller: Caller, id_: UUID, path: TreePath) -> SuspensionItem:

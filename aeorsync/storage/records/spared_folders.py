@@ -46,7 +46,8 @@ def confine(record: R, spared: Collection[TreePath], view: View) -> R:
 
     confined = map_rules(record, lambda rules: rules and in_force(rules))
     inside = (KeyRule(*rule) for path in spared for rule in subtree_rules(to_names(path), LETTERS))
-    return replace(confined, bounds=(*confined.bounds, (*inside, *devices.NO_RIGHTS)))
+    bounds = (*confined.bounds, (*inside, *devices.NO_RIGHTS))
+    return replace(confined, bounds=bounds)
 
 
 def _is_denial_elsewhere(rule: KeyRule, folders: Collection[TreePath]) -> bool:
