@@ -1,5 +1,6 @@
 """Implements ``backup init`` and ``backup run``."""
 
+import os
 from contextlib import closing, suppress
 from copy import copy
 from pathlib import Path
@@ -18,6 +19,7 @@ from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import (
     Origin,
     explain_errors,
+    is_backup,
     mark_backup,
     name_damaged_database,
     refusal,
@@ -25,7 +27,13 @@ from aeorsync.storage.backup.destination import (
 from aeorsync.storage.backup.disks import find_disk_risk
 from aeorsync.storage.backup.inspection import read_origin
 from aeorsync.storage.backup.reader import FolderReader
-from aeorsync.storage.backup.state import BackupState, describe_lacking, read_state, write_state
+from aeorsync.storage.backup.state import (
+    STATE_FILE,
+    BackupState,
+    describe_lacking,
+    read_state,
+    write_state,
+)
 
 
 class _Choices(NamedTuple):
@@ -80,6 +88,9 @@ def run(data: str | None, destination: Path | None, *, force: bool, as_json: boo
     if destination is None:
         folder.check_initialized()
         destination = _recorded_destination(folder.path)
+    elif not is_backup(destination) and not os.path.lexists(folder.path / STATE_FILE):
+        command = command_line("backup", "init", destination, "-D", folder.path)
+        print_warning(f"This node has not recorded a backup. To make a first one, run: {command}")
     with explain_errors(destination):
         _back_up(folder.path, destination, force=force, as_json=as_json)
         if risk := find_disk_risk(folder.path, destination):  # a backup there is better than none

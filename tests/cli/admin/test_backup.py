@@ -249,3 +249,11 @@ def test_a_damaged_state_needs_attention_until_the_backup_is_set_up_again(data: 
     assert monitor.find_trouble().id == "backup-unknown"
     backup.init(usb, same_disk=True)
     assert monitor.find_trouble() is None
+
+
+def test_a_run_before_the_first_backup_advises_init(
+    data: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with pytest.raises(StartupError, match="does not exist"):
+        backup.run(data.with_name("usb"))
+    assert "aeorsync backup init" in capsys.readouterr().err
