@@ -35,7 +35,7 @@ from aeorsync.storage.backup.reader import (
 from aeorsync.storage.data_folder import DATA_UNUSABLE
 from aeorsync.storage.random_ids import DATABASE_ID
 from aeorsync.storage.store.database import CLONES_VERSION, SCHEMA_VERSION, Database
-from aeorsync.storage.store.packs import BorrowedPacks
+from aeorsync.storage.store.packs import BorrowedPacks, Location
 from aeorsync.storage.store.tables import (
     HEAD,
     RETAINED_SEQ,
@@ -230,7 +230,7 @@ def _index_packs(scratch: Path, backup: Path, saved: sqlite3.Connection) -> None
     with closing(BorrowedPacks(scratch / "packs", backup / "packs", 0, 0)) as packs:
         # The newest copy of a chunk comes first, because it may have replaced a damaged one.
         for number in sorted(numbers, reverse=True):
-            locations = {}
+            locations: dict[bytes, Location] = {}
             with suppress(OSError):  # the records before a bad sector are kept
                 locations.update(packs.records(number))
             insert_locations(saved, locations, 0, is_newest=False)
