@@ -65,10 +65,9 @@ def keep_marks(edited: R, previous: R) -> R:
     """Return an edited record that is still suspended, unless it has no rules left."""
     kept = {rule for rules in rule_lists(edited) for rule in rules}
     marks = (rule for rules in rule_lists(previous) for rule in rules if rule.is_mark)
-    dropped = tuple(dict.fromkeys(rule for rule in marks if rule not in kept))
-    rules, bounds = edited.rules, edited.bounds
-    if rules:
-        rules = dropped + rules
-    elif bounds:
-        bounds = (dropped + bounds[0], *bounds[1:])
-    return replace(edited, rules=rules, bounds=bounds)
+    dropped: RuleList = tuple(dict.fromkeys(rule for rule in marks if rule not in kept))
+    if edited.rules:
+        return replace(edited, rules=dropped + edited.rules)
+    if edited.bounds:
+        return replace(edited, bounds=(dropped + edited.bounds[0], *edited.bounds[1:]))
+    return edited

@@ -44,10 +44,13 @@ def confine(record: R, spared: Collection[TreePath], view: View) -> R:
             return devices.NO_RIGHTS
         return bound_rules.without_suspended(rules or devices.NO_RIGHTS, view)
 
-    confined = map_rules(record, lambda rules: rules and in_force(rules))
-    inside = (KeyRule(*rule) for path in spared for rule in subtree_rules(to_names(path), LETTERS))
-    bounds = (*confined.bounds, (*inside, *devices.NO_RIGHTS))
-    return replace(confined, bounds=bounds)
+    confined: R = map_rules(record, lambda rules: rules and in_force(rules))
+    return replace(confined, bounds=(*confined.bounds, _allow_only(spared)))
+
+
+def _allow_only(folders: Collection[TreePath]) -> RuleList:
+    pairs = (pair for folder in folders for pair in subtree_rules(to_names(folder), LETTERS))
+    return (*(KeyRule(glob, flags) for glob, flags in pairs), *devices.NO_RIGHTS)
 
 
 def _is_denial_elsewhere(rule: KeyRule, folders: Collection[TreePath]) -> bool:
