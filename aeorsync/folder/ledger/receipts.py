@@ -1,4 +1,4 @@
-"""Remembers which reports a node has confirmed, so that none is repeated (`upload.vanished`).
+"""Remembers which reports a node has confirmed, so that none is repeated (`moves.vanished`).
 
 A repeated report would suspend a reader whom the owner has resumed. Each node gets its own report,
 because the first one may fail before it has told its peers. Blocking.

@@ -1,4 +1,4 @@
-"""Reports the items that may have gone from one synced folder to another (`upload.vanished`).
+"""Reports the items that may have gone from one synced folder to another (`moves.vanished`).
 
 The new folder may sync first, so it reports for the old one. It only reads the old folder's
 ledger, and keeps the receipts in its own. They last until the old folder has ended a full pass,
@@ -15,9 +15,9 @@ from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger import receipts
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
+from aeorsync.folder.moves import vanished
 from aeorsync.folder.moves.between_folders import SiblingMove
 from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
-from aeorsync.folder.upload import vanished
 from aeorsync.runtime import blocking
 
 

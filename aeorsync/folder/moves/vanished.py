@@ -20,10 +20,9 @@ from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange, LocalChanges
 from aeorsync.folder.model.steps import Plan, paths_of
 from aeorsync.folder.model.waits import Step, subtree_test
-from aeorsync.folder.moves import detection
+from aeorsync.folder.moves import detection, old_nodes
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.same_file import Match, find_file_moves, match_file
-from aeorsync.folder.upload import old_nodes
 from aeorsync.folder.upload.origins import find_moved_files
 from aeorsync.runtime import blocking
 
@@ -130,7 +129,7 @@ def _find_unexplained(
 
 
 def _find_stated_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> set[str]:
-    """Return the old paths of the files whose moves the plan's commits state (`origins`).
+    """Return the old paths of the files whose moves the plan's commits state (`upload.origins`).
 
     If a moved file was then saved, its inode may be the backup of a new file beside it.
     """
