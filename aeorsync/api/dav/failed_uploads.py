@@ -46,6 +46,7 @@ class _Upload:
     is_stored: bool = False
 
     def expects_cleanup(self, now: float) -> bool:
+        # A cleanup cannot come sooner, so an earlier DELETE of a stored file is deliberate.
         is_too_soon = self.is_stored and now < self.began_at + CLEANUP_DELAY_S
         return now < self.expires_at and not is_too_soon
 

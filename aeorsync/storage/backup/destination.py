@@ -204,7 +204,11 @@ def require_backup(folder: Path) -> None:
     if not is_backup(folder):
         raise _no_backup_error(folder)
     if _NEWER_FORMAT.match(_read_marker(folder)):
-        raise refusal(f"{folder} was written by a newer aeorsync", "Upgrade this one")
+        advice = (
+            f"Upgrade this one. If there is no newer one, the file {folder / BACKUP_MARKER} is "
+            "damaged, and you can delete it"
+        )
+        raise refusal(f"{folder} was written by a newer aeorsync", advice)
 
 
 def _no_backup_error(folder: Path) -> StartupError:

@@ -13,19 +13,31 @@ from typing import Final
 
 from aeorsync.core.encoders import encode_msgpack
 from aeorsync.runtime import databases
+from aeorsync.runtime.log import get_logger
 from aeorsync.storage.backup.database_copies import copy_database, remove_database
 from aeorsync.storage.backup.reader import connect_read_only, is_corruption, is_sound
 
 PEER_STATES: Final = "foreign.sqlite3"
+_log = get_logger(__name__)
 
 
 def read_peer_states(folder: Path, states: sqlite3.Connection) -> bool:
-    """Fill an empty database with the peer states in a folder, and return whether it has any."""
-    if not (folder / PEER_STATES).exists():
+    """Fill an empty database with the peer states in a folder, and return whether it has any.
+
+    Damaged states count as none, so that the backup keeps its older ones and gets the new files.
+    """
+    path = folder / PEER_STATES
+    if not path.exists():
         return False
-    with closing(connect_read_only(folder / PEER_STATES)) as original:
-        original.backup(states)
-    states.execute(f"PRAGMA application_id = {_checksum(states)}")
+    try:
+        with closing(connect_read_only(path)) as original:
+            original.backup(states)
+        states.execute(f"PRAGMA application_id = {_checksum(states)}")
+    except (sqlite3.DatabaseError, UnicodeDecodeError) as error:
+        if not is_corruption(error):
+            raise
+        _log.warning("the states of AeorDB peers are damaged and were not copied", file=str(path))
+        return False
     return True
 
 

@@ -45,6 +45,8 @@ from aeorsync.storage.store.tables import (
 )
 
 _DATABASE: Final = "meta.sqlite3"
+_MAX_PLAUSIBLE_VERSION: Final = 63
+"""A higher format number is damage. So is one below `SCHEMA_VERSION`, which no backup ever had."""
 _PAGE_COUNT: Final = slice(28, 32)
 """Where SQLite's header has the number of pages. With 0, the file's size counts."""
 _WRONG_TYPES: Final = {
@@ -108,10 +110,10 @@ def _is_intact(scratch: Path, backup: Path) -> bool:
     with closing(FolderReader(scratch)) as reader:
         try:
             ((version,),) = reader.rows("PRAGMA user_version")
+            if not SCHEMA_VERSION <= version <= _MAX_PLAUSIBLE_VERSION:
+                return False
             if version > CLONES_VERSION:
                 raise refusal(f"{backup} was written by a newer aeorsync", "Upgrade this one")
-            if version < SCHEMA_VERSION:  # no backup was ever written with an older one
-                return False
             if any(_has_wrong_types(reader, table) for table in _WRONG_TYPES):
                 return False
             return not reader.check_metadata(repair=False)

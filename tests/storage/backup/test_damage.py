@@ -512,6 +512,27 @@ def test_damage_to_the_data_of_one_file_costs_only_that_file(
     assert read_tree(usb.with_name("out")).keys() == CURRENT.keys() - {"/note-2"}
 
 
+def test_an_impossible_format_number_is_damage(
+    usb: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    flip_bit(usb / "meta.sqlite3", 61)  # in SQLite's user version
+    assert compare_commands(usb, capsys) == (20, 0)
+
+
+@pytest.mark.parametrize("page", [0, 1])
+def test_damaged_peer_states_of_the_node_do_not_stop_its_backups(tmp_path: Path, page: int) -> None:
+    data, usb = write_files(tmp_path / "data", {"/old": b"old"}), tmp_path / "usb"
+    with closing(AeordbStateStore(data / "foreign.sqlite3")) as states:
+        states.save_pull_progress(1, PullProgress(node="attic"))
+    back_up(data, usb)
+    with (data / "foreign.sqlite3").open("r+b") as file:
+        file.seek(page * 4096)
+        file.write(bytes(4096))
+    copy_folder(write_files(data, {"/new": b"new"}), usb)
+    with inspect_backup(usb) as backup:
+        assert (backup.damage, get(backup.repository, "/new")) == ([], b"new")
+
+
 def test_a_bad_sector_in_the_database_does_not_end_the_reading(
     usb: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
