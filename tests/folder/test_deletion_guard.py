@@ -373,7 +373,8 @@ def test_a_node_without_confirmations_still_deletes(
     config = SyncCalls.blob_config
 
     async def released_config(self: SyncCalls) -> object:
-        return replace(await config(self), confirmations=False)
+        self._config = replace(await config(self), confirmations=False)
+        return self._config
 
     monkeypatch.setattr(SyncCalls, "blob_config", released_config)
     create_and_sync(a, b, *PHOTOS, *NOTES)
