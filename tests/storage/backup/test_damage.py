@@ -520,7 +520,9 @@ def test_an_impossible_format_number_is_damage(
 
 
 @pytest.mark.parametrize("page", [0, 1])
-def test_damaged_peer_states_of_the_node_do_not_stop_its_backups(tmp_path: Path, page: int) -> None:
+def test_damaged_peer_states_of_the_node_do_not_stop_its_backups(
+    tmp_path: Path, page: int
+) -> None:
     data, usb = write_files(tmp_path / "data", {"/old": b"old"}), tmp_path / "usb"
     with closing(AeordbStateStore(data / "foreign.sqlite3")) as states:
         states.save_pull_progress(1, PullProgress(node="attic"))

@@ -14,8 +14,10 @@ def list_lost_denials(request: Request) -> Iterator[dict[str, Any]]:
     return (suspension for suspension in listed if suspension["reason"] == "denied_item_lost")
 
 
-def resume(request: Request, suspension: dict[str, Any], secret: Collection[str] = ()) -> list[str]:
-    """Resume a reader. Deny the ``secret`` paths that the node's list leads to, and return them."""
+def resume(
+    request: Request, suspension: dict[str, Any], secret: Collection[str] = ()
+) -> list[str]:
+    """Resume a reader, and deny and return the ``secret`` paths within the listed uploads."""
     url = f"/auth/suspensions/{suspension['id']}/uploads"
     review = request("GET", url).raise_for_status().json()
     shown = tuple(f"{upload['path']}/" for upload in review["uploads"])
