@@ -10,7 +10,11 @@ from rich.console import Group, RenderableType
 from rich.text import Text
 
 from aeorsync.cli.admin.peers import explain_no_peers
-from aeorsync.cli.admin.suspensions import list_suspensions, render_suspensions
+from aeorsync.cli.admin.suspensions import (
+    list_suspensions,
+    render_suspensions,
+    render_weaker_denials,
+)
 from aeorsync.cli.attention import fetch_attention, render_attention
 from aeorsync.cli.cluster.safety import fetch_safety, node_names, render_answer, render_nodes
 from aeorsync.cli.commands import Commands, flag
@@ -196,7 +200,7 @@ def _render_older_warnings(
     if backup and backup["warning"] != NO_BACKUP_ADVICE:  # `_render_backup` shows that
         warnings.append(backup["warning"])
     lines = [Text(f"  {warning}", "yellow") for warning in warnings if warning]
-    return [*lines, *render_suspensions(suspensions, node, "  ")]
+    return [*lines, *render_suspensions(suspensions, node, "  "), *render_weaker_denials(node)]
 
 
 def _show_folders_instead(caller: RequestOptions, node: TargetNode, *, check: bool) -> int:

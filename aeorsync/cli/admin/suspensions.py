@@ -27,6 +27,7 @@ from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.suspensions import explain
 
 if TYPE_CHECKING:
+    from aeorsync.api.accounts.replies import KeysReply, UsersReply
     from aeorsync.remote.admin import JsonOf
     from aeorsync.wire.suspensions import SuspensionItem, SuspensionsReply, UploadsReply
 
@@ -53,6 +54,24 @@ def render_suspensions(
         lines.append(Text(indent + escape_unprintable(text), "yellow"))
         lines.append(Text(f"{indent}  {escape_unprintable(command)}", "cyan"))
     return lines
+
+
+def render_weaker_denials(node: TargetNode) -> list[Text]:
+    """Render a warning if a node before 0.6.0 has denials, for it ignores what clients report."""
+    try:
+        keys: JsonOf[KeysReply] = send_request(node, "GET", "/auth/keys/admin")
+        users: JsonOf[UsersReply] = send_request(node, "GET", "/system/users")
+    except CommandError as error:
+        if isinstance(error.__cause__, NotFoundError | DeniedError):
+            return []
+        raise
+    denials = [key.get("follow") for key in keys["items"] if not key.get("is_revoked")]
+    denials += (user.get("follow") for user in users["items"])
+    text = (
+        "  This node is older than 0.6.0, and protects its denials less: a denied item can "
+        "become visible if this computer uploads it under another name. Upgrade the node."
+    )
+    return [Text(text, "yellow")] if any(denials) else []
 
 
 def _explain(item: "JsonOf[SuspensionItem]") -> str:
