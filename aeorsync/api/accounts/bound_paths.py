@@ -3,7 +3,9 @@
 from collections.abc import Iterable, Mapping, Sequence
 
 from aeorsync.api.state.node import Node
+from aeorsync.api.web.endpoint import Call
 from aeorsync.core import paths
+from aeorsync.core.auth.access import Access
 from aeorsync.core.auth.api_keys import KeyRule, RuleList, read_rules
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import TreePath
@@ -12,13 +14,19 @@ from aeorsync.storage.records import bound_rules
 
 
 async def read_bound_rules(
-    node: Node, requested: Sequence[Mapping[str, str]], follow: Sequence[str]
+    call: Call, requested: Sequence[Mapping[str, str]], follow: Sequence[str]
 ) -> RuleList:
     """Validate the rules of a request, and bind those for the paths in ``follow``."""
     rules = read_rules(requested)
     if not follow:
         return rules
-    return await blocking.run(bind_rules, node, rules, {paths.parse(text) for text in follow})
+    followed = select_followable(call.caller.access, map(paths.parse, follow))
+    return await blocking.run(bind_rules, call.node, rules, followed)
+
+
+def select_followable(access: Access, wanted: Iterable[TreePath]) -> set[TreePath]:
+    """Leave out the paths that are hidden from a caller, for their rules would show each move."""
+    return {path for path in wanted if access.may_list(path) or access.may_know_exists(path)}
 
 
 def bind_rules(

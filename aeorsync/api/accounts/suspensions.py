@@ -10,6 +10,7 @@ from uuid import UUID
 
 import msgspec
 
+from aeorsync.api.accounts.bound_paths import select_followable
 from aeorsync.api.accounts.key_visibility import manager_of, usernames
 from aeorsync.api.accounts.keys import uuid_path_parameter
 from aeorsync.api.request import permissions
@@ -93,7 +94,7 @@ async def resume(call: Call) -> Json[ResumeReply]:
     await call.stop_if_retry()
     accounts, path = call.node.accounts, paths.parse(request.path)
     ended = await blocking.run(_find_suspension, call.node, call.caller, request.id, path)
-    decision = _read_decision(ended, request)
+    decision = _read_decision(call.caller, ended, request)
 
     def operation(draft: Draft) -> ResumeReply:
         if decision is None:
@@ -122,7 +123,9 @@ def _read_reader(accounts: Accounts, reader_id: UUID) -> Reader | None:
     return accounts.by_id(reader_id) if user is None else accounts.bindings.current(user)
 
 
-def _read_decision(item: SuspensionItem, request: ResumeRequest) -> Decision | None:
+def _read_decision(
+    caller: Caller, item: SuspensionItem, request: ResumeRequest
+) -> Decision | None:
     """Validate what a request says about lost denials. None for any other suspension."""
     if item.reason != "denied_item_lost":
         if request.deny or request.state:
@@ -137,7 +140,9 @@ def _read_decision(item: SuspensionItem, request: ResumeRequest) -> Decision | N
         raise BadRequestError(f"at most {MAX_UPLOADS} paths can be denied; nothing was changed")
     pairs = (pair for path in denied for pair in subtree_rules(paths.to_names(path), NO_FLAGS))
     denials = read_rules([dict([pair]) for pair in pairs])
-    return Decision(request.state, _paths_of(item), denials, denied)
+    return Decision(
+        request.state, _paths_of(item), denials, select_followable(caller.access, denied)
+    )
 
 
 def _is_still_suspended(accounts: Accounts, resumed: Reader, ended: SuspensionItem) -> bool:

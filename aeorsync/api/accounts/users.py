@@ -70,7 +70,7 @@ async def create_user(call: Call) -> Json[UserReply]:
         updated_at=now,
         email=None if request.email is None else check_email(request.email),
         tags=check_tags(request.tags or ()),
-        rules=await read_bound_rules(call.node, request.rules or (), request.follow),
+        rules=await read_bound_rules(call, request.rules or (), request.follow),
         is_active=request.is_active,
     )
     return await call.commit(
@@ -107,13 +107,13 @@ async def show_user(call: Call) -> Json[UserReply]:
 async def update_user(call: Call) -> Json[UserReply]:
     """Update a user's name, email address, tags, rules or active state."""
     patch = await call.body(UserPatch)
-    rules = await read_bound_rules(call.node, patch.rules or (), patch.follow)
+    rules = await read_bound_rules(call, patch.rules or (), patch.follow)
     hidden = [
         {glob: flags}
         for path in patch.hide
         for glob, flags in subtree_rules(paths.to_names(paths.parse(path)), NO_FLAGS)
     ]
-    denials = await read_bound_rules(call.node, hidden, patch.hide)
+    denials = await read_bound_rules(call, hidden, patch.hide)
     changes = _patched_fields(patch, rules)
     user_id = uuid_path_parameter(call, "user_id")
     users = call.node.accounts.users

@@ -14,9 +14,9 @@ from collections.abc import Callable, Collection
 
 from msgspec.structs import replace
 
-from aeorsync.core import temporary_names
 from aeorsync.core.auth.api_keys import NO_IDENTITY, BoundItem, RuleList, without_marks
 from aeorsync.core.paths import TreePath
+from aeorsync.core.temporary_names import is_temporary
 from aeorsync.storage.records.bound_records import R, rule_lists
 from aeorsync.storage.records.bound_rules import denial_rules, list_denials
 from aeorsync.storage.tree import items
@@ -32,12 +32,7 @@ def mark(
     rules: RuleList, is_vanished: Callable[[TreePath], bool], tree: TreeReader, now_ms: int
 ) -> RuleList:
     """Add or renew a mark for each denied item whose current path ``is_vanished``."""
-    vanished = {
-        TreePath(item.path)
-        for item in list_denials(without_marks(rules))
-        if is_vanished(TreePath(item.path)) and _is_current_name(item, tree)
-    }
-    for path in sorted(vanished):
+    for path in sorted(filter(is_vanished, _find_current_paths(rules, tree))):
         earlier = [item for item in list_marks(rules) if item.path == path]
         first_ms = min([now_ms, *(item.history_since for item in earlier)])
         last_ms = max([now_ms, *(item.bound_at + 1 for item in earlier)])
@@ -46,14 +41,24 @@ def mark(
     return rules
 
 
-def _is_current_name(item: BoundItem, tree: TreeReader) -> bool:
-    """Whether a denial names its item, and not a temporary file or a path that the item left."""
+def _find_current_paths(rules: RuleList, tree: TreeReader) -> set[TreePath]:
+    """Return where the denied items are.
+
+    A save adds denials for its temporary files, which may go at any time. Such a file counts only
+    if it has the identity of a missing item, which was then renamed to that temporary name.
+    """
+    paths = {item: _find_current_path(item, tree) for item in list_denials(without_marks(rules))}
+    documents = {item for item in paths if item.bound_at or not is_temporary(item.path)}
+    missing = {item.created for item in documents if not items.identity_at(tree, paths[item])}
+    renamed = {item for item in paths if item.created and item.created in missing}
+    return {paths[item] for item in documents | renamed}
+
+
+def _find_current_path(item: BoundItem, tree: TreeReader) -> TreePath:
     path = TreePath(item.path)
-    if temporary_names.is_temporary(path):
-        return False
     if item.created is None:
-        return True
-    return items.locate(tree, Reference(path, item.created)).reference.path == path
+        return path
+    return items.locate(tree, Reference(path, item.created)).reference.path
 
 
 def unmark(rules: RuleList, marks: Collection[BoundItem]) -> RuleList:

@@ -1,7 +1,8 @@
 """Decides what remains of the rules of a wholly suspended key or user: people's own folders.
 
-The rules still apply there, so nobody gains anything. A folder is not spared if a lost denial lies
-inside it, or did before the folder moved. Blocking.
+A suspended person keeps their own folder, and so do the keys, links and shares that they made. The
+rules still apply there. A folder is not spared if a lost denial lies inside it, or did before the
+folder moved. Blocking.
 """
 
 from collections.abc import Collection, Sequence
@@ -19,12 +20,17 @@ from aeorsync.storage.records.bound_records import R, granted_items, map_rules, 
 from aeorsync.storage.tree.views import View
 
 
+def find_lost_paths(record: KeyRecord | UserRecord, view: View) -> set[TreePath]:
+    """Return the paths of a followed record's lost denials, in NFC."""
+    lists = rule_lists(record)
+    return {to_nfc_path(one) for rules in lists for one in bound_rules.paths_of_lost(rules, view)}
+
+
 def find_spared(
     record: KeyRecord | UserRecord, ownerships: Sequence[KeyRecord], view: View
 ) -> list[TreePath]:
     """Return the folders of those ``ownerships`` that have none of a record's lost denials."""
-    lists = rule_lists(record)
-    lost = {to_nfc_path(one) for rules in lists for one in bound_rules.paths_of_lost(rules, view)}
+    lost = find_lost_paths(record, view)
     spared = []
     for share in ownerships:
         former = (stay.path for item in granted_items(share) for stay in item.former)

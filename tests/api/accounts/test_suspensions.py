@@ -217,6 +217,16 @@ def test_links_and_shares_of_the_own_folder_work_while_their_maker_is_suspended(
     assert suspensions(call) == []
 
 
+def test_the_folder_of_a_person_is_not_spared_for_a_guest_from_whom_they_hide_something(call):
+    put(call, f"{HR}/pay")
+    ada = sign_in(call, "ada", is_admin=True)
+    rules = [{HR: NONE}, {f"{HR}/**": NONE}, {"/docs/**": READ}, {"/ada/**": READ}]
+    guest = ada.json("POST", "/auth/keys", json={"rules": rules, "follow": [HR]})["key"]
+    report(call, HR)
+    put(call, "/ada/people/pay")
+    assert call("GET", "/files/ada/people/pay", token=guest).status_code == 404
+
+
 def test_a_link_in_the_spared_folder_is_resumed_as_usual(call, bo):
     link = make_link(bo, "/bo/diary")
     report(call, HR)
@@ -323,6 +333,21 @@ def test_a_bad_path_changes_nothing(call, bad):
     head = call.repository.head
     assert resume(call, deny=["/docs/people", bad]).status_code == 400
     assert call.repository.head == head
+
+
+@pytest.mark.parametrize("route", ["resume", "new key"])
+def test_a_denial_does_not_tell_its_maker_where_a_hidden_item_went(call, route):
+    bo = sign_in(call, "bo")
+    put(call, "/secret/plan/a", "/bo/gifts/a")
+    denied = "/bo/gifts" if route == "resume" else "/secret/plan"
+    rules = [{denied: NONE}, {f"{denied}/**": NONE}, {"/bo/**": READ}]
+    key = bo.json("POST", "/auth/keys", json={"rules": rules, "follow": [denied]})
+    if route == "resume":
+        report(call, denied)
+        body = {"id": key["key_id"], "path": denied, "deny": ["/secret/plan"]}
+        bo.json("POST", "/auth/suspensions/resume", json=body)
+    move(call, "/secret/plan", "/secret/layoffs")
+    assert "layoffs" not in bo("GET", "/auth/keys").text
 
 
 def test_all_marks_of_a_reader_are_one_entry_and_one_resume(call, bo):
