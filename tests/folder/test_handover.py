@@ -10,12 +10,13 @@ import pytest
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
-from aeorsync.folder.model.local import FOLDER_FINGERPRINT, SyncedState
+from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.moves import between_folders, handover
 from aeorsync.folder.moves.between_folders import SiblingMove
 from aeorsync.folder.moves.siblings import SyncedFolder
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
+from aeorsync.folder.stages import sibling_moves
 from aeorsync.folder.stages.sibling_moves import SiblingMoves
 from aeorsync.wire.items import ItemLocation
 
@@ -53,6 +54,40 @@ def test_a_synced_file_is_found_among_any_number_of_inodes(move: SiblingMove, co
     unused = range(2**50, 2**50 + count)
     inode = (source.root.path / "wanted").stat().st_ino
     assert source.ledger.find_by_inodes([*unused, inode]) == {"wanted"}
+
+
+def test_any_number_of_missing_items_is_found(move: SiblingMove) -> None:
+    source = move.source
+    states = {
+        f"Trip/{number}": SyncedState(FOLDER_FINGERPRINT, move.synced.mtime_ns + number)
+        for number in range(1, 2100)
+    }
+    source.ledger.record_synced(states.items())
+    assert set(source.find_vanished().values()) == {"Trip", *states}
+
+
+@pytest.mark.parametrize("failing", ["find_synced", "search_disk", "find_vanished"])
+async def test_a_failed_search_of_a_sibling_ends_in_a_report_or_a_warning(
+    move: SiblingMove, monkeypatch: pytest.MonkeyPatch, failing: str
+) -> None:
+    source, target = move.source, move.target
+    if failing != "find_synced":
+        (target.root.path / "Trip").rmdir()
+    (target.root.path / "new.txt").touch()
+    monkeypatch.setattr(SyncedFolder, failing, Mock(side_effect=PermissionError))
+    monkeypatch.setattr(sibling_moves, "open_siblings", Mock(return_value=[source]))
+    context = Mock(root=target.root, ledger=target.ledger, scope=target.scope, server=AsyncMock())
+    context.server.node_id.return_value = 1
+    changes = Mock(rules=Ignore.parse((), ()))
+    changes.local.changes = {
+        path: LocalChange(path, target.root.fingerprint(path), None)
+        for path in (entry.name for entry in target.root.path.iterdir())
+    }
+    await SiblingMoves(context, context, changes).run(AsyncMock(), ())
+    if failing == "find_vanished":
+        assert str(source.root.path) in context.report.call_args.args[0].message
+    else:
+        assert list(context.server.report_vanished.call_args.args[0]) == ["/old/Trip"]
 
 
 def test_a_directory_that_is_still_at_its_old_path_has_not_left(move: SiblingMove) -> None:

@@ -16,10 +16,13 @@ OLD_NODE: Final = 0
 def select_unreported(
     receipts: PathRecords[Receipt], subjects: Mapping[str, str], node: int, cursor: str | None
 ) -> dict[str, str]:
-    """Return those of some paths, each with its `Receipt.subject`, that a node must be told of.
+    """Return the ``subjects``, by path, that must be reported to a node.
 
-    ``cursor`` is the node's current state, or None to ignore that. If it is the state before the
-    report, nobody was resumed since, and a restore may have undone the report.
+    A path is reported unless it has a receipt from this node with the same `Receipt.subject`.
+
+    It is also reported again if ``cursor``, the node's current state, equals the receipt's cursor.
+    The node is then in its state before the report, so a restore may have undone the report.
+    Nobody was resumed in that state, so a repeat is harmless. None skips this comparison.
     """
 
     def is_reported(path: str) -> bool:
@@ -41,6 +44,18 @@ def add(
         nodes = earlier.nodes if earlier and earlier.subject == subject else []
         added[path] = Receipt(subject, sorted({*nodes, node}), cursor)
     receipts.update(added)
+
+
+def merge(receipts: PathRecords[Receipt], copies: Mapping[str, Receipt]) -> None:
+    """Add the confirmations of the receipts that another folder has got."""
+    merged = {}
+    for path, copy in copies.items():
+        own = receipts.get(path)
+        if own is None or own.subject != copy.subject:
+            merged[path] = copy
+        elif not set(own.nodes).issuperset(copy.nodes):
+            merged[path] = Receipt(own.subject, sorted({*own.nodes, *copy.nodes}), own.cursor)
+    receipts.update(merged)
 
 
 def discard(receipts: PathRecords[Receipt], is_obsolete: Callable[[str], bool]) -> None:

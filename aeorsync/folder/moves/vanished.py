@@ -11,6 +11,8 @@ a receipt (`ledger.receipts`), which lasts until the path is synced or the item 
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from aeorsync.core.dicts import group_pairs
+from aeorsync.core.temporary_names import is_in_backup_directory, is_move_to_temporary
 from aeorsync.errors import NotFoundError
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.ledger import receipts
@@ -131,20 +133,29 @@ def _find_unexplained(
 def _find_stated_moves(context: PassContext, changes: LocalChanges, plan: Plan) -> set[str]:
     """Return the old paths of the files whose moves the plan's commits state (`upload.origins`).
 
-    If a moved file was then saved, its inode may be the backup of a new file beside it.
+    If a moved file was then saved, its inode may be the backup of a new file. That file is beside
+    it, or has its name in another directory. If the name is temporary, the file can be anywhere.
     """
     moved = find_moved_files(context.root, plan)
     saved = {source.path for source in moved.values() if source.match is Match.BACKUP}
-    renamed = {target: source for target, source in moved.items() if source.path not in saved}
-    directories = set(map(local.parent, renamed))
+    renamed = {target: source.path for target, source in moved.items() if source.path not in saved}
+    if not renamed:
+        return saved
     others = paths_of(plan.uploads).union(plan.paths_still_written()) - moved.keys() - saved
-    neighbors = (path for path in others & changes.keys() if local.parent(path) in directories)
-    with_new_files = {local.parent(path) for path in neighbors if _is_new(context, changes[path])}
-    return saved | {
-        source.path
-        for target, source in renamed.items()
-        if local.parent(target) not in with_new_files
-    }
+    new_files = [path for path in others & changes.keys() if _is_new(context, changes[path])]
+    with_new_files = set(map(local.parent, new_files))
+    by_name = group_pairs((local.name(path), path) for path in new_files)
+
+    def may_be_backup(source: str, target: str) -> bool:
+        if local.parent(target) in with_new_files:
+            return True
+        if is_move_to_temporary(source, target):
+            return bool(new_files)
+        # `is_backup` has already judged a new file at the old path.
+        namesakes = (path for path in by_name.get(local.name(target), ()) if path != source)
+        return any(is_in_backup_directory(target, path) for path in namesakes)
+
+    return saved | {old for new, old in renamed.items() if not may_be_backup(old, new)}
 
 
 def _is_new(context: PassContext, change: LocalChange) -> bool:

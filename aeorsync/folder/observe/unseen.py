@@ -71,8 +71,8 @@ LAGGING_MESSAGE: Final = (
 _CLASH_MESSAGE: Final = "the server has a folder of this name too; both were kept. Rename the file"
 _MAX_LISTED_HIDDEN: Final = 10
 _HIDDEN_MESSAGE: Final = (
-    "you no longer have access to this on the server; the local copy is kept, and is not uploaded."
-    " To sync it as your own, copy it into a folder of yours"
+    "you no longer have access to this on the server; the local copy is kept, and your changes are"
+    " uploaded if access returns. `aeorsync sync status` shows whether access is only suspended"
 )
 
 
