@@ -177,8 +177,13 @@ def _review(node: Node, caller: Caller, reader_id: UUID) -> UploadsReply:
             raise NotFoundError("there is no such suspension for a denied item that has vanished")
         since_ms = recent_uploads.find_start(reader, known, view)
         access = recent_uploads.access_after_resume(node.accounts, reader, view)
+        spared = recent_uploads.list_spared_access(node.accounts, reader)
+
+        def is_listed(path: TreePath) -> bool:
+            return caller.access.may_read(path) and not any(one.may_read(path) for one in spared)
+
         uploads = recent_uploads.list_uploads(
-            view, access, caller.access, since_ms, blocking.raise_if_cancelled
+            view, access, is_listed, since_ms, blocking.raise_if_cancelled
         )
     listed = uploads[:MAX_UPLOADS]
     return UploadsReply(since_ms, listed, len(uploads) - len(listed), resuming.state_of(known))

@@ -35,7 +35,10 @@ from aeorsync.cli.admin.suspensions import (
     require_can_deny,
 )
 from aeorsync.cli.admin.unconfirmed_nodes import warn_of_unconfirmed_nodes
-from aeorsync.cli.admin.unmatched_paths import advise_denying_folders, warn_of_unmatched_globs
+from aeorsync.cli.admin.unmatched_paths import (
+    advise_denying_folders,
+    warn_of_unmatched_denied_paths,
+)
 from aeorsync.cli.admin.users import find_user_id
 from aeorsync.cli.commands import Commands, UsageError, argument, flag, option
 from aeorsync.cli.devices.revocation import revoke_device
@@ -49,7 +52,6 @@ from aeorsync.cli.suggested_commands import node_command
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError
 from aeorsync.core.auth.expiry import NEVER_MS
-from aeorsync.core.globs import escape
 from aeorsync.core.times import utc_datetime
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
@@ -117,7 +119,7 @@ def resume(
     *,
     deny: Annotated[
         list[str] | None,
-        option("--deny PATH", "Deny the new path of a vanished item. It need not exist yet."),
+        option("--deny PATH", "Deny the new path of a vanished item."),
     ] = None,
     yes: YesOption = False,
     caller: RequestOptions,
@@ -128,7 +130,8 @@ def resume(
     denied one vanishes. aeorsync keys list shows the suspensions.
 
     For a denied item, the command lists the recent uploads in a terminal, and asks before it
-    resumes. The paths of --deny are denied in the same step.
+    resumes. The paths of --deny are denied in the same step. A path that does not exist yet
+    needs a confirmation, or --yes.
     """
     node, denied = caller.node, absolute_paths(deny or ())
     item = find_suspension(node, name, path)
@@ -138,11 +141,12 @@ def resume(
         body["deny"] = denied
     if item["reason"] == "denied_item_lost" and sys.stdin.isatty() and not yes:
         body |= confirm_uploads(node, item, denied)
+    elif warn_of_unmatched_denied_paths(node, denied):
+        confirm("Deny a path that is not uploaded yet, and resume?", assume_yes=yes)
     reply: JsonOf[ResumeReply] = caller.request("POST", "/auth/suspensions/resume", body)
     holder = "access of" if reply["holder"] == "user" else reply["holder"]
     subject = escape_unprintable(f"the {holder} {reply['label']}")
     denials = f". Now denied: {join_printable(denied)}" if denied else ""
-    warn_of_unmatched_globs(node, "the denial", map(escape, denied))
     if reply.get("is_still_suspended"):
         raise CommandError(
             f"this suspension has ended, but {subject} has another one{denials}. To see it: "

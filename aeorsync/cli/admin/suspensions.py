@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 from rich.console import RenderableType
 from rich.text import Text
 
+from aeorsync.cli.admin.unmatched_paths import warn_of_unmatched_denied_paths
 from aeorsync.cli.node_requests import send_request
 from aeorsync.cli.output.confirm import confirm
 from aeorsync.cli.output.text import (
@@ -113,9 +114,12 @@ def confirm_uploads(
         if not isinstance(error.__cause__, NotFoundError):
             raise
         print_notice("This node cannot list the recent uploads. Check them yourself.")
+        warn_of_unmatched_denied_paths(node, denied)
         confirm("Resume?", assume_yes=False)
         return {}
     print_lines(*_render_uploads(reply, denied), err=True)
+    listed = {one["path"] for one in reply["uploads"]}
+    warn_of_unmatched_denied_paths(node, (path for path in denied if path not in listed))
     confirm("Resume?", assume_yes=False)
     return {"state": reply["state"]}
 
@@ -128,7 +132,7 @@ def _render_uploads(reply: "JsonOf[UploadsReply]", denied: Sequence[str]) -> Ite
     rows = [
         (
             verdict(one["path"]),
-            "new" if one["is_new"] else "changed",
+            "deleted" if one["is_deleted"] else "new" if one["is_new"] else "changed",
             format_time(one["uploaded_at"]),
             printable_text(one["path"]).append(
                 f"/ ({format_count(one['files'], 'file')})" if one["is_folder"] else ""
@@ -140,6 +144,8 @@ def _render_uploads(reply: "JsonOf[UploadsReply]", denied: Sequence[str]) -> Ite
     if rows:
         yield Text(f"\nUploaded since {since}:")
         yield from aligned_lines(("WILL BE", "CHANGE", "TIME", "PATH"), rows)
+        if any(one["is_deleted"] for one in reply["uploads"]):
+            yield Text("Deleted uploads can be read in the trash or history, unless denied.")
     else:
         yield Text(f"\nNothing that they could read was uploaded since {since}.")
     if reply["more"]:

@@ -39,6 +39,20 @@ def warn_of_unmatched_globs(node: TargetNode, what: str, globs: Iterable[str]) -
                 print_escaped_warning(f"warning: {what} {problem}")
 
 
+def warn_of_unmatched_denied_paths(node: TargetNode, paths: Iterable[str]) -> bool:
+    """Warn of each path that neither exists nor is in the trash. Return whether there is one."""
+    problems = list[str]()
+    for path in map(parse, dict.fromkeys(paths)):
+        try:
+            if problem := _describe_mismatch(node, path, accepts_trash=True):
+                problems.append(problem)
+        except (CommandError, BadRequestError, NotFoundError):
+            problems.append(f"for {path} could not be checked.")
+    for problem in problems:
+        print_escaped_warning(f"warning: the denial {problem}")
+    return bool(problems)
+
+
 def advise_denying_folders(node: TargetNode, denied: Iterable[str]) -> None:
     """Say once that a denial protects a file less well than a folder, if it names a file."""
     for path in denied:
@@ -58,18 +72,33 @@ async def _is_file(client: "BaseClient", path: TreePath) -> bool:
     return not (entry.is_folder or is_marker_type(entry.content_type))
 
 
-def _describe_mismatch(node: TargetNode, path: TreePath) -> str | None:
+def _describe_mismatch(
+    node: TargetNode, path: TreePath, *, accepts_trash: bool = False
+) -> str | None:
     found = run_with_client(node, lambda client: _find_closest_path(client, path))
     if found.private_root is not None:
         return (
             f"for {path} has no effect: names in the private folder {found.private_root} are"
             " encrypted. Use the path that aeorsync private path prints."
         )
+    if (
+        accepts_trash
+        and found.path != path
+        and run_with_client(node, partial(_is_in_trash, path=path))
+    ):
+        return None
     if found.path is None:
         return f"for {path} matches nothing: that path does not exist on the node now."
     if to_nfc(found.path) != to_nfc(path):
         return f"for {path} does not apply to {found.path}: letter case matters."
     return None
+
+
+async def _is_in_trash(client: "BaseClient", path: TreePath) -> bool:
+    try:
+        return bool(await client.trash(path, 1))
+    except NotFoundError:
+        return False
 
 
 async def _find_closest_path(client: "BaseClient", path: TreePath) -> _ClosestPath:

@@ -5,7 +5,9 @@
     a folder and all inside it       that folder, unless it is inside another such folder
     a file was added or moved        that file
     a file was written               that file, after all others; it may have been overwritten
+    any of these, then deleted       that file, or its topmost deleted folder
 
+What was moved out of the reader's reach counts as deleted, for its history stays readable.
 Only the node's own times count, and only the parts of the tree that have changed are read.
 Blocking.
 """
@@ -13,6 +15,8 @@ Blocking.
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
 from functools import cache, partial
+from itertools import filterfalse
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from aeorsync.core.auth import api_keys
@@ -21,8 +25,10 @@ from aeorsync.core.auth.access_union import unite
 from aeorsync.core.auth.api_keys import NO_IDENTITY, BoundItem, KeyRecord, RuleList
 from aeorsync.core.hlc import TICK_BITS
 from aeorsync.core.paths import ROOT, TreePath, ancestors, from_key
+from aeorsync.core.temporary_names import is_temporary
 from aeorsync.core.times import DAY_MS
 from aeorsync.core.versions import Kind, Version, decode_entry
+from aeorsync.storage.commit.replaced_versions import past_versions
 from aeorsync.storage.records import bound_rules
 from aeorsync.storage.records.accounts import Accounts
 from aeorsync.storage.records.bound_records import rule_lists
@@ -37,6 +43,7 @@ LEAD_MS: Final = DAY_MS
 
 
 class _Change(NamedTuple):
+    path: TreePath
     version: Version
     is_new: bool
 
@@ -78,41 +85,71 @@ def access_after_resume(accounts: Accounts, reader: Reader, view: View) -> Acces
     )
 
 
+def list_spared_access(accounts: Accounts, reader: Reader) -> list[Access]:
+    """Return the access that a key, or each key of a user, has during its suspension."""
+    if isinstance(reader, KeyRecord):
+        keys = [reader]
+    else:
+        now_ms = accounts.keys.repository.now_ms()
+        usable = (key for key in accounts.all() if key.is_usable(now_ms))
+        keys = [key for key in usable if key.user_id == reader.user_id]
+    return [access for access in map(accounts.access, keys) if access is not None]
+
+
 def list_uploads(
-    view: View, reader: Access, viewer: Access, since_ms: int, check: Callable[[], object]
+    view: View,
+    reader: Access,
+    is_listed: Callable[[TreePath], bool],
+    since_ms: int,
+    check: Callable[[], object],
 ) -> list[UploadItem]:
-    """Return what has changed since a time and both may read: new paths first, latest first."""
-    changes = {
-        path: change
-        for path, change in _read_changes(view, reader, since_ms, check)
-        if viewer.may_read(path)
-    }
-    new_paths = {path for path, change in changes.items() if change.is_new}
+    """Return what has changed since a time and may be read: new paths first, latest first."""
+    recent = _read_changes(view, reader, since_ms, check)
+    changes = {change.path: change for change in recent if is_listed(change.path)}
+    live = {path: change for path, change in changes.items() if not change.version.deleted}
+    new_paths = {path for path, change in live.items() if change.is_new}
     is_new_folder = cache(partial(_is_new_folder, view, new_paths))
-    groups = defaultdict[TreePath, list[_Change]](list)
+    is_folder = cache(view.is_folder)
+    groups = defaultdict[tuple[TreePath, bool], list[_Change]](list)
     for path, change in changes.items():
-        if change.is_new:
-            folders = sorted(ancestors(path), key=len)
-            groups[next(filter(is_new_folder, folders), path)].append(change)
+        check()
+        folders = sorted(ancestors(path), key=len)
+        if change.version.deleted:
+            last = items.locate(view, items.Reference(path, change.version.created)).reference.path
+            # A denial of the path to which it was moved covers its past too.
+            if last == path or not (last in changes or reader.denies(last)):
+                groups[next(filterfalse(is_folder, folders), path), True].append(change)
+        elif change.is_new:
+            groups[next(filter(is_new_folder, folders), path), False].append(change)
         elif change.version.kind != Kind.DIRECTORY:
-            groups[path].append(change)
-    uploads = [_describe(view, path, group) for path, group in groups.items()]
+            groups[path, False].append(change)
+    uploads = [_describe(path, group) for (path, _), group in groups.items()]
     return sorted(uploads, key=lambda one: (not one.is_new, -one.uploaded_at, one.path))
 
 
 def _read_changes(
     view: View, access: Access, since_ms: int, check: Callable[[], object]
-) -> Iterator[tuple[TreePath, _Change]]:
+) -> Iterator[_Change]:
     def is_recent(version: Version) -> bool:
-        return not version.deleted and version.updated >= since_ms
+        return version.updated >= since_ms and not (version.deleted and version.is_folder)
 
     def is_wanted(_: bytes, versions: tuple[Version, ...]) -> bool:
         return any(map(is_recent, versions))
 
     recent = RecentEntries(view, ROOT, access, is_wanted, check)
     for _, key, data in recent.take(1, since_ms):
-        path, version = from_key(key), next(filter(is_recent, decode_entry(data).versions))
-        yield path, _Change(version, _has_arrived_since(view, path, version, since_ms))
+        check()
+        path = from_key(key)
+        version = min(filter(is_recent, decode_entry(data).versions), key=attrgetter("deleted"))
+        is_new = _has_arrived_since(view, path, version, since_ms)
+        if version.deleted and is_temporary(path):
+            continue  # a denied reader never sees its history
+        if is_new or not version.deleted or _was_written_since(view, path, since_ms):
+            yield _Change(path, version, is_new)
+
+
+def _was_written_since(view: View, path: TreePath, since_ms: int) -> bool:
+    return any(past.arrived_ms >= since_ms for past in past_versions(view, path))
 
 
 def _has_arrived_since(view: View, path: TreePath, version: Version, since_ms: int) -> bool:
@@ -129,11 +166,12 @@ def _is_new_folder(view: View, new_paths: Collection[TreePath], folder: TreePath
     return all(from_key(key) in new_paths for key, _ in view.walk(folder))
 
 
-def _describe(view: View, path: TreePath, group: list[_Change]) -> UploadItem:
+def _describe(path: TreePath, group: list[_Change]) -> UploadItem:
     return UploadItem(
         path=path,
-        is_folder=view.is_folder(path),
-        is_new=group[0].is_new,
+        is_folder=any(change.path != path or change.version.is_folder for change in group),
+        is_new=any(change.is_new for change in group),
+        is_deleted=group[0].version.deleted,
         files=sum(change.version.kind != Kind.DIRECTORY for change in group),
         uploaded_at=max(change.version.updated for change in group),
     )

@@ -5,7 +5,17 @@ import pytest
 from aeorsync.storage.records import bound_rules, spared_folders
 from aeorsync.storage.records.accounts import KEY_SCHEMA
 from aeorsync.storage.records.json_records import RecordStore
-from tests.support.api.bindings import NONE, READ, WRITE, Holder, move, now, put, suspensions
+from tests.support.api.bindings import (
+    NONE,
+    READ,
+    WRITE,
+    Holder,
+    delete,
+    move,
+    now,
+    put,
+    suspensions,
+)
 from tests.support.api.people import sign_in
 from tests.support.api.public_links import CURL
 
@@ -305,6 +315,55 @@ def test_the_list_of_a_person_covers_their_shares(call):
     report(call, HR)
     put(call, "/docs/people/pay", "/private/plan")
     assert listed(call) == {"/docs/people": 1}
+
+
+def test_the_list_omits_the_own_folder_that_a_suspended_person_can_read(call, bo):
+    report(call, HR)
+    assert bo.can_write("/bo/essay")
+    assert listed(call) == {}
+
+
+@pytest.mark.parametrize(
+    ("moved_to", "is_deleted", "expected"),
+    [
+        (None, True, {"/docs/back": True}),
+        ("/docs/other", False, {"/docs/other": False}),
+        ("/docs/other", True, {"/docs/other": True}),
+        ("/private", False, {"/docs/back": True}),
+        (f"{HR}/back", False, {}),
+    ],
+)
+def test_denying_the_listed_paths_hides_an_upload_that_has_gone_again(
+    call, eve, moved_to, is_deleted, expected
+):
+    report(call, HR)
+    put(call, "/docs/back/2025/pay", "/docs/back/contract")
+    now(call)
+    call.json("POST", "/versions/snapshots", json={"name": "then"})
+    if moved_to:
+        move(call, "/docs/back", moved_to)
+    if is_deleted:
+        delete(call, moved_to or "/docs/back")
+    uploads = review(call)["uploads"]
+    assert {one["path"]: one["is_deleted"] for one in uploads} == expected
+    assert all((one["is_folder"], one["files"]) == (True, 2) for one in uploads)
+    assert resume(call, deny=list(expected)).is_success
+    assert eve.read(MENU, snapshot="then") == MENU
+    assert eve.read("/docs/back/contract", snapshot="then") is None
+    trash = call.json("GET", "/files/deleted", params={"path": "/docs"}, headers=eve.headers)
+    assert trash["items"] == []
+
+
+@pytest.mark.usefixtures("eve")
+def test_a_deleted_file_is_listed_by_itself_and_only_if_it_was_written_since(call):
+    put(call, "/docs/old/untouched", "/docs/old/overwritten", "/docs/old/kept")
+    call.here.wait(2 * DAY_MS)
+    report(call, HR)
+    put(call, "/docs/old/overwritten", "/docs/new/pay", "/docs/new/kept", text="secret")
+    now(call)
+    for path in ("/docs/old/untouched", "/docs/old/overwritten", "/docs/new/pay"):
+        delete(call, path)
+    assert listed(call) == {"/docs/old/overwritten": 1, "/docs/new/pay": 1, "/docs/new": 1}
 
 
 # Resuming

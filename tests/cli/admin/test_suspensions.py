@@ -91,6 +91,29 @@ def test_a_script_resumes_without_a_question(run: Run, node: NodeProcess) -> Non
     assert can_read(node, key, "/script/menu")
 
 
+def test_a_deleted_upload_is_shown_and_can_be_denied(run: Run, node: NodeProcess) -> None:
+    key = suspend_a_reader(run, node, "trash")
+    with Client(node.url, node.key) as client:
+        client.delete("/trash/people", recursive=True)
+    shown = aeorsync("keys", "resume", "trash", typed=b"n\n", code=Exit.FAILED).stderr
+    [row] = [line for line in shown.splitlines() if "/trash/people/ (1 file)" in line]
+    assert "deleted" in row
+    assert b"warning" not in run("keys", "resume", "trash", "--deny", "trash/people").stderr
+    assert can_read(node, key, "/trash/menu")
+
+
+def test_a_denial_that_matches_nothing_needs_a_confirmation(run: Run, node: NodeProcess) -> None:
+    key = suspend_a_reader(run, node, "typo")
+    resume = "keys", "resume", "typo", "--deny"
+    for wrong in ("typo/People", "/home/ada/typo/people", "people", "typo/peo*"):
+        assert b"--yes" in run(*resume, wrong, code=Exit.USAGE).stderr
+    shown = aeorsync(*resume, "typo/People", typed=b"n\n", code=Exit.FAILED).stderr
+    assert shown.index("letter case matters") < shown.index("Resume?")
+    assert not can_read(node, key, "/typo/menu")
+    assert b"matches nothing" in run(*resume, "typo/later", "--yes").stderr
+    assert can_read(node, key, "/typo/menu")
+
+
 def test_a_node_that_cannot_deny_while_resuming_is_not_asked_to_resume(
     run: Run, node: NodeProcess, monkeypatch: pytest.MonkeyPatch
 ) -> None:

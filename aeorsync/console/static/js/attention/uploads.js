@@ -5,12 +5,14 @@ import { checkboxField, checkboxInput, h, isolatedText, paragraph, replaceConten
 import { formatAbsoluteTime, formatCount, formatNumber, formatRelativeTime } from "../parts/formatting.js";
 import { t } from "../parts/translation.js";
 
-/** @typedef {{path: string, is_folder: boolean, is_new: boolean, files: number, uploaded_at: number}} Upload */
+/** @typedef {{path: string, is_folder: boolean, is_new: boolean, is_deleted: boolean, files: number, uploaded_at: number}} Upload */
 /** @typedef {{since: number, uploads: Upload[], more: number, state: string}} Uploads */
 
 /** @param {Upload} upload */
-function describe({ is_folder: isFolder, is_new: isNew, files, uploaded_at: uploadedAt }) {
+function describe({ is_folder: isFolder, is_new: isNew, is_deleted: isDeleted, files, uploaded_at: uploadedAt }) {
   const when = formatRelativeTime(uploadedAt);
+  if (isDeleted && isFolder) return t`Deleted folder with ${formatCount(files, "file")}, still in the history, ${when}`;
+  if (isDeleted) return t`Deleted file, still in the history, ${when}`;
   if (isFolder) return t`New folder with ${formatCount(files, "file")}, ${when}`;
   return isNew ? t`New file, ${when}` : t`Changed file, ${when}`;
 }
