@@ -5,6 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 import typer
 
@@ -20,6 +21,8 @@ from aeorsync.server.backup_api import serve_backup
 from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup
 from aeorsync.storage.maintenance.verify import describe_range
 
+_ADDRESS: Final = "http://localhost:0"  # no server has it
+
 
 @dataclass(frozen=True, repr=False, eq=False, kw_only=True)
 class _BackupOptions(RequestOptions):
@@ -27,9 +30,9 @@ class _BackupOptions(RequestOptions):
 
     @property
     def node(self) -> InProcessNode:
-        """The backup, at an address that no server has."""
+        """The backup, served in this process."""
         serve = partial(serve_backup, self.backup)
-        return InProcessNode("http://localhost:0", None, open_connection=serve)
+        return InProcessNode(_ADDRESS, None, open_connection=serve)
 
 
 def read_backup(
@@ -61,7 +64,12 @@ def read_backup(
 def _run_command(command: Callable[..., None], backup: OpenedBackup, *, as_json: bool) -> None:
     try:
         command(caller=_BackupOptions(as_json=as_json, backup=backup))
-    except (CommandError, typer.Exit):
+    except (CommandError, typer.Exit) as error:
         if backup.has_changed():
             print_warning("The backup was updated meanwhile. Run the command again.")
+        if isinstance(error, CommandError) and error.message.startswith(_ADDRESS):
+            # The client takes the backup for a server, and puts the cause after its own words.
+            cause = error.message.split(": ", 1)[-1].partition("; ")[0]
+            text = f"{backup.folder} cannot be read: {cause}. Fix that, and run the command again"
+            raise CommandError(text, Exit.DATA_UNUSABLE, is_reported=error.is_reported) from error
         raise

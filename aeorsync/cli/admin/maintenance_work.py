@@ -31,12 +31,13 @@ from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress as Tell
 from aeorsync.runtime.redact import escape_unprintable, redact
-from aeorsync.storage.backup.destination import is_backup, repair_marker
+from aeorsync.storage.backup.destination import is_backup, refusal, repair_marker
 from aeorsync.storage.backup.inspection import (
     OpenedBackup,
     explain_read_errors,
     inspect_backup,
     read_origin,
+    reword_for_backup,
 )
 from aeorsync.storage.backup.state import describe_lacking, read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
@@ -51,6 +52,7 @@ from aeorsync.storage.transfer.importing import import_archive
 _MAX_SHOWN: Final = 100
 _HASH_PATTERN: Final = re.compile(r"\b([0-9a-f]{8})[0-9a-f]{56}\b")
 """Matches a hash, which is abbreviated in text output."""
+_KEEP_OLD_BACKUP: Final = "Until then keep this one, since a restore saves all that is readable"
 
 
 def gc(data: str | None, *, dry_run: bool, deleted: bool, as_json: bool) -> None:
@@ -69,8 +71,9 @@ def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     """Check every chunk, every tree node and every file; list damage path by path."""
     folder = find_data_folder(data)
     is_of_backup = is_backup(folder.path)
+    is_database_damaged = False
     if is_of_backup and not repair:
-        found = _verify_backup(folder.path, as_json=as_json)
+        found, is_database_damaged = _verify_backup(folder.path, as_json=as_json)
     else:
         with (
             _open_repository(folder) as repository,
@@ -80,18 +83,25 @@ def verify(data: str | None, *, repair: bool, as_json: bool) -> None:
     if is_of_backup and repair:
         with inspect_backup(folder.path) as backup:
             _add_backup_damage(found, backup)
+            is_database_damaged = backup.salvage.is_needed
     if as_json:
         print_json(asdict(found) | {"findings": msgspec.to_builtins(found.findings)})
     else:
         _print_verify_result(found, repair=repair, is_backup=is_of_backup)
+        if found.count:
+            print_text(
+                _advise_on_backup(repair=repair, is_database_damaged=is_database_damaged)
+                if is_of_backup
+                else _advise_on_node(repair=repair)
+            )
         if not is_of_backup:
             _recommend_backup(folder.path, found)
     if found.count:
         raise typer.Exit(Exit.DAMAGED)
 
 
-def _verify_backup(folder: Path, *, as_json: bool) -> VerificationResult:
-    """Verify all that a restore needs, without writing to the backup."""
+def _verify_backup(folder: Path, *, as_json: bool) -> tuple[VerificationResult, bool]:
+    """Verify a backup without writing to it. Also return whether its database is damaged."""
     with (
         inspect_backup(folder) as backup,
         explain_read_errors(folder),
@@ -101,11 +111,14 @@ def _verify_backup(folder: Path, *, as_json: bool) -> VerificationResult:
         _add_backup_damage(result, backup)
         if result.count:
             backup.require_unchanged()
-    return result
+    return result, backup.salvage.is_needed
 
 
 def _add_backup_damage(result: VerificationResult, backup: OpenedBackup) -> None:
-    """Add the damage that was found when the backup was opened."""
+    """Word the findings for a backup, and add the damage that was found when it was opened."""
+    result.findings = [
+        msgspec.structs.replace(one, text=reword_for_backup(one.text)) for one in result.findings
+    ]
     for sentence in backup.damage:
         result.add("database", None, sentence)
     for description in backup.salvage.lost_records:
@@ -220,6 +233,8 @@ def _open_unlocked_repository(folder: DataFolder) -> Repository:
     try:
         return open_repository(folder, new_node_id())
     except StartupError as error:
+        if error.exit_code == Exit.DATA_UNUSABLE and is_backup(folder.path):
+            _reject_damaged_backup(folder.path)  # the store's own advice is for a node
         if error.exit_code != Exit.DATA_LOCKED:
             raise
         how = ": aeorsync service stop node" if folder.path == _find_service_data() else ""
@@ -228,6 +243,13 @@ def _open_unlocked_repository(folder: DataFolder) -> Repository:
             "garbage on a running node: POST /system/gc"
         )
         raise StartupError(text, Exit.DATA_LOCKED) from error
+
+
+def _reject_damaged_backup(folder: Path) -> None:
+    with inspect_backup(folder) as backup:
+        if backup.salvage.is_needed:
+            reason = f"the database in {folder} is damaged, and cannot be repaired"
+            raise refusal(reason, f"Make a backup in a new folder. {_KEEP_OLD_BACKUP}")
 
 
 @contextmanager
@@ -298,18 +320,25 @@ def _print_verify_result(found: VerificationResult, *, repair: bool, is_backup: 
     if rest:
         print_text(f"... and {rest} more; --json lists up to {len(found.findings)}")
     print_text(f"{found.count} damaged", "bold red")
-    if is_backup and repair:
-        print_text("Update the backup to copy the damaged data from the node again.")
-    elif is_backup:
-        print_text("Repeat this with --repair and then update the backup, or make a new one.")
-    elif repair:
-        print_text(
+
+
+def _advise_on_backup(*, repair: bool, is_database_damaged: bool) -> str:
+    if is_database_damaged:
+        return (
+            "Update the backup, and verify it again. If the update fails, make a backup in a new "
+            f"folder. {_KEEP_OLD_BACKUP}."
+        )
+    if repair:
+        return "Update the backup to copy the damaged data from the node again."
+    return "Repeat this with --repair and then update the backup, or make a new one."
+
+
+def _advise_on_node(*, repair: bool) -> str:
+    if repair:
+        return (
             "Start the node to fetch the damaged data from its peers, or upload the files again."
         )
-    else:
-        print_text(
-            "--repair fixes what it can locally and lets the node fetch the rest from its peers."
-        )
+    return "--repair fixes what it can locally and lets the node fetch the rest from its peers."
 
 
 def _recommend_backup(data: Path, result: VerificationResult) -> None:

@@ -55,11 +55,11 @@ from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.database_copies import remove_database
 from aeorsync.storage.backup.destination import Origin, explain_errors, is_backup, refusal
 from aeorsync.storage.backup.disks import DiskRisk, find_disk_risk
-from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup
+from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup, reword_for_backup
 from aeorsync.storage.backup.peer_states import PEER_STATES
 from aeorsync.storage.backup.state import STATE_FILE, describe_lacking, read_state
 from aeorsync.storage.data_folder import DataFolder, open_repository
-from aeorsync.storage.maintenance.verify import CURRENT, verify
+from aeorsync.storage.maintenance.verify import CURRENT, VerificationResult, verify
 from aeorsync.storage.random_ids import new_node_id
 from aeorsync.storage.records.accounts import Accounts, new_root_key
 from aeorsync.storage.records.members import Members
@@ -113,6 +113,8 @@ def restore(
             restored = _stage(plan, opened)
             if plan.originals and not restored.is_intact:  # they may still have that content
                 confirm("The backup is damaged. Replace the original node anyway?", assume_yes=yes)
+            if plan.new == plan.backup and not restored.is_intact:
+                _verify(plan.backup, repair=True)  # only now may the backup be changed
             for path in plan.originals:
                 retire(path, new)
         _install(plan)
@@ -197,7 +199,7 @@ def _stage(plan: _RestorePlan, backup: OpenedBackup) -> _Restored:
     if plan.is_default:
         make_folders(app_directory("XDG_DATA_HOME").parent)
     if plan.new == plan.backup:
-        restored = _verify(plan.backup)
+        restored = _report_findings(_verify(plan.backup, repair=False), is_of_backup=True)
         if backup.has_lost_peer_states:
             remove_database(plan.backup / PEER_STATES)
     else:
@@ -421,26 +423,32 @@ def _copy(source: Path | OpenedBackup, target: Path) -> _Restored:
     # A backup inherits a node's damage flags, although it may still have all the content. So the
     # copy is verified before it counts as damaged. That also tells lost files from those that
     # other nodes store.
-    restored = _verify(target)
-    if restored.is_intact and origin.unreadable_chunks and isinstance(source, OpenedBackup):
-        # Verification accepts that deleted files and those with limited copies lack content.
+    is_restore = isinstance(source, OpenedBackup)
+    restored = _report_findings(_verify(target, repair=is_restore), is_of_backup=is_restore)
+    if restored.is_intact and origin.unreadable_chunks and is_restore:
+        # Verification accepts that deleted files lack content.
         print_warning(
-            "Some content is damaged. It can belong to deleted files, old versions, files in "
-            "folders that limit their copies, or no file at all."
+            "Some content is damaged. It can belong to deleted files, old versions, or no file "
+            "at all."
         )
         return restored._replace(is_intact=False)
     return restored
 
 
-def _verify(folder: Path) -> _Restored:
-    """Verify a copy, and list what is damaged."""
+def _verify(folder: Path, *, repair: bool) -> VerificationResult:
+    """Verify a copy. ``repair`` records its losses, so that the node reports and fetches them."""
     with (
         closing(open_repository(DataFolder(folder), new_node_id())) as repository,
         show_progress(as_json=False) as progress,
     ):
-        result = verify(repository, progress)
+        return verify(repository, progress, repair=repair)
+
+
+def _report_findings(result: VerificationResult, *, is_of_backup: bool) -> _Restored:
+    """List what is damaged in a copy."""
     for finding in result.findings[:_MAX_LISTED]:
-        print_escaped_warning(f"Damaged: {finding.path or finding.kind}: {finding.text}")
+        text = reword_for_backup(finding.text) if is_of_backup else finding.text
+        print_escaped_warning(f"Damaged: {finding.path or finding.kind}: {text}")
     if result.count > _MAX_LISTED:
         print_warning(f"... and {result.count - _MAX_LISTED} more")
     if any(one.kind == "node" and one.path and one.tree == CURRENT for one in result.findings):
@@ -531,8 +539,7 @@ def _remove_damaged_accounts(repository: Repository, accounts: Accounts) -> None
     lost_chunks = repository.commit(accounts.remove_damaged).result()
     if not lost_chunks:
         return
-    # While a chunk is recorded as lost, which lasts a week, backups report the node as damaged.
-    for chunk in lost_chunks:
+    for chunk in lost_chunks:  # no record needs them any more
         LOST_CHUNKS.at(chunk.hex()).remove(repository.store)
     print_warning(
         "Damaged account records were removed. Add any missing person, device, share "

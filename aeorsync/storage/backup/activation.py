@@ -74,8 +74,8 @@ def retire(old: Path, new: Path) -> None:
 def forget_losses(folder: Path) -> None:
     """Remove the original node's records of lost content from a copy that was found complete.
 
-    A backup of the restored node would otherwise report it as damaged, until the node has run for
-    long enough to remove them itself.
+    The restored node would otherwise ask its peers for that content, and its backups would report
+    the original's missing packs as damage.
     """
     with closing(open_backup(folder)) as store:
         PACKS_MISSING_SINCE.remove(store)

@@ -45,7 +45,7 @@ from aeorsync.storage.backup.destination import (
 from aeorsync.storage.backup.inspection import OpenedBackup, inspect_backup
 from aeorsync.storage.backup.peer_states import read_peer_states, write_peer_states
 from aeorsync.storage.backup.reader import FolderReader, is_corruption, is_node
-from aeorsync.storage.backup.walking import BackupWalk, may_lack_content
+from aeorsync.storage.backup.walking import BackupWalk, list_lost_chunks, may_lack_content
 from aeorsync.storage.data_folder import DATA_DAMAGED, DATA_UNUSABLE, DataFolder
 from aeorsync.storage.random_ids import DATABASE_ID
 from aeorsync.storage.store.base import (
@@ -176,7 +176,7 @@ def _update(
             next_round = checking.check_old_chunks(reader, target, previous, now_ms, progress)
             is_backup_readable = next_round is not None
             origin.check_round = next_round or previous.check_round
-        has_all_chunks = _copy_chunks(reader, target, origin, progress)
+        has_all_chunks = _copy_chunks(reader, target, snapshot, origin, progress)
         if not has_all_chunks:
             continue
         # A new key must not be stored with the records from before its rotation.
@@ -242,8 +242,9 @@ def _refuse_older_or_emptier(
     if previous.seq > last_seq_of_epoch(snapshot.epochs, snapshot.head, previous.epoch):
         reason = f"{destination} has changes that this node lacks"
         raise _refusal_to_overwrite(reason, reader, destination)
-    # Otherwise the check follows the walk, which finds out what the backup keeps.
-    if not may_lack_content(snapshot):
+    # Otherwise the check follows the walk, which finds out what the backup keeps, and whether
+    # a file needs the lost chunks.
+    if not (may_lack_content(snapshot) or list_lost_chunks(snapshot)):
         _refuse_emptier(reader, target, destination, origin)
 
 
@@ -289,7 +290,7 @@ def _is_already_walked(
     reader: FolderReader, target: EmbeddedStore, snapshot: MovableStoreState, previous: Origin
 ) -> bool:
     """Whether the last run proved the same trees complete, and no data is added or removed."""
-    if previous.is_damaged:
+    if previous.is_damaged or list_lost_chunks(snapshot):
         return False
     if previous.lacking_files is None:
         return False  # the last run was made by an older version, which did not count them
@@ -319,7 +320,7 @@ def _walk(
         start = END.read(target) or START_OF_PACKS
         reader.rows("DELETE FROM new_chunks")
         checking.replace_chunks(reader, target, damaged)
-        _copy_chunks(reader, target, origin, progress)
+        _copy_chunks(reader, target, snapshot, origin, progress)
         checking.check_new_chunks(reader, target, start, progress)
 
 
@@ -339,7 +340,7 @@ def _commit(
         previous is None or previous.must_erase or purges != target.list_records("purges")
     )
     # Retain the chunks that only the backup has because the node has lost them.
-    lost = {bytes.fromhex(name) for space, name in notes if space == LOST_CHUNKS.space}
+    lost = list_lost_chunks(snapshot)
     if previous:
         lost |= previous.spared
     for sizes in reader.chunk_batches("old_chunks"):
@@ -368,18 +369,21 @@ def _take_snapshot(reader: FolderReader) -> tuple[MovableStoreState, Origin]:
             host=socket.gethostname(),
             path=str(reader.folder.resolve()),
         )
-    has_missing_packs = PACKS_MISSING_SINCE.key in snapshot.notes
-    has_lost_chunks = any(space == LOST_CHUNKS.space for space, _ in snapshot.notes)
-    origin.is_damaged |= has_missing_packs or has_lost_chunks
+    origin.is_damaged |= PACKS_MISSING_SINCE.key in snapshot.notes
     return snapshot, origin
 
 
 def _copy_chunks(
-    reader: FolderReader, target: EmbeddedStore, origin: Origin, progress: Progress
+    reader: FolderReader,
+    target: EmbeddedStore,
+    snapshot: MovableStoreState,
+    origin: Origin,
+    progress: Progress,
 ) -> bool:
     """Copy the missing chunks, and return False if the node has removed any of them meanwhile.
 
-    Chunks that are damaged in the source are skipped, and counted in ``origin``.
+    Chunks that are damaged in the source are skipped, and counted in ``origin``. A restore also
+    records them as lost in ``snapshot``, so that the node asks its peers for them.
     """
     ((total,),) = reader.rows("SELECT coalesce(sum(stored), 0) FROM new_chunks")
     if reader.has_clones and total > target.disk_space.available_bytes():
@@ -399,6 +403,8 @@ def _copy_chunks(
             if chunk is None:
                 origin.is_damaged = True
                 origin.unreadable_chunks += 1
+                if reader.is_backup:
+                    snapshot.notes[LOST_CHUNKS.at(name.hex()).key] = b""
             else:
                 chunks.append(chunk)
         target.put_chunks(compress_cloned(reader, chunks), are_missing=True)

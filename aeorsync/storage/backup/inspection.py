@@ -15,6 +15,7 @@ to be lost, but are never mistaken for other content, since a chunk is named by 
 """
 
 import errno
+import re
 import sqlite3
 from collections.abc import Collection, Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -205,6 +206,11 @@ def explain_read_errors(folder: Path) -> Iterator[None]:
     except (AeorError, OSError, sqlite3.Error) as error:
         text = f"{folder} cannot be read: {_describe_failure(error)}"
         raise StartupError(text, DATA_UNUSABLE) from error
+
+
+def reword_for_backup(problem: str) -> str:
+    """Return a problem that verification has found in a backup, which it takes for a node."""
+    return re.sub("missing (from|on) this node", "damaged or missing in the backup", problem)
 
 
 @contextmanager

@@ -89,7 +89,7 @@ def salvage_database(scratch: Path, backup: Path) -> Salvage:
         head = HEAD.read(reader)
     with closing(databases.connect(scratch / _DATABASE)) as database, database:
         if bodies := list(filter(is_node, find_damaged_nodes(database).values())):
-            repairs.append("some tree nodes do not match their names")
+            repairs.append("the list of files is damaged, so only its readable parts are used")
             insert_nodes(database, {node_id(body): body for body in bodies})
         if head is not None and repair_conflict_list(database, head.root):
             repairs.append("the list of conflicts is damaged, so it is derived from the files")

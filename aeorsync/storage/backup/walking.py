@@ -10,7 +10,7 @@ up, because `storage.backup.checking` reads them. Three kinds of content may be 
 
 If the backup has content of the second kind, it keeps that for as long as a tree refers to it,
 although the node has dropped it. A purge removes those references. The walk counts the current
-files that the backup lacks.
+files that the backup lacks. Content that the node has lost is damage only while a file needs it.
 """
 
 from contextlib import suppress
@@ -29,6 +29,7 @@ from aeorsync.storage.commit.tree_retention import COMPLETE_TREES, DAMAGED_TREES
 from aeorsync.storage.content.files import FileReader, NonQuarantiningSource
 from aeorsync.storage.records.placement import COMPLETE_DIGEST_KEY, MISSING_CONTENT_KEY
 from aeorsync.storage.records.policies import POLICIES, build_table, parse_policy
+from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.embedded import EmbeddedStore
 from aeorsync.storage.store.movable import MovableStoreState
 from aeorsync.storage.tree.snapshot_records import (
@@ -49,6 +50,11 @@ def may_lack_content(snapshot: MovableStoreState) -> bool:
     return MISSING_CONTENT_KEY in snapshot.notes or COMPLETE_DIGEST_KEY in snapshot.notes
 
 
+def list_lost_chunks(snapshot: MovableStoreState) -> set[bytes]:
+    """Return the chunks that a node has recorded as lost, whether or not a file needs them."""
+    return {bytes.fromhex(name) for space, name in snapshot.notes if space == LOST_CHUNKS.space}
+
+
 class BackupWalk:
     """Compares what the source's new head needs with what the backup and the source have."""
 
@@ -59,6 +65,7 @@ class BackupWalk:
         self._backup = backup
         self._snapshot = snapshot
         self._files = FileReader(NonQuarantiningSource(backup))
+        self._lost_chunks = list_lost_chunks(snapshot)
         self._policies = PolicyTable()
         # Whether the node may still have to fetch the content of any file from its peers.
         self._is_catching_up = MISSING_CONTENT_KEY in snapshot.notes
@@ -187,14 +194,17 @@ class BackupWalk:
         """Keep what the backup has of an entry, and return whether it has the live versions."""
         has_live_versions = True
         for version in decode_entry(entry).versions:
-            is_whole = self._keep_content(version.content.depth, version.content.refs)
+            content = version.content
+            is_whole = self._keep_content(content.depth, content.refs, is_deleted=version.deleted)
             if not (is_whole or version.deleted):
                 has_live_versions = False
         return has_live_versions
 
-    def _keep_content(self, depth: int, refs: bytes) -> bool:
+    def _keep_content(self, depth: int, refs: bytes, *, is_deleted: bool) -> bool:
         """Keep the chunks that ``refs`` leads to, and return whether the backup has them all."""
         sizes = dict(check_references(refs))
+        if not (is_deleted or self._lost_chunks.isdisjoint(sizes)):
+            self.is_complete = False
         self._source.keep_in_backup(sizes)
         missing = self._backup.missing(sizes)
         is_whole = not missing
@@ -202,7 +212,7 @@ class BackupWalk:
             return is_whole
         for name in sizes.keys() - missing:
             piece = self._read_piece(name, sizes[name])
-            if piece is None or not self._keep_content(depth - 1, piece):
+            if piece is None or not self._keep_content(depth - 1, piece, is_deleted=is_deleted):
                 is_whole = False
         return is_whole
 

@@ -23,6 +23,7 @@ from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.errors import BadRequestError, CorruptError, StartupError
 from aeorsync.runtime.system import files
+from aeorsync.storage.backup.checking import ANY_AGE
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import ORIGIN, mark_backup, open_backup
 from aeorsync.storage.backup.inspection import inspect_backup
@@ -31,9 +32,11 @@ from aeorsync.storage.maintenance.verify import verify
 from aeorsync.storage.snapshots.snapshots import _save, commit, make_fork, make_snapshot
 from aeorsync.storage.store.base import LOST_CHUNKS
 from aeorsync.storage.store.embedded import EmbeddedStore
+from aeorsync.storage.store.packs import BorrowedPacks
 from aeorsync.storage.tree.snapshot_records import Snapshot
 from tests.storage.stores import flip_bit, pack_files
 from tests.support.backups import back_up, collect, opened, read_files, write_conflict, write_files
+from tests.support.cycles import remove
 from tests.support.repositories import get
 
 OLD = {f"/note-{number:03}": Random(number).randbytes(200) for number in range(150)}
@@ -589,7 +592,7 @@ def test_a_whole_restore_does_not_inherit_the_losses_of_its_original(usb: Path, 
     with opened(first) as node:
         if loss != "all packs":
             LOST_CHUNKS.at(chunk_id(b"garbage").hex()).write(node, 0)
-    assert exit_code(commands.run, data=str(first)) == 20
+    assert exit_code(commands.run, data=str(first)) == (20 if loss == "all packs" else 0)
     assert restore(usb, second) == 0
     relocation.move(str(second), moved, as_json=False)
     assert exit_code(commands.run, usb, data=str(moved)) == 0
@@ -602,3 +605,80 @@ def test_a_restore_does_not_attribute_lost_files_to_other_nodes(usb: Path) -> No
     assert back_up(write_files(first, {}), usb).is_damaged
     with pytest.raises(StartupError, match=r"the backup is damaged\. See"):
         commands.restore(usb, data=str(usb.with_name("second")), yes=True, no_service=True)
+
+
+def damage_note(folder: Path) -> None:
+    flip_bit(folder / PACK, (folder / PACK).read_bytes().index(CURRENT["/note-2"]))
+
+
+def printed(capsys: pytest.CaptureFixture[str]) -> str:
+    return " ".join("".join(capsys.readouterr()).split())
+
+
+@pytest.mark.parametrize("target", ["node", "usb"])
+@pytest.mark.parametrize("damage", ["flipped", "absent"])
+def test_a_restored_node_knows_which_content_it_has_lost(
+    usb: Path, target: str, damage: str
+) -> None:
+    name = chunk_id(CURRENT["/note-2"])
+    if damage == "flipped":
+        damage_note(usb)
+    else:
+        with closing(open_backup(usb)) as store:
+            store.sweep((), {name}, ANY_AGE)
+            store.compact(0, should_continue=lambda: True)
+    assert restore(usb, usb.with_name(target)) == 20
+    with opened(usb.with_name(target)) as node:
+        assert node.lost_chunks.list_to_fetch(10) == [name]
+
+
+def test_backups_succeed_again_once_the_damaged_file_is_deleted(usb: Path) -> None:
+    node, name = usb.with_name("node"), chunk_id(CURRENT["/note-2"])
+    assert (restore(usb, node), next_backup(node)) == (0, 0)
+    damage_note(node)
+    assert exit_code(maintenance_work.verify, str(node), repair=True, as_json=False) == 20
+    assert next_backup(node) == 20
+    with opened(node) as repository:
+        remove(repository, "/note-2")
+    assert exit_code(maintenance_work.verify, str(node), repair=False, as_json=False) == 0
+    assert next_backup(node) == 0
+    with opened(node.with_name("next")) as backup:
+        assert backup.store.peek([name]), "the backup has the only copy"
+
+
+@pytest.mark.parametrize(("repair", "code"), [(False, 20), (True, 5)])
+def test_verify_advises_a_new_backup_if_the_database_is_beyond_repair(
+    usb: Path, capsys: pytest.CaptureFixture[str], *, repair: bool, code: int
+) -> None:
+    damage_file(usb / "meta.sqlite3", "first sector", Random(0))
+    try:
+        maintenance_work.verify(str(usb), repair=repair, as_json=False)
+    except typer.Exit as failure:
+        result, text = failure.exit_code, printed(capsys)
+    except StartupError as failure:
+        result, text = failure.exit_code, failure.message
+    assert (result, "a backup in a new folder" in text) == (code, True)
+    assert "--repair" not in text
+    assert "--join" not in text
+
+
+def test_get_names_the_backup_and_the_cause_if_a_pack_cannot_be_opened(usb: Path) -> None:
+    refused = PermissionError(errno.EACCES, "Permission denied")
+    with (
+        patch.object(BorrowedPacks, "_get_open_pack", side_effect=refused),
+        pytest.raises((CommandError, StartupError)) as failure,
+    ):
+        commands.get(usb, ["/"], output=str(usb.with_name("out")))
+    assert failure.value.message.startswith(f"{usb} cannot be read: ")
+    assert ("Permission denied" in failure.value.message, failure.value.exit_code) == (True, 5)
+
+
+def test_content_that_a_backup_lacks_is_not_said_to_be_missing_from_a_node(
+    usb: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    damage_note(usb)
+    assert restore(usb, usb.with_name("node")) == 20
+    assert "is damaged or missing in the backup" in printed(capsys)
+    for repair in True, False:
+        assert exit_code(maintenance_work.verify, str(usb), repair=repair, as_json=False) == 20
+        assert "is damaged or missing in the backup" in printed(capsys)

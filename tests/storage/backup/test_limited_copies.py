@@ -10,6 +10,7 @@ from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import StartupError
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.destination import ORIGIN, open_backup
+from tests.storage.stores import flip_bit, pack_files
 from tests.support.backups import (
     back_up,
     leave_to_other_nodes,
@@ -86,3 +87,22 @@ def test_a_backup_of_an_older_version_is_counted_by_the_next_run(data: Path) -> 
     with closing(open_backup(late)) as store:
         ORIGIN.write(store, origin)
     assert copy_folder(data, late).lacking_files == 2
+
+
+def test_a_lost_chunk_of_a_file_with_limited_copies_is_damage_until_the_file_is_deleted(
+    data: Path,
+) -> None:
+    with opened(data) as node:
+        node.store.quarantine([chunk_id(FILMS["/films/short"])])
+        assert copy_folder(data, data.with_name("usb")).is_damaged
+        remove(node, "/films/short")
+    assert not copy_folder(data, data.with_name("usb")).is_damaged
+
+
+def test_a_restore_records_damaged_content_with_limited_copies_as_lost(data: Path) -> None:
+    copy_folder(data, usb := data.with_name("usb"))
+    (pack,) = pack_files(usb)
+    flip_bit(pack, pack.read_bytes().index(FILMS["/films/short"]))
+    back_up(usb, restored := data.with_name("restored"))
+    with opened(restored) as node:
+        assert node.lost_chunks.list_to_fetch(10) == [chunk_id(FILMS["/films/short"])]
