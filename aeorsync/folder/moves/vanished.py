@@ -21,7 +21,7 @@ from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.model import local
 from aeorsync.folder.model.local import LocalChange, LocalChanges
 from aeorsync.folder.model.steps import Plan, paths_of
-from aeorsync.folder.model.waits import Step, subtree_test
+from aeorsync.folder.model.waits import OUTSIDE_LINK, Step, subtree_test
 from aeorsync.folder.moves import detection, old_nodes
 from aeorsync.folder.pair import ScanScope
 from aeorsync.folder.scan.same_file import Match, find_file_moves, match_file
@@ -45,6 +45,20 @@ async def report_before_plan(
         lost = dict.fromkeys(plan.lost_paths, "")
         await report_once(context, journal.reported_losses, lost, None, checks_state=checks_state)
     await report_items(context, unexplained, checks_state=checks_state)
+    await report_folders(context, await blocking.run(_find_replaced_by_links, context, plan))
+
+
+async def report_folders(context: PassContext, subjects: Mapping[str, str]) -> None:
+    """Report folders that no scan examines any more, given a `Receipt.subject` by server path."""
+    if not subjects:
+        return
+    records, node = context.ledger.journal.reported_folders, await context.server.node_id()
+    if new := await blocking.run(receipts.select_unreported, records, subjects, node, None):
+        try:
+            await context.server.report_vanished({}, is_behind=False, folders=list(new))
+        except NotFoundError:  # an older node has responded
+            await old_nodes.warn_of_denials(context, new, is_behind=False)
+        await blocking.run(_record, context.ledger, records, new, node, "")
 
 
 async def report_items(
@@ -84,12 +98,25 @@ async def report_once(
         await context.server.report_vanished(reported, is_behind=items is None)
     except NotFoundError:  # an older node has responded
         await old_nodes.warn_of_denials(context, reported, is_behind=items is None)
+    await blocking.run(_record, ledger, records, new, node, cursor)
 
-    def record() -> None:
-        with ledger.transaction(durable=False):
-            receipts.add(records, new, node, cursor)
 
-    await blocking.run(record)
+def _record(
+    ledger: Ledger,
+    records: PathRecords[Receipt],
+    subjects: Mapping[str, str],
+    node: int,
+    cursor: str,
+) -> None:
+    with ledger.transaction(durable=False):
+        receipts.add(records, subjects, node, cursor)
+
+
+def _find_replaced_by_links(context: PassContext, plan: Plan) -> dict[str, str]:
+    """Return the folders that are now links to other places, with their subjects. Blocking."""
+    linked = [wait.path for wait in plan.waits if wait.reason is OUTSIDE_LINK]
+    links = {path: context.root.fingerprint(path) for path in linked}
+    return {context.scope.absolute(path): str(one.mtime_ns) for path, one in links.items() if one}
 
 
 def read_identities(ledger: Ledger, paths: Collection[str]) -> dict[str, int]:
