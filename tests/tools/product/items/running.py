@@ -166,7 +166,7 @@ class _Run:
         self.secrets: dict[Audience, str] = {}  # the address of a link, or a key
         self.people: dict[Audience, str] = {}  # their names
         self.denials: dict[str, Audience] = {}  # by the id of the key
-        self.causes: dict[str, str] = {}  # why a laptop may report an item as vanished
+        self.renamed_among_saves: set[str] = set()  # files that may look like backups
         self.texts: dict[str, str] = {}  # by hash
         self.features: set[str] = set()
         self.is_partitioned = self.was_partitioned = False
@@ -476,6 +476,9 @@ class _Run:
         else:
             laptop = self.laptops.get(who, self.cy)
             drafts = self._drafts_on_disk(who)
+            if drafts:
+                renamed = (item for item, action in self.unsent[who] if action == "renamed")
+                self.renamed_among_saves.update(item for item in renamed if item.startswith("F"))
             outcome = laptop.sync()
             if not outcome.failures:
                 self.unsent.pop(who, None)
@@ -736,7 +739,7 @@ class _Run:
             denied = suspensions.resume(self._console, suspension, paths)
             self._log(f"the console resumes the reader of {audience.item}, and denies {denied}")
             self._check_audiences()
-        self.causes.clear()
+        self.renamed_among_saves.clear()
 
     def _explain_question(self, audience: Audience) -> str:
         """Return why the owner was asked. Ordinary renames and saves must suspend nobody."""
@@ -744,7 +747,9 @@ class _Run:
             return "after a partition or a lost node"
         if audience.item in self.model.deleted:
             return "after a deletion"
-        return self.causes.get(audience.item, "UNEXPLAINED")
+        if audience.item in self.renamed_among_saves:
+            return "after a file was renamed and any file was saved"
+        raise InvariantError("no needless question", "a suspension", f"of {audience.item}")
 
     def _count_suspensions(self, files: dict[str, str]) -> None:
         """Check that each share of an item that was never deleted still works."""
