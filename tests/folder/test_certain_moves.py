@@ -28,6 +28,7 @@ from tests.folder.scenarios import (
     deny,
     idle,
     restore_node,
+    suspended_paths,
     sync,
     watching,
     watching_all,
@@ -544,6 +545,7 @@ class TestRestoredNode:
         a.sync()
         assert node.read(f"{moved}/{name}/pay")
         assert node.request("GET", f"/files{moved}/{name}/pay", c.token).status_code == 404
+        assert suspended_paths(a) == [f"{a.remote}/hr"]
 
     @pytest.mark.parametrize("other", ["menu", "pay"])
     @pytest.mark.parametrize("inner", ["", "/list"])

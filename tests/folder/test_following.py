@@ -66,6 +66,7 @@ NOT_MOVED_WITH_ITEMS = {
         "placeholders",
     ),
     "a receipt is for the report of one path": (
+        "reported_folders",
         "reported_for_siblings",
         "reported_items",
         "reported_losses",

@@ -158,7 +158,7 @@ def test_a_directory_that_is_renamed_during_its_upload_is_moved_and_not_deleted(
 
 
 @pytest.mark.parametrize("paths", [SLICE, None], ids=["in-slices", "whole"])
-def test_a_denial_follows_a_file_that_is_moved_onto_one_that_waits_for_its_upload(
+def test_a_denied_file_that_is_moved_onto_a_waiting_upload_is_followed_or_suspends(
     a: Person, b: Person, paths: int | None
 ) -> None:
     a.create_files("secret")

@@ -78,6 +78,8 @@ def test_a_rename_that_a_restored_server_has_lost_suspends_denied_readers(place,
     assert {b"hr/pay", b"hr/unread"} <= set(place.remote_files().values())
     for path in place.remote_files():
         assert place.node.request("GET", f"/files{place.root}/{path}", key).status_code != 200
+    suspensions = place.node.get("/auth/suspensions")["suspensions"]
+    assert any(one["path"].startswith(f"{place.root}/") for one in suspensions)
 
 
 def test_a_denial_follows_renames_and_saves_and_a_deletion_suspends(place):

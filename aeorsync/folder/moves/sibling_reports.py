@@ -86,7 +86,12 @@ def find_possible_backups(moves: Iterable[SiblingMove]) -> list[VanishedItem]:
 
 
 def refresh_receipts(folder: SyncedFolder, siblings: Sequence[SyncedFolder]) -> None:
-    """Copy the siblings' valid receipts, and remove this folder's obsolete ones. Blocking."""
+    """Copy the siblings' valid receipts, and remove this folder's obsolete ones. Blocking.
+
+    The *holder* of a receipt has reported an item for its *owner*. If this folder is the owner,
+    the copy goes to `reported_items`, by its local path. Otherwise it goes to
+    `reported_for_siblings`, by its path on the server.
+    """
     journal = folder.ledger.journal
     records = journal.reported_for_siblings
     obsolete = set(records.all())

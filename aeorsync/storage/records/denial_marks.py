@@ -48,6 +48,7 @@ def _find_current_paths(rules: RuleList, tree: TreeReader) -> set[TreePath]:
     if it has the identity of a missing item, which was then renamed to that temporary name.
     """
     paths = {item: _find_current_path(item, tree) for item in list_denials(without_marks(rules))}
+    # A denial that the owner has made has a `bound_at`, and counts under any name.
     documents = {item for item in paths if item.bound_at or not is_temporary(item.path)}
     missing = {item.created for item in documents if not items.identity_at(tree, paths[item])}
     renamed = {item for item in paths if item.created and item.created in missing}

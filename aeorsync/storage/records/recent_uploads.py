@@ -117,7 +117,8 @@ def list_uploads(
         if change.version.deleted:
             last = items.locate(view, items.Reference(path, change.version.created)).reference.path
             # A denial of the path to which it was moved covers its past too.
-            if last == path or not (last in changes or reader.denies(last)):
+            is_covered_elsewhere = last != path and (last in changes or reader.denies(last))
+            if not is_covered_elsewhere:
                 groups[next(filterfalse(is_folder, folders), path), True].append(change)
         elif change.is_new:
             groups[next(filter(is_new_folder, folders), path), False].append(change)

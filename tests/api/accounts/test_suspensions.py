@@ -123,6 +123,18 @@ def test_a_report_finds_the_denial_under_a_later_name_and_in_another_unicode_for
     assert eve.read(MENU) is None
 
 
+@pytest.mark.usefixtures("eve")
+@pytest.mark.parametrize("is_renamed", [False, True])
+def test_the_report_of_a_folder_covers_all_inside_it_even_after_a_rename(call, is_renamed):
+    put(call, "/other/file")
+    call.json("POST", "/sync/vanished", json={"items": {}, "folders": ["/other"]})
+    assert suspensions(call) == []
+    if is_renamed:
+        move(call, "/docs", "/papers")
+    call.json("POST", "/sync/vanished", json={"items": {}, "folders": ["/docs"]})
+    assert suspensions(call) == [("/papers/hr" if is_renamed else HR, "denied_item_lost")]
+
+
 def test_a_mark_is_not_shown_as_a_rule_and_survives_an_edit_of_a_key(call, eve):
     def rules():
         keys = call.json("GET", "/auth/keys")
