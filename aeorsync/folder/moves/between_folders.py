@@ -11,6 +11,13 @@ item, and the other uploads a copy.
     `_target_uploads`    the new folder would upload it there          nothing ignored is sent
     `_parents_are_same`  no directory above it is renamed or replaced  that rename needs its name
     `_is_outside_both`   neither folder syncs both places              that folder moves it itself
+
+These races lose no content, but can lose shares and links:
+
+- A file moves to a sibling and back before both have synced. Its shares end or stay at the
+  sibling's path, and the original path gets a copy.
+- A file is renamed, and a file from a sibling takes its name before either has synced. The second
+  file can lose its link.
 """
 
 from typing import Final, NamedTuple

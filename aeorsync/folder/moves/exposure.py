@@ -9,6 +9,8 @@
     `forget_withdrawn_work`   notices removed work        taking an edit back is not a deletion
 
 A release applies to one new path. If the item moves on, the user is asked again.
+
+The message about a directory's waiting rename may name one of its subdirectories instead.
 """
 
 from collections import defaultdict

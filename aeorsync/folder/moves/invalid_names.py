@@ -6,6 +6,9 @@ would be uploaded as a new item, without its links and denials. Its old path the
 The move is recognized by the item's inode, and then recorded in the journal, because an editor
 may replace the inode. The wait ends when the invalid path is gone, or the item is found elsewhere
 in the folder.
+
+If an editor has replaced the file meanwhile, it is uploaded as a new file, without its links. If
+someone else renames the item meanwhile, it ends up at both new paths.
 """
 
 import os

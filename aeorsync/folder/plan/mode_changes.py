@@ -3,6 +3,9 @@
 Permissions never cause a conflict or bring back a deleted file. `core.reconcile` therefore does
 not compare them, and they are considered only where it finds both sides equal. A deletion
 also applies to a version that a ``chmod`` has made of the deleted one (`is_only_chmod`).
+
+A ``chmod`` that crosses a deletion still brings the file back if the file's date changes too, if
+it arrives while the deletion is being sent, or if it is a ``chmod +x`` that arrives afterward.
 """
 
 from msgspec.structs import replace

@@ -31,6 +31,18 @@ while it unlocks it, and then reads it again for the checksum with which it dete
 
 The record is written together with the download's synced state. After a crash between the rename
 and that record, a save is based on the download.
+
+A save from the open version is also mistaken for an edit of the download in these rare cases. The
+history keeps the download.
+
+- The save rewrites only the last lines of the file, and the download had removed those lines.
+- Another program has appended to the download.
+- The file is in a mount, and its directory was renamed.
+- Downloads have replaced `reads.MAX_WATCHED_FILES` other files that were used more recently.
+- The file was deleted and created again while the program had it open.
+- The client was killed right after it put the download in place.
+- The program overwrites the file and at once reads it back, while the client is reading the
+  download too, as it does after a ``chmod``.
 """
 
 import heapq
