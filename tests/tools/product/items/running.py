@@ -404,7 +404,9 @@ class _Run:
             self._move(who, entries[path], path, spare)
             self._move(who, entries[other], other, path)
             self._move(who, entries[path], spare, other)
-            if who == "old" and kind == "D":  # see "Clients before 0.4.0" in upgrading.md
+            # Clients before 0.4.0 upload directories that swap names as new ones. Links to them
+            # are suspended, and a deselected one is selected again.
+            if who == "old" and kind == "D":
                 self.has_released_client_swapped = True
 
     def _save_with_backup(self, who: str, path: str) -> None:
