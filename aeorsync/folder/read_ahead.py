@@ -3,7 +3,8 @@
 A pull requests its next batch while it writes the current one (`download.pull`). If the pass then
 ends early for newer changes, those requests go on, and the next pass takes their chunks. A pull
 that has no next batch of its own requests one that an earlier pass has deferred. The line
-therefore stays busy while the client writes, flushes, reads the server's changes and plans.
+therefore stays busy while the client writes, flushes, reads the server's changes and plans. A pull
+reads ahead only on a fast line without a bandwidth limit.
 
 Chunks are named by their content, and each file is verified when it is written. So a chunk that is
 outdated costs only traffic. What the next pass does not take, for example because its file was

@@ -1,4 +1,8 @@
-"""Frees the space of the node's copies soon after clones of ordinary files have replaced them."""
+"""Frees the space of the node's copies soon after clones of ordinary files have replaced them.
+
+The node counts the replaced bytes durably, and compacts their packs without marking.
+`storage.store.clones` decides when that is due.
+"""
 
 import asyncio
 from functools import partial

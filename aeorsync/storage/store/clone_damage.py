@@ -1,7 +1,8 @@
 """Remembers damage in blocks that the node shared with an ordinary file.
 
 Such damage is in both. The node can fetch its chunk again, but the ordinary file keeps the bad
-bytes, and its client would take them for an edit. Their hash tells them from a real edit.
+bytes, and its client would take them for an edit. Their hash tells them from a real edit, so the
+node keeps it after the repair, and the client asks about it before it commits an edit.
 """
 
 import threading

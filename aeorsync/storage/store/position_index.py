@@ -10,6 +10,7 @@ that has a flipped bit, and the integrity check of every backup needs a random r
 
 The position index only saves time. It is absent if the disk was too full to build it, and it may
 be damaged. Readers therefore fall back to `chunks`, and never remove data on its word alone.
+Compaction first compares each pack's part of it with `chunks`.
 """
 
 import sqlite3
