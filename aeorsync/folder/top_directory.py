@@ -9,9 +9,8 @@ The server stores no mode for the top of a private folder, so its local copies a
 
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.core.modes import READ_BITS, missing_read_bits, restrict_mode
 from aeorsync.errors import AeorError, DeniedError, NotFoundError
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
@@ -22,11 +21,14 @@ from aeorsync.runtime.system import files
 from aeorsync.wire.blobs import CommitFolder, CommitRequest
 from aeorsync.wire.headers import format_mode
 
+if TYPE_CHECKING:
+    from aeorsync.client.calls.reads import ReadCalls
+
 _UNUSED_TEMP_FILE_TAG: Final = "0" * 8
 
 
 async def fetch_closed_bits(
-    client: ReadCalls, path: str, *, snapshot: str | None = None, fork: str | None = None
+    client: "ReadCalls", path: str, *, snapshot: str | None = None, fork: str | None = None
 ) -> int:
     """Return the closed bits of a directory on the server; 0 if this key finds none there."""
     try:

@@ -21,7 +21,6 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.client.call import RETRY_TIMEOUT_S
-from aeorsync.client.calls.reads import ReadCalls
 from aeorsync.client.folder_client import FolderClient
 from aeorsync.config.folders import SyncFolder
 from aeorsync.config.roaming import roaming_for
@@ -527,6 +526,8 @@ class FolderRunner:
         """Return the users to whom the folder is closed if it has to be created (`core.modes`)."""
         if not await blocking.run(self._must_create_folder):
             return 0
+        from aeorsync.client.calls.reads import ReadCalls  # noqa: PLC0415  # slow to load
+
         return await fetch_closed_bits(client.with_same_connection(ReadCalls), self._current_path)
 
     def _must_create_folder(self) -> bool:
