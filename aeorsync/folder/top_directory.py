@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Final
 from aeorsync.core.modes import READ_BITS, missing_read_bits, restrict_mode
 from aeorsync.errors import AeorError, DeniedError, NotFoundError
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
-from aeorsync.folder.model.entry_state import to_remote_state
 from aeorsync.folder.model.remote import RemoteScope, Server
 from aeorsync.runtime import blocking
 from aeorsync.runtime.system import files
@@ -31,6 +30,8 @@ async def fetch_closed_bits(
     client: "ReadCalls", path: str, *, snapshot: str | None = None, fork: str | None = None
 ) -> int:
     """Return the closed bits of a directory on the server; 0 if this key finds none there."""
+    from aeorsync.folder.model.entry_state import to_remote_state  # noqa: PLC0415  # slow to load
+
     try:
         entry = await client.stat(path, snapshot=snapshot, fork=fork)
     except (NotFoundError, DeniedError):
