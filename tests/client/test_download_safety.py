@@ -14,7 +14,7 @@ from aeorsync.cli.files.transfer_report import TransferReport, progress_bar
 from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
-from aeorsync.errors import BusyError, ConflictError, CorruptError
+from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
 from tests.support.hostile import HostileServer, diff_page, file_entry, link_entry
 from tests.support.loops import run
 from tests.tools.fuzz.bad_names import NAMES, Verdict
@@ -133,6 +133,9 @@ class Teller(HostileServer):
 
     async def call(self, *_: object, **__: object) -> dict[str, list[object]]:
         return {"items": []}
+
+    async def stat(self, path: str, **_: object) -> Entry:
+        raise NotFoundError(f"{path} has no entry of its own")
 
 
 def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, str]:
