@@ -316,6 +316,13 @@ def deny(who: Person, path: str) -> None:
     who.token = made.json()["key"]
 
 
+def resume(who: Person) -> None:
+    [path] = suspended_paths(who)
+    listed = who.root_request("GET", "/auth/suspensions").json()["suspensions"]
+    [holder] = [one["id"] for one in listed if one["path"] == path]
+    who.root_request("POST", "/auth/suspensions/resume", json={"id": holder, "path": path})
+
+
 def suspended_paths(who: Person) -> list[str]:
     """Return the paths in a folder whose lost denials have suspended someone."""
     listed = who.root_request("GET", "/auth/suspensions").json()["suspensions"]

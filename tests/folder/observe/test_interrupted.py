@@ -34,6 +34,7 @@ from tests.folder.scenarios import (
     create_public_link,
     deny,
     record_calls,
+    resume,
     sync,
     sync_with_failure,
     sync_with_lost_response,
@@ -410,11 +411,13 @@ def test_a_denial_covers_a_save_on_a_node_that_has_not_received_the_rename(
         a.write(saved, "secret")
         a.sync()
         c.sync()
-        assert c.all_contents == ["open"]
+        assert c.all_contents == []  # the node lacks a change, so the reader is suspended
     finally:
         pause(*nodes, is_paused=False)
     await_idle(*nodes)
     assert a.sync().failures == ()
+    await_idle(*nodes)
+    resume(a)
     c.sync()
     assert a.texts[saved] == "secret"
     assert c.all_contents == ["open"]
@@ -438,6 +441,8 @@ def test_a_denial_follows_a_second_rename_that_waited_for_a_lagging_node(
     pause(*nodes, is_paused=False)
     await_idle(*nodes)
     assert a.sync().failures == ()
+    await_idle(*nodes)
+    resume(a)  # the lagging node was told that it lacks a change
     await_idle(*nodes)
     c.sync()
     assert c.all_contents == ["open"]
