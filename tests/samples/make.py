@@ -7,7 +7,7 @@
 Two nodes of that version, an AeorDB node and folder clients work with each other on loopback. Then
 the first node is asked what it has; today's code has to give the same answers. With a second
 argument, the sample is of one node with a private folder, a search index, a shared store,
-mounts, a home, a household or a folder that has followed a rename.
+mounts, a home, a household, a folder that has followed a rename, or a pending rotation.
 """
 
 import json
@@ -66,7 +66,7 @@ BUCKET_KEYS = {"AWS_ACCESS_KEY_ID": "sample", "AWS_SECRET_ACCESS_KEY": "sample"}
 
 def main(sample: Path, kind: str = "cluster") -> None:
     """Create the sample as a single archive."""
-    makers = cluster, private, search, shared, mounts, home, household, moved
+    makers = cluster, private, search, shared, mounts, home, household, moved, rotation
     make = {maker.__name__: maker for maker in makers}[kind]
     with tempfile.TemporaryDirectory() as temporary:
         base = Path(temporary)
@@ -221,6 +221,28 @@ def moved(base: Path, world: Path) -> dict[str, object]:
         assert node.stop() == 0
     node.data.rename(world / "node")
     return {"url": node.url, "key": node.key, "answers": {}}
+
+
+def rotation(base: Path, world: Path) -> dict[str, object]:
+    """Store a node with a pending rotation, and a peer that was away; return the keys."""
+    from tests.support.idle import await_idle  # noqa: PLC0415  # older releases lack it
+
+    with (
+        NodeProcess(base / "lost", "--name", "lost") as lost,
+        lost.start_peer(base / "node", "--name", "nas") as node,
+        lost.start_peer(base / "away", "--name", "away") as away,
+    ):
+        lost.put("/plan.txt", b"leave on Friday\n")
+        await_idle(lost, node, away)
+        assert (away.stop(), lost.stop()) == (0, 0)
+        # A frozen node holds the lock of its data folder, so the command leaves the rest to it.
+        node.process.send_signal(signal.SIGSTOP)
+        choice = ("--lost", "lost", "--keep", "away", "--wait", "0", "--yes", "--json")
+        report = run(world, "key", "rotate", "-D", str(node.data), *choice, codes=(31,))
+        node.kill()
+    node.data.rename(world / "node")
+    away.data.rename(world / "away")
+    return {"key": json.loads(report)["root_key"], "old_key": lost.key, "answers": {}}
 
 
 def mounts(base: Path, world: Path) -> dict[str, object]:
@@ -486,14 +508,15 @@ def is_file(item: dict[str, object]) -> bool:
 
 def run(
     world: Path, *arguments: str, codes: tuple[int, ...] = (0,), give: str = "", **variables: str
-) -> None:
-    """Run an aeorsync command in a subprocess."""
+) -> str:
+    """Run an aeorsync command in a subprocess, and return its output."""
     command = [sys.executable, "-m", "aeorsync", *arguments]
     variables = environment(world) | variables
     done = subprocess.run(
         command, env=variables, input=give, capture_output=True, text=True, check=False
     )
     assert done.returncode in codes, (arguments, done.returncode, done.stdout, done.stderr)
+    return done.stdout
 
 
 def environment(world: Path) -> dict[str, str]:
