@@ -14,7 +14,7 @@ from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedS
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.moves import between_folders, handover
 from aeorsync.folder.moves.between_folders import SiblingMove
-from aeorsync.folder.moves.siblings import SyncedFolder
+from aeorsync.folder.moves.synced_folder import SyncedFolder
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.stages import sibling_moves
 from aeorsync.folder.stages.sibling_moves import SiblingMoves

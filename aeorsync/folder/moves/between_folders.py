@@ -35,7 +35,7 @@ from aeorsync.folder.model.local import (
     SyncedState,
 )
 from aeorsync.folder.moves import detection
-from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
+from aeorsync.folder.moves.synced_folder import DiskId, SyncedFolder
 from aeorsync.folder.plan.shared_folders import is_outside_shares
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.folder.scan.same_file import Match, birth_time_ns, find_file_moves

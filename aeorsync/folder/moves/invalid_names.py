@@ -20,7 +20,7 @@ from aeorsync.folder.model import local, waits
 from aeorsync.folder.model.local import LocalChanges
 from aeorsync.folder.model.waits import Wait
 from aeorsync.folder.moves import between_folders
-from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
+from aeorsync.folder.moves.synced_folder import DiskId, SyncedFolder
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.scan.ignore import Ignore
 

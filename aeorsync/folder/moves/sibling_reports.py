@@ -22,7 +22,7 @@ from aeorsync.folder.ledger.journal import Receipt
 from aeorsync.folder.model import local
 from aeorsync.folder.moves import vanished
 from aeorsync.folder.moves.between_folders import SiblingMove, select_moves
-from aeorsync.folder.moves.siblings import DiskId, SyncedFolder
+from aeorsync.folder.moves.synced_folder import DiskId, SyncedFolder
 from aeorsync.runtime import blocking
 
 
