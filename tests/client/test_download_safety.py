@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from aeorsync.cli.files.get import ReadSource, _Downloader
+from aeorsync.cli.files.get import ReadSource, _Downloader, _Planner
 from aeorsync.cli.files.transfer_report import TransferReport, progress_bar
 from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
@@ -141,11 +141,11 @@ class Teller(HostileServer):
 def get(folder: Path, *, force: bool = False, **changes: object) -> dict[str, str]:
     """Download the server's listing into a folder and return the problems by path."""
     honest = {"files_added": [file_entry("/honest"), *changes.pop("files_added", [])]}  # type: ignore[misc]
-    server = Teller([diff_page(**changes, **honest)])
+    server = cast("Any", Teller([diff_page(**changes, **honest)]))
     report = TransferReport()
     with progress_bar(is_quiet=True) as shown:
-        fetching = _Downloader(ReadSource(), report, shown, force=force)
-        run(fetching._download_folder(cast("Any", server), "/", folder), 60)
+        plan = run(_Planner(server, ReadSource()).plan_folder("/", folder), 60)
+        run(_Downloader(server, report, shown, force=force).fetch_folder(plan), 60)
     assert (folder / "honest").read_bytes() == BODY
     return dict(report.problems)
 

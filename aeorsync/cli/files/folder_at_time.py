@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 
-from aeorsync.cli.files.transfer_report import TransferReport
 from aeorsync.cli.private.opening import as_private_client
 from aeorsync.client.base import BaseClient
 from aeorsync.client.folder_at_time import FolderAtTime
@@ -17,11 +16,12 @@ async def rewind_listing(
     client: BaseClient,
     scope: RemoteScope,
     found: dict[str, RemoteState],
-    report: TransferReport,
+    problems: list[tuple[str, str]],
 ) -> dict[str, tuple[str, str]]:
     """Change the current listing ``found`` into the listing of the earlier time.
 
-    Returns the path and version id from which to read each earlier file, by its path.
+    Returns the path and version id from which to read each earlier file, by its path. The paths
+    that cannot be fetched are added to ``problems``, each with the reason.
     """
     sources: dict[str, tuple[str, str]] = {}
     # The listing may include changes made since the first request.
@@ -34,17 +34,16 @@ async def rewind_listing(
             path = scope.absolute(listed)
             sources[path] = path, strip_mark(state.version)
     for path in earlier.unknown:
-        if found.pop(scope.relative(path) or "", None) is not None:
-            report.problems.append(
-                (path, "its version from that time is not kept; it was not fetched")
-            )
+        if (inside := scope.relative(path) or "") in found:
+            del found[inside]
+            problems.append((path, "its version from that time is not kept; it was not fetched"))
     for root in earlier.private:
         store = f"{scope.relative(root)}{SUFFIX}/"
         for sealed in [one for one in found if f"{one}/".startswith(store)]:
             del found[sealed]
-        report.problems.append((root, "it is private, so it was not fetched; fetch it separately"))
+        problems.append((root, "it is private, so it was not fetched; fetch it separately"))
     for path, change in earlier.changes.items():
-        inside = scope.relative(path)
+        inside = scope.relative(path) or ""
         if not inside:
             continue
         if change.version is None:

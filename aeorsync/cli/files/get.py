@@ -1,14 +1,17 @@
-"""Implements ``aeorsync cat`` and ``aeorsync get``."""
+"""Implements ``aeorsync cat`` and ``aeorsync get``.
+
+For each path, `_Planner` decides what goes where, and only reads. `_Downloader` carries that out.
+"""
 
 import re
 import stat
 import sys
-from collections.abc import Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.commands import UsageError
@@ -110,106 +113,119 @@ def get(  # one parameter per flag
     if state.version is not None and len(paths) > 1:
         raise UsageError("--version applies to a single file")
     report = TransferReport()
+    is_backup = isinstance(paths[0].node, InProcessNode)
     with progress_bar(is_quiet=is_quiet) as shown:
-        is_backup = isinstance(paths[0].node, InProcessNode)
-        run = _Downloader(state, report, shown, force=force, is_backup=is_backup)
-        run_on_paths(
-            paths, lambda client: run.download_all(client, paths, output, at), PrivateCheck.MARKER
-        )
+
+        async def work(client: BaseClient) -> None:
+            planner = _Planner(client, state, at, output, is_backup=is_backup)
+            downloader = _Downloader(client, report, shown, force=force, is_backup=is_backup)
+            await _fetch_paths(paths, planner, downloader)
+            if at is None and state == ReadSource():
+                await warn_of_omitted_versions(client, paths)
+
+        run_on_paths(paths, work, PrivateCheck.MARKER)
     report.print_summary("fetched", as_json=as_json, is_quiet=is_quiet)
 
 
-class _UnusableNameError(Exception):
-    """The name of a path on the server cannot be used locally. The message says why."""
+async def _fetch_paths(
+    paths: Sequence[ServerPath], planner: "_Planner", downloader: "_Downloader"
+) -> None:
+    """Fetch the folders one by one, and then the files together."""
+    is_alone = len(paths) == 1
+    jobs: list[TransferJob] = []
+    # A path is planned in its turn, because its name can clash with what an earlier one wrote.
+    for one in paths:
+        match await planner.plan(one.path, is_alone=is_alone):
+            case _Refusal(reason):
+                downloader.report.problems.append((one.path, reason))
+            case _FolderPlan() as folder:
+                await downloader.fetch_folder(folder)
+            case _FilePlan() as file:
+                jobs.append((one.path, await downloader.prepare_file(file)))
+    await run_transfer_jobs(jobs, downloader.report, raise_errors=is_alone)
 
 
-class _Downloader:
-    """Carries out one ``aeorsync get``."""
+# Deciding
 
-    def __init__(
-        self,
-        state: ReadSource,
-        report: TransferReport,
-        shown: ProgressBar,
-        *,
-        force: bool,
-        is_backup: bool = False,
-    ) -> None:
-        self._source = state
-        self._report = report
-        self._progress = shown
-        self._force = force
-        self._is_backup = is_backup
 
-    async def download_all(
-        self,
-        client: BaseClient,
-        paths: Sequence[ServerPath],
-        output: str | None,
-        at: int | None,
-    ) -> None:
-        """Download each path to its local destination."""
-        is_one = len(paths) == 1
-        jobs: list[TransferJob] = []
-        for one in paths:
-            try:
-                if job := await self._start_download(client, one, output, at, several=not is_one):
-                    jobs.append(job)
-            except _UnusableNameError as error:
-                self._report.problems.append((one.path, str(error)))
-        await run_transfer_jobs(jobs, self._report, raise_errors=is_one)
-        if at is None and self._source == ReadSource():
-            await warn_of_omitted_versions(client, paths)
+class _Refusal(NamedTuple):
+    """The name of a path on the server cannot be used locally."""
 
-    async def _start_download(
-        self,
-        client: BaseClient,
-        one: ServerPath,
-        output: str | None,
-        at: int | None,
-        *,
-        several: bool,
-    ) -> TransferJob | None:
-        """Download a folder now, or return the job that downloads a file."""
-        earlier = None if at is None else await fetch_folder_at_time(client, one.path, at)
-        if earlier is not None:
-            to = await self._choose_target(client, one, output, is_folder=True, several=several)
-            await self._download_folder(client, one.path, to, earlier)
-            return None
-        path, state = await _resolve_version_at(client, one.path, self._source, at)
-        entry = await client.stat(path, follow=True, **asdict(state))
-        to = await self._choose_target(
-            client, one, output, is_folder=entry.is_folder, several=several
-        )
-        if entry.is_folder:
-            await self._download_folder(client, one.path, to)
-            return None
-        await blocking.run(create_folders, to.parent)
-        self._progress.add_to_total(entry.size)
-        return one.path, partial(self._download_named_file, client, state, entry, to)
+    reason: str
+
+
+class _FilePlan(NamedTuple):
+    """A file that the user has named, the version to read, and its local path."""
+
+    entry: Entry
+    source: ReadSource
+    to: Path
+
+
+class _FolderPlan(NamedTuple):
+    """The contents of the server's folder ``path``, which go into the local folder ``to``.
+
+    Attributes:
+        entries: What to fetch, by path in the folder.
+        earlier_versions: For ``--at``, the path and version to read, by path on the server.
+        closed: The users to whom a new local folder is closed (`core.modes`).
+        problems: The paths on the server that are left out, each with the reason.
+        forged: Likewise, for files that fail authentication.
+        has_namesake: Whether ``to`` has a folder of this one's name, which stays as it is.
+    """
+
+    path: str
+    to: Path
+    source: ReadSource
+    entries: dict[str, RemoteState]
+    earlier_versions: dict[str, tuple[str, str]]
+    closed: int
+    problems: list[tuple[str, str]]
+    forged: list[tuple[str, str]]
+    has_namesake: bool
+
+    def locate(self, path: str) -> tuple[str, ReadSource]:
+        """Return the path and the version from which to read one of the files."""
+        location, version = self.earlier_versions.get(path, (path, self.source.version))
+        return location, replace(self.source, version=version)
+
+
+@dataclass(frozen=True, slots=True)
+class _Planner:
+    """Decides what one ``aeorsync get`` fetches, and where to. It changes nothing."""
+
+    client: BaseClient
+    source: ReadSource
+    at: int | None = None
+    output: str | None = None
+    is_backup: bool = False
+
+    async def plan(self, path: str, *, is_alone: bool) -> _FilePlan | _FolderPlan | _Refusal:
+        """Decide on a path that the user has named."""
+        client, at = self.client, self.at
+        earlier = None if at is None else await fetch_folder_at_time(client, path, at)
+        if earlier is None:
+            location, source = await _resolve_version_at(client, path, self.source, at)
+            entry = await client.stat(location, follow=True, **asdict(source))
+            if not entry.is_folder:
+                to = await self._choose_target(path, is_folder=False, is_alone=is_alone)
+                return to if isinstance(to, _Refusal) else _FilePlan(entry, source, to)
+        to = await self._choose_target(path, is_folder=True, is_alone=is_alone)
+        return to if isinstance(to, _Refusal) else await self.plan_folder(path, to, earlier)
 
     async def _choose_target(
-        self,
-        client: BaseClient,
-        one: ServerPath,
-        output: str | None,
-        *,
-        is_folder: bool,
-        several: bool,
-    ) -> Path:
+        self, path: str, *, is_folder: bool, is_alone: bool
+    ) -> Path | _Refusal:
         """Return the local path for a file, or for the contents of a folder.
 
         ``output`` is a folder to put it into if there are several paths, or if a file is fetched
         and ``output`` exists as a folder or ends with a slash. Otherwise it is the new name.
-
-        Raises:
-            _UnusableNameError: The name from the server is needed, and would lead somewhere else.
         """
-        own = one.path.rpartition("/")[2]
+        output, own = self.output, name(path)
         to = Path() if output is None else expand_home(Path(output))
         is_into = (
             output is None
-            or several
+            or not is_alone
             or (not is_folder and (ends_with_separator(output) or is_local_folder(to)))
         )
         if not is_into:
@@ -217,115 +233,70 @@ class _Downloader:
         if not own:
             return to if is_folder or output is not None else Path("root")
         if reason := impossible_name_reason(own):
-            raise _UnusableNameError(
-                f"{reason}. To choose another name, fetch it alone with -o NAME"
-            )
-        other, state = None, self._source
+            return _Refusal(f"{reason}. To choose another name, fetch it alone with -o NAME")
+        other, source = None, self.source
         with suppress(OSError):  # the download reports what is wrong with the folder
             other = other_spelling_at(Destination(to / own))
         if other and await is_other_entry(
-            client, one.path, other, snapshot=state.snapshot, fork=state.fork
+            self.client, path, other, snapshot=source.snapshot, fork=source.fork
         ):
-            raise _UnusableNameError(same_entry_reason(other))
+            return _Refusal(same_entry_reason(other))
         return to / own
 
-    async def _download_folder(
-        self, client: BaseClient, path: str, to: Path, earlier: FolderAtTime | None = None
-    ) -> None:
-        """Fetch the contents of a folder, or what they were ``earlier``, into a local folder."""
-        path = path if earlier else await self._resolve_real_path(client, path)
-        found, scope = await self._list_folder(client, path), RemoteScope.from_path(path)
-        if self._is_backup and path == "/":
+    async def plan_folder(
+        self, path: str, to: Path, earlier: FolderAtTime | None = None
+    ) -> _FolderPlan:
+        """Decide on the contents of a folder, or on what they were ``earlier``."""
+        path = path if earlier else await self._resolve_real_path(path)
+        found, scope = await self._list_folder(path), RemoteScope.from_path(path)
+        if self.is_backup and path == "/":
             found = {key: state for key, state in found.items() if not is_system(f"/{key}")}
-        sources = {}
+        problems: list[tuple[str, str]] = []
+        earlier_versions = {}
         if earlier is not None:
-            sources = await rewind_listing(earlier, client, scope, found, self._report)
-        if as_private_client(client):
-            self._skip_forged(scope, found)
+            earlier_versions = await rewind_listing(earlier, self.client, scope, found, problems)
+        forged = _find_forged(found) if as_private_client(self.client) else {}
+        for inside in forged:
+            del found[inside]
         own = name(path)
-        may_exist = own not in found and not impossible_name_reason(own)
-        if may_exist and await blocking.run(is_local_folder, to / own):
-            self._report.warn_of_same_name_folder(own, str(to))
-        closed = await self._fetch_closed_bits(client, path)
-        tag = await blocking.run(create_target_folder, to, path, closed)
-        async with open_local_root(to, tag, client) as root, AsyncExitStack() as cleanup:
-            target_folder = await blocking.run(
-                TargetFolder, root, scope, found, self._report, force=self._force
-            )
-            cleanup.callback(target_folder.close)
+        may_have_namesake = own not in found and not impossible_name_reason(own)
+        return _FolderPlan(
+            path,
+            to,
+            self.source,
+            entries=found,
+            earlier_versions=earlier_versions,
+            problems=problems,
+            forged=[(scope.absolute(inside), reason) for inside, reason in forged.items()],
+            has_namesake=may_have_namesake and await blocking.run(is_local_folder, to / own),
+            closed=await self._fetch_closed_bits(path),
+        )
 
-            def make_plan(only: Collection[str] | None) -> Plan:
-                found = target_folder.plan(only)
-                self._progress.add_to_total(
-                    0 if only else sum(target_folder.separate_downloads.values())
-                )
-                return found
-
-            missing_text = NO_CONTENT if self._is_backup else MISSING_ON_SERVER
-            batch = BatchTransfer(client, root, scope, self._report, self._progress, missing_text)
-            await batch.execute_plan(partial(pull, clock=SystemClock()), make_plan)
-            jobs: list[TransferJob] = []
-            for inside in target_folder.separate_downloads:
-                path = scope.absolute(inside)
-                location, version = sources.get(path, (path, self._source.version))
-                state = replace(self._source, version=version)
-                jobs.append(
-                    (
-                        path,
-                        partial(
-                            self._download_file_in_folder,
-                            client,
-                            root,
-                            location,
-                            state,
-                            inside,
-                            to,
-                        ),
-                    )
-                )
-            await run_transfer_jobs(jobs, self._report, raise_errors=False)
-
-    async def _fetch_closed_bits(self, client: BaseClient, path: str) -> int:
-        """Return the users to whom a new copy of a folder is closed (`core.modes`)."""
-        private, state = as_private_client(client), self._source
-        if private is not None and private.root == path:
-            return READ_BITS
-        return await fetch_closed_bits(client, path, snapshot=state.snapshot, fork=state.fork)
-
-    def _skip_forged(self, scope: RemoteScope, found: dict[str, RemoteState]) -> None:
-        """Remove files that fail authentication. The listing shows them as empty."""
-        from aeorsync.core.private.seals import MarkedId  # noqa: PLC0415  # loads the ciphers
-
-        for inside, state in list(found.items()):
-            if problem := MarkedId.parse(state.version).invalid_reason:
-                del found[inside]
-                self._report.record_forged(scope.absolute(inside), f"forged: {problem}")
-
-    async def _resolve_real_path(self, client: BaseClient, path: str) -> str:
+    async def _resolve_real_path(self, path: str) -> str:
         """Return the path of a folder after following symlinks, as the server lists it."""
-        state = {"snapshot": self._source.snapshot, "fork": self._source.fork}
-        if private := as_private_client(client):
+        state = {"snapshot": self.source.snapshot, "fork": self.source.fork}
+        if private := as_private_client(self.client):
             return await private.real_path(path, **state)
         url = url_path("/files", path) + "/" * bool(path.strip("/"))
-        page = await client.call("GET", url, query={**state, "after": "", "limit": 1})
+        page = await self.client.call("GET", url, query={**state, "after": "", "limit": 1})
         return parent(page["items"][0]["path"]) or "/" if page["items"] else path
 
-    async def _list_folder(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
+    async def _list_folder(self, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder on the server."""
-        if self._source.snapshot is None and self._source.fork is None:
+        if self.source.snapshot is None and self.source.fork is None:
             try:
-                return await list_remote_folder(client, RemoteScope.from_path(path))
+                return await list_remote_folder(self.client, RemoteScope.from_path(path))
             except CorruptError:
                 # One file's damaged list of chunks fails this listing, but not the slower walk.
-                if not self._is_backup:
+                if not self.is_backup:
                     raise
-        return await self._walk_remote_folder(client, path)
+        return await self._walk_remote_folder(path)
 
-    async def _walk_remote_folder(self, client: BaseClient, path: str) -> dict[str, RemoteState]:
+    async def _walk_remote_folder(self, path: str) -> dict[str, RemoteState]:
         """Return the contents of a folder without chunks, which snapshots and forks omit."""
-        scope, state = RemoteScope.from_path(path), self._source
+        scope, state = RemoteScope.from_path(path), self.source
         found = {}
-        async for entry in client.walk(path, snapshot=state.snapshot, fork=state.fork):
+        async for entry in self.client.walk(path, snapshot=state.snapshot, fork=state.fork):
             inside = scope.relative(entry.path)
             if not inside:
                 raise BadRequestError(
@@ -334,50 +305,23 @@ class _Downloader:
             found[inside] = to_remote_state(entry)
         return found
 
-    async def _download_file_in_folder(
-        self,
-        client: BaseClient,
-        root: SafeRoot,
-        path: str,
-        state: ReadSource,
-        inside: str,
-        to: Path,
-    ) -> None:
-        """Fetch one file of a folder."""
-        await blocking.run(_require_exact_parents, root, inside)
-        with root.open_directory(parent(inside)) as folder:
-            await self._download_file(client, path, state, Destination(to / inside, folder.handle))
+    async def _fetch_closed_bits(self, path: str) -> int:
+        client, state = self.client, self.source
+        private = as_private_client(client)
+        if private is not None and private.root == path:
+            return READ_BITS
+        return await fetch_closed_bits(client, path, snapshot=state.snapshot, fork=state.fork)
 
-    async def _download_named_file(
-        self, client: BaseClient, state: ReadSource, entry: Entry, to: Path
-    ) -> None:
-        """Fetch one file that the user named."""
-        require_possible_name(to)
-        if await blocking.run(_has_same_content, to, entry):
-            self._report.skipped += 1
-            self._progress.file_callback(entry.path)(entry.size, entry.size)
-            return
-        await self._download_file(client, entry.path, state, Destination(to))
 
-    async def _download_file(
-        self, client: BaseClient, path: str, state: ReadSource, to: Destination
-    ) -> None:
-        on_progress, shown = self._progress.file_callback(path), to.path
-        try:
-            got = await download_file(
-                client, path, to, overwrite=self._force, progress=on_progress, **asdict(state)
-            )
-        except NameClashError:
-            raise
-        except ConflictError as error:
-            hint = "" if self._force else " (--force replaces files)"
-            raise ConflictError(f"{shown} exists; it was not overwritten{hint}") from error
-        except BusyError as error:
-            raise BusyError(f"another process is already fetching {shown}") from error
-        except OSError as error:
-            raise OSError(error.errno, error.strerror, str(shown)) from error
-        self._report.transferred.append(path)
-        self._report.size += got.size
+def _find_forged(found: Mapping[str, RemoteState]) -> dict[str, str]:
+    """Return the files that fail authentication, with reasons. The listing shows them as empty."""
+    from aeorsync.core.private.seals import MarkedId  # noqa: PLC0415  # loads the ciphers
+
+    return {
+        inside: f"forged: {problem}"
+        for inside, state in found.items()
+        if (problem := MarkedId.parse(state.version).invalid_reason)
+    }
 
 
 async def _resolve_version_at(
@@ -440,6 +384,97 @@ def _resolve_byte_range(text: str, size: int) -> tuple[int, int]:
     if start > stop or (start == size and size):
         raise CommandError(f"--range: the file has {size:,} bytes")
     return start, stop
+
+
+# Writing
+
+
+@dataclass(frozen=True, slots=True)
+class _Downloader:
+    """Carries out the plans of one ``aeorsync get``, and records the results."""
+
+    client: BaseClient
+    report: TransferReport
+    progress: ProgressBar
+    force: bool
+    is_backup: bool = False
+
+    async def prepare_file(self, plan: _FilePlan) -> Callable[[], Awaitable[None]]:
+        """Create the folders above a file, and return the job that fetches it."""
+        await blocking.run(create_folders, plan.to.parent)
+        self.progress.add_to_total(plan.entry.size)
+        return partial(self._fetch_named_file, plan)
+
+    async def fetch_folder(self, plan: _FolderPlan) -> None:
+        """Fetch the contents of a folder: first in batches, and then the remaining files."""
+        self._report_remarks(plan)
+        scope = RemoteScope.from_path(plan.path)
+        tag = await blocking.run(create_target_folder, plan.to, plan.path, plan.closed)
+        async with open_local_root(plan.to, tag, self.client) as root, AsyncExitStack() as cleanup:
+            target = await blocking.run(
+                TargetFolder, root, scope, plan.entries, self.report, force=self.force
+            )
+            cleanup.callback(target.close)
+            await self._fetch_batches(root, scope, target)
+            jobs: list[TransferJob] = []
+            for inside in target.separate_downloads:
+                path = scope.absolute(inside)
+                jobs.append((path, partial(self._fetch_file_in_folder, plan, root, path, inside)))
+            await run_transfer_jobs(jobs, self.report, raise_errors=False)
+
+    def _report_remarks(self, plan: _FolderPlan) -> None:
+        self.report.problems += plan.problems
+        for path, reason in plan.forged:
+            self.report.record_forged(path, reason)
+        if plan.has_namesake:
+            self.report.warn_of_same_name_folder(name(plan.path), str(plan.to))
+
+    async def _fetch_batches(
+        self, root: SafeRoot, scope: RemoteScope, target: TargetFolder
+    ) -> None:
+        def make_plan(only: Collection[str] | None) -> Plan:
+            batched = target.plan(only)
+            self.progress.add_to_total(0 if only else sum(target.separate_downloads.values()))
+            return batched
+
+        missing_text = NO_CONTENT if self.is_backup else MISSING_ON_SERVER
+        batch = BatchTransfer(self.client, root, scope, self.report, self.progress, missing_text)
+        await batch.execute_plan(partial(pull, clock=SystemClock()), make_plan)
+
+    async def _fetch_file_in_folder(
+        self, plan: _FolderPlan, root: SafeRoot, path: str, inside: str
+    ) -> None:
+        location, source = plan.locate(path)
+        await blocking.run(_require_exact_parents, root, inside)
+        with root.open_directory(parent(inside)) as folder:
+            await self._fetch_file(location, source, Destination(plan.to / inside, folder.handle))
+
+    async def _fetch_named_file(self, plan: _FilePlan) -> None:
+        entry, source, to = plan
+        require_possible_name(to)
+        if await blocking.run(_has_same_content, to, entry):
+            self.report.skipped += 1
+            self.progress.file_callback(entry.path)(entry.size, entry.size)
+            return
+        await self._fetch_file(entry.path, source, Destination(to))
+
+    async def _fetch_file(self, path: str, state: ReadSource, to: Destination) -> None:
+        on_progress, shown = self.progress.file_callback(path), to.path
+        try:
+            got = await download_file(
+                self.client, path, to, overwrite=self.force, progress=on_progress, **asdict(state)
+            )
+        except NameClashError:
+            raise
+        except ConflictError as error:
+            hint = "" if self.force else " (--force replaces files)"
+            raise ConflictError(f"{shown} exists; it was not overwritten{hint}") from error
+        except BusyError as error:
+            raise BusyError(f"another process is already fetching {shown}") from error
+        except OSError as error:
+            raise OSError(error.errno, error.strerror, str(shown)) from error
+        self.report.transferred.append(path)
+        self.report.size += got.size
 
 
 def _write_and_flush(out: BinaryIO, piece: bytes) -> None:
