@@ -67,7 +67,7 @@ def test_any_number_of_missing_items_is_found(move: SiblingMove) -> None:
 
 
 @pytest.mark.parametrize("failing", ["find_synced", "search_disk", "find_vanished"])
-async def test_a_failed_search_of_a_sibling_ends_in_a_report_or_a_warning(
+async def test_a_failed_search_of_a_sibling_ends_in_a_report(
     move: SiblingMove, monkeypatch: pytest.MonkeyPatch, failing: str
 ) -> None:
     source, target = move.source, move.target
@@ -86,6 +86,7 @@ async def test_a_failed_search_of_a_sibling_ends_in_a_report_or_a_warning(
     await SiblingMoves(context, context, changes).run(AsyncMock(), ())
     if failing == "find_vanished":
         assert str(source.root.path) in context.report.call_args.args[0].message
+        assert context.server.report_vanished.call_args.kwargs["folders"] == ["/old"]
     else:
         assert list(context.server.report_vanished.call_args.args[0]) == ["/old/Trip"]
 

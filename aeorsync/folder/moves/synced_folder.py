@@ -76,6 +76,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
         may_send: Whether its deletions are applied to the server.
         may_receive: Whether it uploads its new entries now.
         is_pull_only: Whether none of its changes is ever applied to the server.
+        last_pass_ms: When a sibling last ended a pass.
     """
 
     root: SafeRoot
@@ -85,6 +86,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
     may_send: bool
     may_receive: bool
     is_pull_only: bool = False
+    last_pass_ms: int = 0
 
     @classmethod
     def of_pass(cls, pair: SyncPair, rules: Ignore) -> "SyncedFolder":

@@ -1,0 +1,79 @@
+"""A denied file stays hidden if it is moved out of a synced folder whose state is unreadable."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.nodes import NodeProcess
+from tests.tools.folders.clients import FolderProcess
+
+__all__ = ["commands_in_one_process", "runner"]
+
+
+class TwoFolders:
+    """Two synced folders of one login, and a reader who is denied ``pay.txt`` in the old one."""
+
+    def __init__(self, node: NodeProcess, work: Path, *old_flags: str) -> None:
+        self.node, self.top = node, f"/{work.name}"
+        self.old = FolderProcess(work, "old", f"{node.url}{self.top}/old", node.key or "")
+        self.new = FolderProcess(work, "new", f"{node.url}{self.top}/new", node.key or "")
+        self.new.environment = self.old.environment
+        (self.old.root / "pay.txt").write_text("secret")
+        (self.old.root / "menu.txt").write_text("public")
+        assert self.old.once().returncode == 0
+        if old_flags:
+            assert self.old.once(*old_flags).returncode == 0
+        [self.old_ledger] = self.old.state.rglob("ledger.sqlite3")
+        assert self.new.once().returncode == 0
+        denied = f"{self.top}/old/pay.txt"
+        rules = [{denied: "--------"}, {f"{self.top}/**": "crudl---"}, {"**": "--------"}]
+        with node.client() as root:
+            made = root.post("/auth/keys", json={"rules": rules, "follow": [denied]})
+        self.reader_key = made.raise_for_status().json()["key"]
+
+    def sync_new(self) -> str:
+        """Sync the new folder, and return its output in one line."""
+        done = self.new.once()
+        assert done.returncode == 0, done.stdout + done.stderr
+        return " ".join((done.stdout + done.stderr).split())
+
+    def can_read(self, path: str) -> bool:
+        """Whether the reader gets a file, which must be on the server."""
+        with self.node.client() as root, self.node.client(self.reader_key) as reader:
+            root.get(f"/files{self.top}/{path}").raise_for_status()
+            return reader.get(f"/files{self.top}/{path}").is_success
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+def test_a_denied_file_from_another_synced_folder_stays_hidden(
+    node: NodeProcess, tmp_path: Path, *, is_damaged: bool
+) -> None:
+    folders = TwoFolders(node, tmp_path)
+    if is_damaged:
+        folders.old_ledger.write_bytes(b"damaged" * 1000)
+    (folders.old.root / "pay.txt").rename(folders.new.root / "pay.txt")
+    output = folders.sync_new()
+    assert not folders.can_read("new/pay.txt")
+    assert folders.can_read("old/menu.txt") is not is_damaged
+    assert (f"{folders.old.root} could not be searched" in output) is is_damaged
+
+
+def test_a_damaged_folder_suspends_nobody_while_no_file_is_new(
+    node: NodeProcess, tmp_path: Path
+) -> None:
+    folders = TwoFolders(node, tmp_path)
+    folders.old_ledger.write_bytes(b"damaged" * 1000)
+    (folders.new.root / "empty").mkdir()
+    assert "could not be searched" not in folders.sync_new()
+    assert folders.can_read("old/menu.txt")
+
+
+def test_a_damaged_folder_that_only_downloads_suspends_nobody(
+    node: NodeProcess, tmp_path: Path
+) -> None:
+    folders = TwoFolders(node, tmp_path, "--direction", "pull")
+    folders.old_ledger.write_bytes(b"damaged" * 1000)
+    (folders.new.root / "notes.txt").write_text("new")
+    assert "could not be searched" not in folders.sync_new()
+    assert folders.can_read("new/notes.txt")
