@@ -24,7 +24,7 @@ class TwoFolders:
         assert self.old.once().returncode == 0
         if old_flags:
             assert self.old.once(*old_flags).returncode == 0
-        [self.old_ledger] = self.old.state.rglob("ledger.sqlite3")
+        [self.old_ledger] = self.old.state.glob("aeorsync/folders/*/ledger.sqlite3")
         assert self.new.once().returncode == 0
         denied = f"{self.top}/old/pay.txt"
         rules = [{denied: "--------"}, {f"{self.top}/**": "crudl---"}, {"**": "--------"}]
