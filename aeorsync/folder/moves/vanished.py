@@ -9,6 +9,7 @@ a receipt (`ledger.receipts`), which lasts until the path is synced or the item 
 """
 
 from collections.abc import Collection, Mapping
+from enum import Enum, auto
 from typing import Final
 
 from aeorsync.core.dicts import group_pairs
@@ -31,6 +32,15 @@ from aeorsync.runtime import blocking
 _UNKNOWN_IDENTITY: Final = 0
 
 
+class _AllItems(Enum):
+    """A report that names no single item."""
+
+    IN_FOLDERS = auto()
+    """Its subjects are folders, by their paths on the server."""
+    ON_NODE = auto()
+    """The server is behind."""
+
+
 async def report_before_plan(
     context: PassContext, scan_scope: ScanScope, changes: LocalChanges, plan: Plan
 ) -> None:
@@ -43,22 +53,16 @@ async def report_before_plan(
     checks_state = scan_scope.remote and bool(plan.uploads)
     if plan.lost_paths:
         lost = dict.fromkeys(plan.lost_paths, "")
-        await report_once(context, journal.reported_losses, lost, None, checks_state=checks_state)
+        records = journal.reported_losses
+        await report_once(context, records, lost, _AllItems.ON_NODE, checks_state=checks_state)
     await report_items(context, unexplained, checks_state=checks_state)
     await report_folders(context, await blocking.run(_find_replaced_by_links, context, plan))
 
 
 async def report_folders(context: PassContext, subjects: Mapping[str, str]) -> None:
     """Report folders that no scan examines any more, given a `Receipt.subject` by server path."""
-    if not subjects:
-        return
-    records, node = context.ledger.journal.reported_folders, await context.server.node_id()
-    if new := await blocking.run(receipts.select_unreported, records, subjects, node, None):
-        try:
-            await context.server.report_vanished({}, is_behind=False, folders=list(new))
-        except NotFoundError:  # an older node has responded
-            await old_nodes.warn_of_denials(context, new, is_behind=False)
-        await blocking.run(_record, context.ledger, records, new, node, "")
+    records = context.ledger.journal.reported_folders
+    await report_once(context, records, subjects, _AllItems.IN_FOLDERS)
 
 
 async def report_items(
@@ -75,14 +79,14 @@ async def report_once(
     context: PassContext,
     records: PathRecords[Receipt],
     subjects: Mapping[str, str],
-    items: Mapping[str, tuple[str, int]] | None,
+    items: Mapping[str, tuple[str, int]] | _AllItems,
     *,
     checks_state: bool = False,
 ) -> None:
     """Report the ``subjects`` that have no receipt among the ``records``, and add theirs.
 
-    ``items`` has the server's path and the identity for each. None reports only that the server is
-    behind. With ``checks_state``, the ledger's cursor is taken for the server's current state.
+    ``items`` has the server's path and the identity for each. With ``checks_state``, the ledger's
+    cursor is taken for the server's current state.
     """
     if not subjects:
         return
@@ -93,11 +97,13 @@ async def report_once(
     )
     if not new:
         return
-    reported = {} if items is None else dict(items[path] for path in new)
+    reported = {} if isinstance(items, _AllItems) else dict(items[path] for path in new)
+    folders = list(new) if items is _AllItems.IN_FOLDERS else []
+    is_behind = items is _AllItems.ON_NODE
     try:
-        await context.server.report_vanished(reported, is_behind=items is None)
+        await context.server.report_vanished(reported, is_behind=is_behind, folders=folders)
     except NotFoundError:  # an older node has responded
-        await old_nodes.warn_of_denials(context, reported, is_behind=items is None)
+        await old_nodes.warn_of_denials(context, [*reported, *folders], is_behind=is_behind)
     await blocking.run(_record, ledger, records, new, node, cursor)
 
 
