@@ -37,6 +37,7 @@ from aeorsync.storage.commit.resolved_conflicts import (
     Tombstone,
     resolution_records,
     skipped_version_records,
+    unseen_version_records,
 )
 from aeorsync.storage.random_ids import new_incarnation
 from aeorsync.storage.store.base import Change, Commit
@@ -351,8 +352,9 @@ class Draft:
         if len(key) >= MAX_PATH:
             raise _path_too_long_error(key)
         entry = self.entry(key)
+        known = entry.context if entry else ()
         if context is None:
-            context = entry.context if entry else ()
+            context = known
         self._detect_copied_database(context)
         if entry is not None and not all(covers(context, v.dot) for v in entry.versions):
             # A version vector covers all dots up to n. In the same incarnation, a vector that
@@ -364,8 +366,10 @@ class Draft:
         if len(merged.versions) > MAX_OPEN_VERSIONS:
             text = f"{path} has {MAX_OPEN_VERSIONS} unresolved versions; resolve them first"
             raise ConflictError(text)
-        if entry is not None and context != entry.context:
-            self.write_tombstones(skipped_version_records(key, entry, context))
+        if context != known:
+            self.write_tombstones(unseen_version_records(key, known, context))
+            if entry is not None:
+                self.write_tombstones(skipped_version_records(key, entry, context))
         self._replace(key, entry, merged, via=0)
         return version
 
@@ -375,6 +379,7 @@ class Draft:
             raise _path_too_long_error(key)
         if context:
             self._detect_copied_database(context)
+            self.write_tombstones(unseen_version_records(key, (), context))
         version = self._create_version(state, context)
         self._set(key, Entry((version,)), via=0)
         return version

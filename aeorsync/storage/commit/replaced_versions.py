@@ -50,6 +50,7 @@ from aeorsync.storage.commit.resolved_conflicts import (
     PastVersion,
     discarded_version_record,
     list_discarded_versions,
+    unseen_version_key,
 )
 from aeorsync.storage.commit.succession import (
     ArrivalRecorder,
@@ -129,18 +130,20 @@ def _was_replaced_unretained(
     After an hour, a missing version may have been thinned out instead.
     """
     record_key = replaced_version_key(key, version)
-    return (
-        record_key is not None
-        and any(
-            _is_direct_successor(successor, version, before)
-            and draft.now_ms - successor.updated < HOUR_MS
-            and (
-                successor.updated - version.updated >= MIN_LIFETIME_MS
-                or not _is_in_burst(draft, key, version)
-            )
-            for successor in after.versions
+    if record_key is None or draft.entry(record_key) is not None:
+        return False
+    # Its successor may have been replaced too, and then only this record is left as evidence.
+    unseen = draft.entry(unseen_version_key(key, version.id) or b"")
+    if unseen is not None and any(draft.now_ms - one.updated < HOUR_MS for one in unseen.versions):
+        return True
+    return any(
+        _is_direct_successor(successor, version, before)
+        and draft.now_ms - successor.updated < HOUR_MS
+        and (
+            successor.updated - version.updated >= MIN_LIFETIME_MS
+            or not _is_in_burst(draft, key, version)
         )
-        and draft.entry(record_key) is None
+        for successor in after.versions
     )
 
 

@@ -20,6 +20,9 @@ name:
     /.aeordb-system/forks/settled/<path>/<id of a replaced version>.skipped.<id>
                                          names a version that its successor was based on, and that
                                          this node did not have
+    /.aeordb-system/forks/settled/<path>/unseen.<id>
+                                         names a version that was replaced on a node that did not
+                                         have it, and therefore could not retain it
 
 These records therefore replicate and expire like any deletion (`cluster.members.tombstones`).
 Garbage collection preserves their chunks, and the live tree does not contain them. They are stored
@@ -72,6 +75,9 @@ _ANCESTOR: Final = ".ancestor."
 _UNKNOWN: Final = "unknown"
 _BRANCH: Final = ".branch."
 _SKIPPED: Final = ".skipped."
+_UNSEEN: Final = "unseen."
+_MAX_UNSEEN: Final = 16
+"""Maximum `unseen_version_records` of one write. A client's vector can name thousands."""
 _FORMER: Final = ".former"
 _NUMBER: Final = "[1-9a-f][0-9a-f]{0,15}"
 _ID: Final = re.compile(rf"{_NUMBER}-{_NUMBER}\Z")
@@ -208,6 +214,21 @@ def skipped_version_records(key: bytes, before: Entry, context: Vector) -> Itera
         if skipped and not replaced.deleted and covers(context, replaced.dot):
             name = replaced.id + _SKIPPED + skipped
             yield _record_key(RESOLVED, key, name), _symlink_tombstone(skipped)
+
+
+def unseen_version_records(key: bytes, known: Vector, context: Vector) -> Iterator[Tombstone]:
+    """Yield the records that ask other nodes to retain the versions that a write replaces unseen.
+
+    ``known`` covers the versions that this node has seen, and ``context`` those of the author.
+    """
+    unseen = [f"{run:x}-{n:x}" for run, n in context if not covers(known, (run, n))]
+    for version_id in unseen[:_MAX_UNSEEN]:
+        yield unseen_version_key(key, version_id), _symlink_tombstone(version_id)
+
+
+def unseen_version_key(key: bytes, version_id: str) -> bytes | None:
+    """Return the key of one of the `unseen_version_records`."""
+    return _record_key(RESOLVED, key, _UNSEEN + version_id)
 
 
 def list_indirectly_replaced(view: View, path: TreePath) -> Iterator[Dot]:

@@ -253,6 +253,21 @@ def test_version_replaced_by_a_node_without_history_is_retained_by_others(node, 
     assert past_contents(node) == {b"one": "replaced"}  # it might have been thinned out meanwhile
 
 
+@pytest.mark.parametrize("older", [[], [b"older"]], ids=["new file", "known file"])
+def test_version_is_retained_after_two_saves_on_a_node_that_never_had_it(
+    node, other, clock, older
+) -> None:
+    retained = [write_versions(node, clock, body) for body in older]
+    exchange(node, other)
+    missed = write_versions(node, clock, b"one", stands=2 * MIN_LIFETIME_MS)
+    edit = write_versions(other, clock, b"two", base=missed.context, stands=2 * MIN_LIFETIME_MS)
+    write_versions(other, clock, b"three", stands=2 * MIN_LIFETIME_MS)
+    exchange(node, other)
+    for one in (node, other):
+        found = [past.version.id for past in sorted_past_versions(one)]
+        assert found == [version.id for version in (*retained, missed, edit)]
+
+
 def test_two_saves_by_one_key_within_a_second_keep_the_first(node) -> None:
     put(node, "/f", b"the good text")
     put(node, "/f", b"oops")

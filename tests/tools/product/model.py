@@ -263,10 +263,6 @@ class Model:
         paths_of: All server paths that each content has had.
         acknowledged: All versions that a server has shown.
         purged: Acknowledged versions that a purge has removed from the history.
-        replaced_unseen: Versions that a laptop has replaced on a node that never had them, with
-            the number of that step.
-        unretained: Those whose path changed again before the nodes met. The manual states that
-            they are missing from the history.
         confirmed: Versions whose deletion someone has confirmed.
         changed_at: The number of the last step that changed each path on a server.
         modes: For each file whose mode was changed, its content and the mode that all its copies
@@ -280,8 +276,6 @@ class Model:
     paths_of: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
     acknowledged: set[Placed] = field(default_factory=set)
     purged: set[Placed] = field(default_factory=set)
-    replaced_unseen: dict[Placed, int] = field(default_factory=dict)
-    unretained: set[Placed] = field(default_factory=set)
     confirmed: set[Placed] = field(default_factory=set)
     changed_at: dict[str, int] = field(default_factory=dict)
     links: list[PublicLink] = field(default_factory=list)
@@ -315,12 +309,6 @@ class Model:
         for source, target in self.renames:
             paths |= {moved(earlier, source, target) for earlier in paths}
         return paths
-
-    def nodes_meet(self) -> None:
-        for version, step in self.replaced_unseen.items():
-            if not self.is_unchanged_since(version[1], step):
-                self.unretained.add(version)
-        self.replaced_unseen.clear()
 
     def edited(self, version: Placed) -> None:
         """Record an edit, which must not widen the mode of a file after ``chmod 600``."""

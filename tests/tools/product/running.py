@@ -266,7 +266,7 @@ def _check_the_past(world: World) -> None:
     if "new-node" in world.features:
         history_steps.replace_nodes(world)
     model = world.model
-    world.check_history(world.site.nodes[-1], model.acknowledged - model.purged - model.unretained)
+    world.check_history(world.site.nodes[-1], model.acknowledged - model.purged)
 
 
 def _require_searchable(world: World, tree: Seen) -> None:

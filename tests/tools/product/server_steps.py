@@ -390,7 +390,6 @@ def cut(world: World) -> None:
 
 def heal(world: World) -> None:
     world.site.set_cut(is_cut=False)
-    world.model.nodes_meet()
     for laptop in world.laptops.values():
         laptop.is_ahead = False
 

@@ -155,8 +155,6 @@ def _judge(
     if laptop.is_ahead:
         _require_no_rollback(world, laptop, disk_before, server_before)
         touched |= hashes_of(versions_in(disk_before))  # it may pass on what the node has missed
-        unseen = laptop.removed - versions_in(server_before)
-        model.replaced_unseen |= dict.fromkeys(unseen, world.step_number)
     laptop.former |= versions_in(disk_before) | on_disk
     _require_no_return(world, laptop, server_before, touched)
     if not laptop.was_held:
