@@ -77,6 +77,18 @@ def test_checker_allows_one_discarded_version_of_a_conflict_to_remain() -> None:
     assert truth.wrong(seen(("2", "f")), may_return=False) == []
 
 
+def test_checker_requires_one_name_of_a_file_that_two_users_rename() -> None:
+    truth = Explanation()
+    truth.born(("1", "f"))
+    for name in ("g", "h"):
+        truth.renamed("1", "f", name)
+        truth.end(("1", "f"))
+        truth.born(("1", name))
+    assert truth.wrong(seen(("1", "g")), may_return=False) == []
+    assert truth.wrong(seen(), may_return=False) == ["lost: 1 of g", "lost: 1 of h"]
+    assert truth.wrong(seen(("1", "f")), may_return=False) == ["unexplained: 1 of f"]
+
+
 def test_failing_history_is_shrunk_to_the_relevant_steps() -> None:
     source = random.Random(1)
     history: History = [["sync", source.randrange(3)] for _ in range(40)]

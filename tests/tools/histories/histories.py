@@ -19,7 +19,8 @@ Every content is written only once, so the test knows which version a user saw. 
 deletion or rename is a version that has seen only the version that was in that folder. A history
 is *explained* if, once everything is idle, exactly those versions are visible that no other
 version has seen. A missing version was lost. An extra version was resurrected or is a false
-conflict. A version that a renamer had not seen may move with the file.
+conflict. A version that a renamer had not seen may move with the file. A file that two users rename
+at the same time must have at least one of the two names.
 
 A version that a server no longer shows was replaced, deleted or discarded. All such versions are
 less than an hour old, so they must be readable on every server. The clock then advances by several
@@ -81,6 +82,7 @@ class Explanation:
         replaced: The contents that each version has overwritten, directly or not.
         known: All contents.
         renames: The content, old path and new path of each rename.
+        renamed_twice: Contents that two users have given different names at the same time.
     """
 
     alive: set[Place] = field(default_factory=set)
@@ -90,6 +92,21 @@ class Explanation:
     replaced: dict[Place, set[str]] = field(default_factory=dict)
     known: set[str] = field(default_factory=set)
     renames: list[tuple[str, str, str]] = field(default_factory=list)
+    renamed_twice: set[str] = field(default_factory=set)
+
+    def renamed(self, content: str, source: str, target: str) -> None:
+        """Record a rename, before its version ends at the old path.
+
+        If another rename has already ended it there, the name that reaches the server first wins.
+        The file then moves from the other name to that one.
+        """
+        rivals = {new for moved, old, new in self.renames if (moved, old) == (content, source)}
+        self.renames.append((content, source, target))
+        if (content, source) in self.alive:
+            return
+        for rival in sorted(rivals - {target}):
+            self.renamed_twice.add(content)
+            self.renames += [(content, target, rival), (content, rival, target)]
 
     def follow(self, place: Place) -> None:
         """Expect a version at this place only, if a rename of another one can have carried it."""
@@ -130,7 +147,8 @@ class Explanation:
         shown |= {(content, path) for path, some in seen.copies.items() for content in some}
         for place in sorted(shown):
             self.follow(place)
-        lost = self.alive - shown - self.unsure
+        present = self.renamed_twice & self._with_replaced({content for content, _ in shown})
+        lost = {place for place in self.alive - shown - self.unsure if place[0] not in present}
         back = set() if may_return else shown - self.alive - self.unsure - self.contested
         return [
             *(f"lost: {content[:8]} of {path}" for content, path in sorted(lost)),
@@ -138,6 +156,11 @@ class Explanation:
             *(f"foreign: {c[:8]} of {path}" for c, path in sorted(shown) if c not in self.known),
             *(f"left: {path}" for path in seen.temps),
         ]
+
+    def _with_replaced(self, contents: set[str]) -> set[str]:
+        """Return some contents, and those that they have overwritten."""
+        older = (old for (content, _), old in self.replaced.items() if content in contents)
+        return contents.union(*older)
 
 
 class Hours(SystemClock):
@@ -250,8 +273,8 @@ class Folder:
             for name in sorted(name for name in copies if original_of(name) == path != name)[:1]:
                 self._end_all(self._take(name), path)
         elif path != target and (came := self._take(path)) is not None:
+            self.world.truth.renamed(digest(came.read_bytes()), path, target)
             self._end_all(came, path)
-            self.world.truth.renames.append((digest(came.read_bytes()), path, target))
             self._put(came, target)
 
     def _new(self) -> Path:
