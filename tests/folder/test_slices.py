@@ -195,6 +195,21 @@ def test_a_link_follows_an_empty_directory_whose_name_many_new_files_have_taken(
     assert (visit("1/1.jpg"), visit("shared")) == (None, "z/shared")
 
 
+def test_many_new_files_do_not_join_a_shared_directory_of_the_same_name(
+    a: Person, b: Person
+) -> None:
+    a.create_files("list")
+    sync(a, b)
+    a.create_files(*(f"trip/map {number}" for number in range(2 * SLICE)))
+    a.sync()
+    visit = create_public_link(a, "trip")
+    diary = [f"diary {number}" for number in range(2 * SLICE)]
+    b.create_files(*(f"trip/{name}" for name in diary))
+    sync(b, b)
+    assert visit("map 0") == "trip/map 0"
+    assert [name for name in diary if visit(name)] == []
+
+
 def test_the_files_of_a_first_sync_stay_protected_by_the_guard(a: Person) -> None:
     a.create_files(*PHOTOS)
     for path in PHOTOS:

@@ -16,7 +16,7 @@ from aeorsync.core.versions import Content, Entry, Kind, Version, encode_entry, 
 from aeorsync.wire import limits
 from aeorsync.wire.framing import Codec, encode, encode_chunk
 from aeorsync.wire.framing import Kind as Frame
-from aeorsync.wire.push import OfferHeader
+from aeorsync.wire.push import OfferHeader, OvertakingOffer
 from aeorsync.wire.sync import KeyedEntry, pack
 from tests.api.api_requests import status_and_code
 from tests.api.blob_calls import hex_ids
@@ -127,6 +127,25 @@ def test_invalid_entry_is_rejected_and_the_rest_is_applied(node: NodeClient, lie
     assert (reply["applied"], reply["problem_count"]) == (2, 1)
     assert reply["problems"][0]["text"]
     assert list(files(node.repository)) == ["/a", "/b"]
+
+
+@pytest.mark.parametrize("number", [1, 3], ids=["repeated", "lost"])
+def test_nothing_overtakes_a_push_after_an_offer_out_of_sequence(
+    node: NodeClient, number: int
+) -> None:
+    offer(node, overtaking=OvertakingOffer(attempt=9, number=1)).raise_for_status()
+    reply = offer(node, ONE, overtaking=OvertakingOffer(attempt=9, number=number))
+    assert (reply.status_code, reply.json().get("code")) == (409, "STALE")
+
+
+def test_overtaking_acknowledges_nothing_after_a_rejected_entry(node: NodeClient) -> None:
+    def waiting(number: int, *frames: bytes) -> list[str] | None:
+        reply = offer(node, *frames, overtaking=OvertakingOffer(attempt=9, number=number))
+        return reply.json()["overtaking"]["waiting"]
+
+    assert waiting(1) == []
+    assert waiting(2, entries(BAD["a far future"])) is None
+    assert waiting(3) is None
 
 
 def test_corrupt_or_missing_chunk_rejects_only_the_affected_file(

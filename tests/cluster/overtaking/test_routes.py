@@ -9,6 +9,7 @@ from aeorsync.cluster.overtaking import waiting
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.errors import UnconfirmedError
 from aeorsync.storage.commit import replaced_versions
+from aeorsync.storage.snapshots.snapshots import delete_snapshot, make_snapshot
 from tests.cluster.overtaking.pair import (
     ALL_ROUTES,
     EVERYTHING,
@@ -89,6 +90,21 @@ def test_photo_gets_most_of_the_line_and_no_chunk_is_sent_twice(route) -> None:
     run_complete_nodes(0, partial(Pair, route), whole)
 
 
+def test_photo_that_is_edited_on_its_way_is_never_there_without_its_content() -> None:
+    async def story(pair: Pair) -> None:
+        await pair.send_video()
+        photo, edited = seeded_bytes(1_200_000), seeded_bytes(1_200_000)
+        await pair.put("/photo.jpg", photo)
+        await asyncio.sleep(1)
+        await pair.put("/photo.jpg", edited)
+        for _ in range(30):
+            await asyncio.sleep(0.5)
+            assert pair.read("/photo.jpg") in {None, photo, edited}
+        assert pair.read("/photo.jpg") == edited
+
+    run("pull", story)
+
+
 @pytest.mark.parametrize("route", ALL_ROUTES)
 @pytest.mark.parametrize("has_history", [True, False])
 def test_new_key_waits_if_it_could_read_a_replaced_file(route, has_history, monkeypatch) -> None:
@@ -102,6 +118,22 @@ def test_new_key_waits_if_it_could_read_a_replaced_file(route, has_history, monk
         await pair.save_key(LAPTOP, KeyRule("/docs/**", "-r--l---"))
         await asyncio.sleep(SOON_S)
         assert (pair.key(GUEST) is None, pair.key(LAPTOP) is None) == (True, False)
+
+    run(route, story)
+
+
+@pytest.mark.parametrize("route", MEMBERS)
+def test_new_key_waits_if_it_could_read_a_deleted_snapshot(route) -> None:
+    async def story(pair: Pair) -> None:
+        source = pair.source.repository
+        await pair.put("/docs/tax/2026.txt")
+        await pair.do(lambda draft: make_snapshot(source, draft, "march", {}))
+        await pair.send_video()
+        await pair.do(lambda draft: delete_snapshot(source, draft, "march"))
+        await pair.save_key(GUEST, KeyRule("/docs/tax/**", "-r--l---"))
+        await pair.put("/letter.txt")
+        await asyncio.sleep(SOON_S)
+        assert (pair.key(GUEST), pair.read("/letter.txt")) == (None, b"small")
 
     run(route, story)
 

@@ -44,7 +44,7 @@ def test_following_the_feed_gives_the_same_as_reading_all_files(seed, monkeypatc
         assert [one.bucket for one in inventory.partitions] == buckets(repository)
 
 
-def test_a_file_with_a_damaged_chunk_is_no_copy(tmp_path):
+def test_a_file_with_a_damaged_chunk_is_no_copy_until_it_is_repaired(tmp_path):
     repository = open_repository(tmp_path)
     put(repository, "/good", b"good")
     damaged = put(repository, "/damaged", b"soon damaged")
@@ -54,6 +54,11 @@ def test_a_file_with_a_damaged_chunk_is_no_copy(tmp_path):
         pack.write_bytes(pack.read_bytes().replace(b"soon damaged", b"SOON DAMAGED"))
     repository.store.quarantine([damaged.content.only_chunk])
     assert count_stored(updated(inventory)) == 1
+    upload = repository.begin_upload()
+    upload.feed(b"soon damaged")
+    upload.finish()
+    assert repository.lost_chunks.list_to_fetch(10) == []
+    assert count_stored(updated(inventory)) == 2
     repository.close()
 
 

@@ -5,7 +5,7 @@ from aeorsync.wire.attention import AttentionItem
 from aeorsync.wire.node_reports import NodeReport
 from tests.support.clock import FakeClock
 
-HUB, HOME, CABIN, SHED = 1, 2, 3, 4
+HUB, HOME, CABIN, SHED, BARN = 1, 2, 3, 4, 5
 
 
 def tables(clock, reaches):
@@ -67,6 +67,19 @@ def test_a_report_that_circles_without_its_author_expires():
     for _ in range(8):
         beat(clock, nodes, ring)
     assert not any(SHED in nodes[node].current() for node in (HUB, HOME, CABIN))
+
+
+def test_a_report_expires_in_a_ring_whose_nodes_never_met_its_author():
+    clock = FakeClock()
+    reaches = {SHED: (HUB,), HUB: (HOME,), HOME: (CABIN,), CABIN: (BARN,), BARN: (HOME,)}
+    nodes = tables(clock, reaches)
+    ring = [(HUB, HOME), (HOME, CABIN), (CABIN, BARN), (BARN, HOME)]
+    beat(clock, nodes, [(receiver, sender) for sender, receiver in ring])
+    beat(clock, nodes, [(SHED, HUB), *ring])
+    assert SHED in nodes[BARN].current()
+    for _ in range(8):
+        beat(clock, nodes, ring)
+    assert not any(SHED in nodes[node].current() for node in (HOME, CABIN, BARN))
 
 
 def test_nothing_is_relayed_in_a_full_mesh():

@@ -4,6 +4,7 @@ import asyncio
 import os
 import shutil
 from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -336,6 +337,33 @@ def test_the_twin_of_a_deleted_or_edited_file_is_lent(server: Person, *, is_edit
         server.delete("a")
     server.sync()
     assert shared_files(server) == ["b"]
+
+
+def test_a_purge_just_before_the_lending_is_not_undone(server: Person, node: NodeProcess) -> None:
+    async def purge_first(pieces: Sequence[ClonePiece], lend: Lend) -> CloneReply:
+        if pieces:
+            await asyncio.to_thread(purge)
+        return await lend()
+
+    def purge() -> None:
+        node.post("/system/purges", path="/files/secret")
+        wait_until(lambda: not is_stored())
+        purges.append("secret")
+
+    def is_stored() -> bool:
+        with suppress(FileNotFoundError):  # compaction is at work
+            packs = (node.data / "packs").glob("*.pack")
+            return any(data("secret", 64) in pack.read_bytes() for pack in packs)
+        return True
+
+    purges: list[str] = []
+    write_files(server, {"secret": 500_000})
+    server.sync()
+    assert is_stored()
+    request_lending(record(server))
+    with intercept(purge_first):
+        server.sync()
+    assert (purges, is_stored()) == (["secret"], False)
 
 
 def test_a_sweep_does_not_move_the_sharing_between_identical_files(server: Person) -> None:

@@ -11,6 +11,7 @@ import pytest
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.errors import CorruptError, DiskFullError
+from aeorsync.runtime.system import clones
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.storage.stores import HEAD, chunk, has_all_chunks, pack_files, put_durable_chunks
 from tests.support.cloned_chunks import clone_file, format_version, verify_file
@@ -125,6 +126,33 @@ def test_a_change_between_verify_and_put_has_no_effect(store: EmbeddedStore, pla
     store.clones.put([verified])
     assert holds(store, CHUNKS[1:9])
     assert store.sizes().chunks == 8
+
+
+def test_an_edit_that_is_undone_just_after_the_cloning_is_not_stored(
+    store: EmbeddedStore, place: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    file, clone_range = place / "photo", clones.clone_range
+    file.write_bytes(b"edit" + CHUNKS[0][4:])
+
+    def clone_and_undo(*arguments: int) -> None:
+        clone_range(*arguments)
+        file.write_bytes(CHUNKS[0])
+
+    monkeypatch.setattr(clones, "clone_range", clone_and_undo)
+    with pytest.raises(CorruptError):
+        verify_file(store, file, CHUNKS[:1])
+
+
+def test_damage_stays_known_in_a_file_after_its_twin_was_repaired(
+    store: EmbeddedStore, place: Path
+) -> None:
+    good, bad = CHUNKS[0], b"flip" + CHUNKS[0][4:]
+    (place / "twin").write_bytes(bad)
+    store.clones.damage.record({chunk_id(good): bad})
+    clone_file(store, place / "repaired", [good])
+    assert not store.clones.damage.list_reported()
+    with (place / "twin").open("rb") as twin:
+        assert store.clones.damage.find_in_file(twin.fileno(), 0, [(chunk_id(good), len(good))])
 
 
 @pytest.mark.parametrize("body", [b"".join(CHUNKS)[:-1], b"".join(CHUNKS)[:-1] + b"?"], ids=len)
