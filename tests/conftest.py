@@ -22,7 +22,11 @@ from tests.support.time_fixtures import real_time, virtual_time
 
 __all__ = ["real_time", "virtual_time"]
 
-pytest_plugins = ["tests.support.module_times", "tests.support.quick"]
+pytest_plugins = [
+    "tests.support.module_times",
+    "tests.support.prerequisites",
+    "tests.support.quick",
+]
 
 # Failed assertions in shared code show their values, as those in tests do.
 pytest.register_assert_rewrite(

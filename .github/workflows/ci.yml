@@ -34,12 +34,11 @@ jobs:
       LANG: C.UTF-8
       DEBIAN_FRONTEND: noninteractive
     steps:
-      # .ci/run installs everything else, including Node.js. Without Git, the checkout would be no repository.
+      # scripts/install-all installs everything else. Without Git, the checkout would be no repository.
       - name: Install the base system
         run: |
           apt-get update -qq
-          apt-get install -qq -y --no-install-recommends \
-            ca-certificates git libglib2.0-bin netbase openssl procps python3-venv systemd tzdata xz-utils
+          apt-get install -qq -y --no-install-recommends ca-certificates git
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -67,7 +66,7 @@ jobs:
       LANG: C.UTF-8
       DEBIAN_FRONTEND: noninteractive
     steps:
-      # Tests that need another program, such as a browser or a proxy, are skipped.
+      # Tests that need another program, such as a browser or a proxy, are skipped, and listed at the end.
       - name: Install the base system
         run: |
           apt-get update -qq

@@ -24,6 +24,7 @@ from tests.support.api.nodes import (
     running,
 )
 from tests.support.postgres import PostgresServer, running_postgres
+from tests.support.prerequisites import DOES_NOT_APPLY
 from tests.support.shared_stores import SharedStores
 
 __all__ = ["loop"]
@@ -55,7 +56,7 @@ def kept_in(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> 
 def in_folder(kept_in: str) -> None:
     """For tests that look into the files of a data folder."""
     if kept_in != "embedded":
-        pytest.skip("only a data folder has such files")
+        pytest.skip(f"{DOES_NOT_APPLY}only a data folder has such files")
 
 
 @pytest.fixture

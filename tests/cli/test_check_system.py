@@ -145,3 +145,12 @@ def test_a_disk_with_fewer_features_fails_no_check(
         output = aeorsync("check-system", "--json", mounted.path).out
         assert list(mounted.path.iterdir()) == []
     assert "not_supported" in output
+
+
+def test_the_clone_check_passes_on_btrfs(
+    aeorsync: Call, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    select(monkeypatch, "clones")
+    with disk("btrfs", tmp_path / "disk") as mounted:
+        output = aeorsync("check-system", "--json", mounted.path).out
+    assert [item["outcome"] for item in json.loads(output)["items"]] == ["passed"]

@@ -44,7 +44,7 @@ def phone(
     """A browser that reaches the node by name, and trusts it as if it had a valid certificate."""
     program = shutil.which("chromium")
     if program is None:
-        pytest.skip("the headless shell cannot install apps, and the full Chromium is missing")
+        pytest.skip("needs the full Chromium, because the headless shell cannot install apps")
     with browser.browser_type.launch_persistent_context(
         tmp_path_factory.mktemp("phone"),
         executable_path=program,

@@ -80,7 +80,7 @@ def test_the_nautilus_script_works_in_search_results_and_without_a_selection(
     assert arguments(script, cwd=tmp_path)[-1] == str(tmp_path)
 
 
-@pytest.mark.skipif(not shutil.which("gio"), reason="needs gio, of libglib2.0-bin")
+@pytest.mark.skipif(not shutil.which("gio"), reason="needs gio")
 def test_glib_reads_the_commands_of_the_launcher_and_of_dolphin_as_intended(
     settings: EntrySettings, tmp_path: Path
 ) -> None:

@@ -268,7 +268,8 @@ def test_directories_with_colliding_names_are_not_merged(home: Person, there: Pe
 def test_a_second_write_to_a_memory_mapped_page_is_uploaded(a: Person, b: Person) -> None:
     with SafeRoot(a.path, "0" * 8) as root, root.open_directory() as top:
         if mounts.file_system_type(top.handle) == "tmpfs":
-            pytest.skip("a disk in memory never dates such a write")
+            # A disk in memory never dates such a write.
+            pytest.skip("needs a temporary directory that is not in memory")
     a.write("table", "0")
     with (a.path / "table").open("r+b") as file, mmap.mmap(file.fileno(), 0) as page:
         page[:] = b"1"
@@ -302,11 +303,11 @@ def unlock(top: Path) -> bytes:
 def encrypting(a: Person, tmp_path: Path) -> Iterator[None]:
     """Mount a file system that supports encrypted directories on the folder of ``a``."""
     if os.geteuid() != 0 or not shutil.which("mkfs.ext4"):
-        pytest.skip("an encrypted disk needs root and mkfs.ext4")
+        pytest.skip("needs root and mkfs.ext4")
     make = ["mkfs.ext4", "-q", "-O", "encrypt", tmp_path / "image", "32m"]
     mount = ["mount", "-o", "loop", tmp_path / "image", a.path]
     if any(subprocess.run(command, check=False).returncode for command in (make, mount)):
-        pytest.skip("an encrypted disk needs a loop device and a kernel with fscrypt")
+        pytest.skip("needs a loop device and a kernel with fscrypt")
     yield
     run("umount", "--lazy", a.path)
 

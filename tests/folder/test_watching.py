@@ -426,7 +426,6 @@ async def test_a_folder_that_is_renamed_again_and_again_is_no_mass_deletion(
     assert not has_event(a, Problem)
 
 
-@pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="lists open files through /proc")
 async def test_an_idle_client_holds_nothing_open_on_an_external_disk(a, b, monkeypatch) -> None:
     def is_open() -> bool:
         with suppress(OSError):

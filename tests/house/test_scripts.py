@@ -128,12 +128,12 @@ def test_the_default_install_can_search_pdfs_and_has_no_desktop_packages() -> No
 
 def test_ci_runs_the_checks_and_both_test_suites() -> None:
     commands = {
-        "./scripts/check",
-        "./scripts/test --windows",
+        "stage checks ./scripts/check",
+        "run_tests --windows",
         # Each of these commands runs the tests that the other two omit.
-        'TEST_WORKERS=$(nproc) nice ./scripts/test "${in_process[@]}" || exit_code=$?',
-        './scripts/test "${in_process[@]/#/--ignore=}" --ignore=tests/folder',
-        './scripts/test tests/folder --basetemp="$disks/xfs/tests"',
+        'TEST_WORKERS=$(nproc) niceness=10 stage in-process run_tests "${in_process[@]}"',
+        'stage real-processes run_tests "${in_process[@]/#/--ignore=}" --ignore=tests/folder',
+        'stage folders-on-xfs run_tests tests/folder --basetemp="$disks/xfs/tests"',
     }
     lines = (ROOT / ".ci/run").read_text().splitlines()
     assert commands <= {line.partition(" > ")[0] for line in lines}

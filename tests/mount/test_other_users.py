@@ -25,7 +25,7 @@ CHANGES = (
     "chmod 666 film.mkv",
 )
 
-pytestmark = pytest.mark.skipif(os.getuid() != 0, reason="only root can act as other users")
+pytestmark = pytest.mark.skipif(os.getuid() != 0, reason="needs root")
 
 
 @pytest.fixture(scope="module")

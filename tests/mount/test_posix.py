@@ -128,7 +128,7 @@ def test_the_owner_keeps_read_access_so_that_every_mode_can_be_uploaded(place):
 
 def test_a_file_can_be_given_to_a_secondary_group_of_the_user(place):
     if os.geteuid():
-        pytest.skip("only root can join a group")
+        pytest.skip("needs root")
     place.mount.environment["PYTHONUNBUFFERED"] = "2"  # a forked process would not get the group
     groups = os.getgroups()
     os.setgroups([*groups, 4242])

@@ -16,7 +16,6 @@ from typing import BinaryIO
 import pytest
 
 from tests.support.mounted import TIMEOUT_S, MountProcess
-from tests.support.networks.programs import unavailable
 from tests.support.nodes import NodeProcess
 
 _ROOTS = (f"/area{number}" for number in count())
@@ -59,7 +58,7 @@ def area(node: NodeProcess, tmp_path: Path) -> Area:
 
 def run(program: str, *words: str | Path) -> str:
     if shutil.which(program) is None:
-        unavailable(f"{program} is missing; run: apt-get install {program}")
+        pytest.skip(f"needs {program}")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith("GIT_")}
     done = subprocess.run(
         [program, *words],

@@ -532,7 +532,7 @@ def test_search_and_rclone_find_the_files_on_the_server(
 ) -> None:
     rclone = programs.ROOT / ".venv/rclone/bin/rclone"
     if not rclone.exists():
-        programs.unavailable("rclone is missing; run tests/support/install-rclone")
+        pytest.skip("needs rclone")
     laptop.path(".bin/rclone").symlink_to(rclone)
     sign_in_as_ada(nas, laptop)
     upload(nas, "/other/copy.txt", "The Annual Report")

@@ -45,11 +45,10 @@ Figures = dict[str, Counter[str]]
 @pytest.fixture
 def work() -> Iterator[Path]:
     """A directory that is equally deep in every run, because a client checks each ancestor."""
-    if os.environ.get("TEST_SERVERS") != "required":
-        if shutil.which("strace") is None:
-            pytest.skip("strace is not installed")
-        if (recorded := json.loads(RECORD.read_text())["python"]) != PYTHON:
-            pytest.skip(f"the counts are those of Python {recorded}")
+    if shutil.which("strace") is None:
+        pytest.skip("needs strace")
+    if (recorded := json.loads(RECORD.read_text())["python"]) != PYTHON:
+        pytest.skip(f"needs Python {recorded}, whose calls are recorded")
     with tempfile.TemporaryDirectory(prefix="aeorsync-counts-") as folder:
         yield Path(folder)
 

@@ -87,7 +87,7 @@ def test_writes_acknowledged_by_a_majority_survive_network_partitions(tmp_path: 
         try:
             network = stack.enter_context(on_a_network(3))
         except OSError as error:
-            pytest.skip(f"no network namespaces here: {error}")
+            pytest.skip(f"needs network namespaces: {error}")
         cluster = Cluster(tmp_path, stack, network)
         person = Client(cluster.nodes, (), notes, "person", cluster.inside)
         others = [

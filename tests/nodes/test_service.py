@@ -51,7 +51,7 @@ def under(unit: Path, state: Path, program: tuple[str, ...] = Service.program) -
 @pytest.fixture(autouse=True)
 def _can_restrict() -> None:
     if os.geteuid():
-        pytest.skip("only root can take on the rules of a unit")
+        pytest.skip("needs root")
 
 
 @pytest.fixture

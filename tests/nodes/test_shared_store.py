@@ -1,7 +1,6 @@
 """Processes that share PostgreSQL and a bucket lose no file when either one fails."""
 
 import json
-import os
 import shutil
 import ssl
 import subprocess
@@ -191,8 +190,8 @@ GATEWAY_KEYS = {"AWS_ACCESS_KEY_ID": "testkey", "AWS_SECRET_ACCESS_KEY": "testse
 
 @pytest.fixture
 def gateway(tmp_path: Path) -> Iterator[str]:
-    if not HOME.exists() and os.environ.get("TEST_SERVERS") != "required":
-        pytest.skip(f"the S3 gateway is not there: {GATEWAY} install {HOME}")
+    if not HOME.exists():
+        pytest.skip("needs Ceph's S3 gateway")
     folder = tmp_path / "gateway"
     folder.mkdir()
     (folder / "programs").symlink_to(HOME / "programs")

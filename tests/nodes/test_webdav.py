@@ -1,6 +1,5 @@
 """WebDAV over a real connection."""
 
-import os
 import re
 import shutil
 import subprocess
@@ -16,8 +15,8 @@ SUITES = {"basic": 16, "copymove": 13, "props": 30, "locks": 41, "http": 4}
 
 
 def test_node_passes_the_litmus_webdav_suite(node: NodeProcess, tmp_path: Path) -> None:
-    if shutil.which("litmus") is None and os.environ.get("TEST_SERVERS") != "required":
-        pytest.skip("litmus is not installed")
+    if shutil.which("litmus") is None:
+        pytest.skip("needs litmus")
     command = ["litmus", f"{node.url}/dav/", "anybody", node.key or ""]
     done = subprocess.run(command, capture_output=True, cwd=tmp_path, check=False, text=True)
     passed = re.findall(r"summary for `(\w+)': of \d+ tests run: (\d+) passed, 0 fai", done.stdout)

@@ -106,7 +106,7 @@ def test_large_file_that_does_not_fit_leaves_space_for_smaller_ones(
     node: NodeProcess, disk: SmallDisk, tmp_path: Path
 ) -> None:
     if not disk.is_mounted:
-        pytest.skip("needs a file system of its own")
+        pytest.skip("needs permission to mount")
     folder = Folder(node, disk.folder, "film")
     folder.process.environment["XDG_STATE_HOME"] = str(tmp_path / "state")
     folder.put(1, 12_000_000)

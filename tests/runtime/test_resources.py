@@ -3,10 +3,6 @@
 import subprocess
 import sys
 
-import pytest
-
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="memory is told so on Linux")
-
 LOAD = """
 import re, sqlite3, sys, threading
 from aeorsync.runtime import resources

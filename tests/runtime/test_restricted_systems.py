@@ -3,6 +3,7 @@
 import os
 import stat
 from collections.abc import Iterator
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -25,6 +26,22 @@ from tests.support.restricted.layer import restricting
 from tests.support.restricted.systems import MACOS, SYSTEMS, WINDOWS
 
 CHECKS = [one for one in find_checks() if one.part in {"changes", "files", "volumes"}]
+LACKING = {
+    "macos": {
+        "changes-access_watch_reports_the_first_access",
+        "files-open_writer",
+        "volumes-sync",
+    },
+    "windows": {
+        "changes-access_watch_reports_the_first_access",
+        "files-attributes",
+        "files-exchange",
+        "files-modes",
+        "files-symlinks_are_not_followed",
+        "volumes-sync",
+    },
+}
+"""The checks that must report "not supported" on each simulated system."""
 
 
 @pytest.fixture
@@ -36,11 +53,10 @@ def windows(tmp_path: Path) -> Iterator[int]:
 @pytest.mark.parametrize("system", SYSTEMS)
 @pytest.mark.parametrize("check", CHECKS, ids=[f"{one.part}-{one.name}" for one in CHECKS])
 def test_a_restricted_system_keeps_the_contract(check: Check, system: str, tmp_path: Path) -> None:
-    try:
-        with restricting(SYSTEMS[system], tmp_path):
-            check.function(tmp_path)
-    except NotSupportedError as error:
-        pytest.skip(f"not supported: {error}")
+    is_lacking = f"{check.part}-{check.name}" in LACKING[system]
+    outcome = pytest.raises(NotSupportedError) if is_lacking else nullcontext()
+    with restricting(SYSTEMS[system], tmp_path), outcome:
+        check.function(tmp_path)
 
 
 def test_only_the_given_tree_is_restricted(tmp_path: Path) -> None:

@@ -50,8 +50,7 @@ def test_main_man_page_references_all_other_pages(share: Path) -> None:
 def test_man_pages_pass_mandoc_lint(share: Path) -> None:
     mandoc = ROOT / ".venv/proxies/usr/bin/mandoc"
     if not mandoc.exists():
-        text = f"{mandoc} is missing: ./scripts/install --test could not get it by apt"
-        (pytest.fail if "CI" in os.environ else pytest.skip)(text)
+        pytest.skip("needs mandoc")
     pages = sorted((share / "man/man1").iterdir())
     done = subprocess.run(
         [mandoc, "-T", "lint", *pages], capture_output=True, text=True, check=False
@@ -65,8 +64,9 @@ def test_completion_script_has_valid_syntax(share: Path, shell: str) -> None:
         path for path in share.rglob("*aeorsync*") if shell in str(path.relative_to(share))
     ]
     assert "_AEORSYNC_COMPLETE" in script.read_text()
-    if shutil.which(shell):
-        subprocess.run([shell, "-n", script], check=True)
+    if shutil.which(shell) is None:
+        pytest.skip(f"needs {shell}")
+    subprocess.run([shell, "-n", script], check=True)
 
 
 def test_build_hook_declares_every_dependency_that_the_commands_import(tmp_path: Path) -> None:

@@ -108,12 +108,11 @@ def containing(text: str) -> re.Pattern[str]:
 
 @contextmanager
 def running_browser() -> Iterator[Browser]:
-    """Run a browser. If none is installed, the test is skipped, or fails in CI."""
+    """Run a browser. If none is installed, the test is skipped."""
     # The headless shell needs less than half the time.
     program = shutil.which("chromium-headless-shell") or shutil.which("chromium")
     if program is None:
-        text = "no Chromium on PATH: ./scripts/install --test could not get it by apt"
-        (pytest.fail if "CI" in os.environ else pytest.skip)(text)
+        pytest.skip("needs Chromium")
     expect.set_options(timeout=TIMEOUT_MS)
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program)

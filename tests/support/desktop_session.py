@@ -16,8 +16,9 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, Self
 
+import pytest
+
 from tests.support.networks import NO_MULTICAST
-from tests.support.networks.programs import unavailable
 from tests.support.nodes import wait_until
 
 _SYSTEM_PYTHON: Final = "/usr/bin/python3"
@@ -78,14 +79,14 @@ _TIMEOUT_S: Final = 120
 
 
 def require_desktop_programs() -> None:
-    """Skip the test, or fail it with ``TEST_SERVERS=required``, if something is missing."""
+    """Skip the test if something is missing."""
     if not (find_spec("PySide6") and find_spec("desktop_notifier")):
-        unavailable("the extra aeorsync[desktop] is missing")
+        pytest.skip("needs the extra aeorsync[desktop]")
     missing = [package for name, package in _PACKAGES.items() if not shutil.which(name)]
     if not Path("/usr/lib/python3/dist-packages/dbusmock").exists():
         missing.append("python3-dbusmock")
     if missing:
-        unavailable(f"programs are missing; run: apt-get install {' '.join(missing)}")
+        pytest.skip(f"needs {', '.join(missing)}")
 
 
 class DesktopSession:

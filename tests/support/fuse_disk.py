@@ -262,11 +262,11 @@ def mount_quirky_disk(base: Path, *quirks: str) -> Iterator[Path]:
     source.mkdir(parents=True)
     mount_point.mkdir()
     if os.uname().machine != "x86_64" or not Path("/dev/fuse").exists() or os.geteuid():
-        pytest.skip("a disk with quirks needs root and FUSE on x86-64")
+        pytest.skip("needs root and FUSE on x86-64")
     try:
         ctypes.CDLL(LIBRARY)
     except OSError:
-        pytest.skip("a disk with quirks needs Debian's package libfuse3-3")
+        pytest.skip("needs libfuse 3")
     command = [sys.executable, "-m", __name__, str(source), str(mount_point), *quirks]
     server = subprocess.Popen(command)
     try:

@@ -17,7 +17,7 @@ def locale(folder: Path, language: str, charmap: str) -> dict[str, str]:
     try:
         done = subprocess.run(make, capture_output=True, check=False)
     except FileNotFoundError:
-        pytest.skip("making a locale needs localedef")
+        pytest.skip("needs localedef")
     if done.returncode:
-        pytest.skip(f"making the locale {name} needs Debian's package locales")
+        pytest.skip(f"needs the sources of the locale {name}")
     return {"LOCPATH": str(folder), "LANG": name, "LC_ALL": "", "PYTHONUTF8": ""}

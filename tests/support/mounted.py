@@ -36,7 +36,7 @@ def skip_without_fuse() -> None:
     try:
         fuse.require_support()
     except MountError as error:
-        pytest.skip(str(error))
+        pytest.skip(f"needs FUSE: {error}")
 
 
 class MountFailedError(Exception):

@@ -54,7 +54,7 @@ class Disk:
         if not Path("/dev/fuse").exists() and kind not in {"ext4", "xfs", "btrfs"}:
             missing.append("/dev/fuse")
         if missing:
-            pytest.skip(f"a disk with {kind} needs {', '.join(missing)}")
+            pytest.skip(f"needs {', '.join(missing)}")
         self.kind = kind
         self.path = base / "mounted"
         self.path.mkdir(parents=True)
@@ -78,7 +78,7 @@ class Disk:
             case "ext4" | "xfs" | "btrfs":
                 mount = ["mount", self._attach(), self.path]
                 if subprocess.run(mount, check=False).returncode:
-                    pytest.skip(f"a disk with {self.kind} needs its driver")
+                    pytest.skip(f"needs a kernel that can mount {self.kind}")
             case "exfat":
                 run("mount.exfat-fuse", self._attach(), self.path)
             case "ntfs":
@@ -150,13 +150,13 @@ def mounted(place: Path, source: Path | None = None) -> Iterator[None]:
         Skipped: Mounting is not permitted.
     """
     if os.geteuid() != 0:
-        pytest.skip("mounting needs root")
+        pytest.skip("needs root")
     what = ["-t", "tmpfs", "none"]
     if source is not None:
         source.mkdir(parents=True, exist_ok=True)
         what = ["--bind", str(source)]
     if subprocess.run(["mount", *what, place], check=False).returncode:
-        pytest.skip("the kernel lets nobody mount here")
+        pytest.skip("needs permission to mount")
     handle = os.open(place, os.O_PATH)
     try:
         yield

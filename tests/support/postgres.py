@@ -101,12 +101,9 @@ class PostgresServer:
 
 @contextmanager
 def running_postgres(*, is_durable: bool = False) -> Iterator[PostgresServer]:
-    """Run a server during the block. Skip the test if PostgreSQL is not installed.
-
-    With ``TEST_SERVERS=required``, the test fails instead.
-    """
-    if find_bin_directory() is None and os.environ.get("TEST_SERVERS") != "required":
-        pytest.skip("PostgreSQL is not installed")
+    """Run a server during the block. Skip the test if PostgreSQL is not installed."""
+    if find_bin_directory() is None:
+        pytest.skip("needs PostgreSQL")
     # Socket paths have a length limit, which pytest's temporary folders can exceed.
     with tempfile.TemporaryDirectory(prefix="aeorsync-pg-") as folder:
         server = PostgresServer(Path(folder), is_durable=is_durable)

@@ -50,7 +50,7 @@ def tmpfs(folder: Path, size: str) -> Iterator[Path]:
     folder.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", f"size={size}", "aeorsync-test", str(folder)]
     if subprocess.run(mount, capture_output=True, check=False).returncode:
-        pytest.skip("mounting a file system needs more rights")
+        pytest.skip("needs permission to mount")
     try:
         yield folder
     finally:

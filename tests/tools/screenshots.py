@@ -59,5 +59,5 @@ def main() -> None:
 if __name__ == "__main__":
     try:
         main()
-    except (pytest.skip.Exception, pytest.fail.Exception) as error:  # Chromium is missing
-        raise SystemExit(error.msg) from None
+    except pytest.skip.Exception as error:  # Chromium is missing
+        raise SystemExit(f"scripts/screenshots {error.msg}") from None

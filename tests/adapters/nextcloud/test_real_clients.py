@@ -73,7 +73,7 @@ def program(request):
     if request.param == "3.7":
         return programs.require("nextcloudcmd")
     if not NEW_CLIENT.exists():
-        programs.unavailable("no nextcloudcmd 3.16; run tests/support/install-nextcloudcmd")
+        pytest.skip("needs nextcloudcmd 3.16")
     return str(NEW_CLIENT)
 
 
@@ -629,7 +629,7 @@ def test_an_upload_resumes_and_previews_work_after_a_crash(node, password):
 def rclone():
     program = ROOT / ".venv/rclone/bin/rclone"
     if not program.exists():
-        programs.unavailable("no rclone 1.63 or later; run tests/support/install-rclone")
+        pytest.skip("needs rclone")
     return program
 
 

@@ -116,7 +116,7 @@ def test_promoting_a_retained_root_snapshots_the_current_tree(call: NodeClient) 
         assert call.status("POST", f"/versions/promote{bad}") == 400
 
 
-@pytest.mark.skipif(not FULL.exists(), reason="needs a device that is always full")
+@pytest.mark.skipif(not FULL.exists(), reason="needs /dev/full")
 def test_an_import_onto_a_full_disk_is_refused_as_such(
     call: NodeClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -135,7 +135,7 @@ def test_import_warns_a_node_with_files_about_merging_clusters(
     assert folder.read_signing_key() == OLD
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root makes files for others")
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_files_created_by_root_belong_to_the_service_user(
     key: Call, file: Path, tmp_path: Path
 ) -> None:

@@ -289,7 +289,7 @@ def test_backups_resume_as_requested_after_restoring_an_older_generation(
 @pytest.mark.parametrize("has_started", [False, True])
 def test_root_restores_for_the_user_of_the_service_on_this_machine(tmp_path, capsys, has_started):
     if os.geteuid():
-        pytest.skip("only root can change owners")
+        pytest.skip("needs root")
     os.chown(tmp_path / "usb", 990, 990)
     (state := tmp_path / "state").mkdir()
     new = state / "data.aeorsync"
@@ -310,7 +310,7 @@ def test_a_move_and_a_run_warn_about_a_shared_disk(data, tmp_path, capsys):
 
 def test_neither_a_node_nor_its_backup_goes_into_memory(data, tmp_path):
     if mounts.run("stat", "-f", "-c", "%T", tmp_path).strip() == "tmpfs":
-        pytest.skip("the node must be on a disk")
+        pytest.skip("needs a temporary directory that is not in memory")
     (memory := tmp_path / "memory").mkdir()
     with mounts.mounted(memory):
         with pytest.raises(StartupError, match="is in memory"):

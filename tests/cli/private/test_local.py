@@ -97,7 +97,7 @@ def test_a_private_folder_whose_marker_file_was_deleted_is_still_private(run, lo
     try:
         os.getxattr(local, private_marker.ATTRIBUTE)
     except OSError:
-        pytest.skip("this disk has no extended attributes")
+        pytest.skip("needs a temporary directory with extended attributes")
     (local / private_marker.FILE).unlink()
     assert "skips it" in output(run("sync", "docs", plain))
 

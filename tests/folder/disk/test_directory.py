@@ -113,13 +113,13 @@ def test_permissions_of_a_file_that_is_replaced_are_kept(
     assert (secret.stat().st_mode & 0o7777, secret.stat().st_mtime_ns) == (0o640, 7)
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(
     root: SafeRoot, folder: Directory
 ) -> None:
     plan, owners = root.path / "plan", attrgetter("st_uid", "st_gid", "st_mode")
     plan.write_text("old")
-    if os.geteuid() == 0:
-        os.chown(plan, 1234, 2345)
+    os.chown(plan, 1234, 2345)
     plan.chmod(0o660)
     # ACL entries for the owner, user 77, the group, the mask and others.
     rights = ((1, 6, -1), (2, 4, 77), (4, 6, -1), (16, 6, -1), (32, 0, -1))

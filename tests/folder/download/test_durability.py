@@ -52,7 +52,7 @@ def test_each_download_is_fsynced_unless_the_file_system_honors_syncfs(
 
 
 @needs(Capability.VOLUME_SYNC)
-@pytest.mark.skipif(not syncing.syncfs_reports_errors(), reason="syncfs reports no errors here")
+@pytest.mark.skipif(not syncing.syncfs_reports_errors(), reason="needs Linux 5.8 or newer")
 def test_many_downloads_to_ext4_share_one_syncfs(
     a: Person, b: Person, fsynced: set[int], monkeypatch: pytest.MonkeyPatch
 ) -> None:

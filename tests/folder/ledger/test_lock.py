@@ -46,7 +46,7 @@ def test_one_process_locks_a_folder_per_remote_path_even_through_a_symlink(
 @pytest.mark.starts_process
 def test_the_lock_error_names_the_other_user(tmp_path: Path) -> None:
     if os.geteuid() != 0:
-        pytest.skip("becoming somebody else needs root")
+        pytest.skip("needs root")
     folder = os.open(tmp_path, os.O_RDONLY)
     tmp_path.chmod(0o555)
     command = [sys.executable, "-c", HOLD_LOCK_SCRIPT, str(folder), "65534"]

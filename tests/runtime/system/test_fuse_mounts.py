@@ -46,7 +46,7 @@ def place(tmp_path: Path) -> Iterator[Path]:
     try:
         fuse.require_support()
     except MountError as error:
-        pytest.skip(str(error))
+        pytest.skip(f"needs FUSE: {error}")
     (tmp_path / "mount").mkdir()
     yield tmp_path / "mount"
     left = find_mounts_below(str(tmp_path))
@@ -366,7 +366,7 @@ def test_other_file_systems_are_not_cleared_even_if_they_are_disconnected(place,
 @pytest.mark.usefixtures("place")
 def test_a_user_without_root_can_mount_for_that_user_only():
     if os.geteuid() != 0:
-        pytest.skip("changing the user needs root")
+        pytest.skip("needs root")
     if subprocess.run(["unshare", "--mount", "true"], check=False).returncode:
         pytest.skip("needs a mount namespace")
     program = """

@@ -23,7 +23,7 @@ def top(tmp_path: Path) -> Iterator[int]:
 def test_a_path_of_folders_is_opened(tmp_path: Path, top: int, path: str) -> None:
     handle = open_subdirectory(top, path)
     if handle is None:
-        pytest.skip("this system has no openat2")
+        pytest.skip("needs a kernel with openat2")
     found = os.fstat(handle)
     os.close(handle)
     assert os.path.samestat(found, (tmp_path / "top" / path).stat())

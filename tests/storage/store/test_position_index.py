@@ -1,6 +1,5 @@
 """Tests that the position index makes upkeep linear, and that nothing depends on it for safety."""
 
-import os
 import signal
 import sqlite3
 import subprocess
@@ -103,7 +102,6 @@ def test_index_is_built_once_with_progress(old_folder: Path) -> None:
 
 
 @pytest.mark.starts_process
-@pytest.mark.skipif(os.name != "posix", reason="needs SIGKILL")
 @pytest.mark.parametrize("percent", [50, 100])
 def test_killed_build_is_repeated_by_the_next_start(old_folder: Path, percent: int) -> None:
     program = f"""

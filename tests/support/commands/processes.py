@@ -197,7 +197,7 @@ def hosts() -> Iterator[NamespacePair]:
         hosts.make()
         yield hosts
     except OSError as error:
-        pytest.skip(f"no network namespaces here: {error}")
+        pytest.skip(f"needs network namespaces: {error}")
     finally:
         hosts.remove()
 

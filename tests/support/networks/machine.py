@@ -10,6 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
+import pytest
+
 from tests.support.namespaces import THREAD_NAMESPACE, enter_namespace
 from tests.support.networks import programs
 from tests.support.networks.window import Window
@@ -87,7 +89,7 @@ class Machine:
         assert self._init.stdout is not None
         if (line := self._init.stdout.readline()) != "ready\n":
             self._init.communicate()
-            programs.unavailable(f"cannot create namespaces, which requires root: {line.strip()}")
+            pytest.skip(f"needs root, to create namespaces: {line.strip()}")
         self._proc = Path(f"/proc/{self._init.pid}")
 
     @property

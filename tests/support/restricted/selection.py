@@ -19,6 +19,7 @@ from typing import Any, Final
 import pytest
 
 from tests.support import synced_folders
+from tests.support.prerequisites import DOES_NOT_APPLY
 from tests.support.restricted import child
 from tests.support.restricted.layer import restricting
 from tests.support.restricted.systems import SYSTEMS, Capability, System, is_marker
@@ -117,7 +118,7 @@ def _skip_at_impossible_actions(system: System, base: Path, patch: pytest.Monkey
 
         def guarded(path: Path, *arguments: Any, **options: Any) -> Any:
             if base in path.parents and (missing := system.lacks.intersection(needed(path))):
-                pytest.skip(f"needs {min(missing)}")
+                pytest.skip(f"{DOES_NOT_APPLY}the simulated system has no {min(missing)}")
             return real(path, *arguments, **options)
 
         patch.setattr(Path, method, guarded)

@@ -36,7 +36,7 @@ def can_create_windows() -> bool:
 @pytest.mark.parametrize("message", [WM_ENDSESSION, WM_CLOSE], ids=["logoff", "taskkill"])
 def test_logoff_and_taskkill_stop_a_process_in_order(message: int) -> None:
     if not can_create_windows():
-        pytest.skip("there is no desktop; Wine needs its null graphics driver")
+        pytest.skip("needs a desktop, or Wine's null graphics driver")
     find = native.declare("user32", "FindWindowW", wintypes.HWND, *[wintypes.LPCWSTR] * 2)
     words = (wintypes.HWND, wintypes.UINT, wintypes.WPARAM, wintypes.LPARAM)
     send = native.declare("user32", "SendNotifyMessageW", wintypes.BOOL, *words)

@@ -158,7 +158,7 @@ class Mounted:
     def __enter__(self) -> Self:
         self._disk.mkdir()
         if os.geteuid():
-            pytest.skip("mounting a disk needs more rights")
+            pytest.skip("needs root")
         if self._is_other:
             run("mount", "-t", "tmpfs", "-o", "size=1m", "aeorsync-test", self._disk)
         for one in self._locate().iterdir():

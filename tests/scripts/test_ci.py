@@ -1,0 +1,55 @@
+"""`.ci/run` runs every stage, and fails if any of them does."""
+
+import os
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.support.checkout import ROOT
+
+FAKE_SCRIPT = """
+echo "$0 $*" >> calls
+case "$0 $*" in $FAILING) exit 1 ;; esac
+"""
+STAGES = "checks in-process windows real-processes folders-on-xfs product-on-btrfs slices"
+
+
+def run_with_fakes(folder: Path, failing: str) -> tuple[int, str, list[str]]:
+    """Return the exit code, the last line and the calls. Calls that match a pattern fail."""
+    fakes = {f"scripts/{name}": FAKE_SCRIPT for name in ("install-all", "check", "test", "try")}
+    fakes |= {f"bin/{name}": "" for name in ("mkfs.btrfs", "mkfs.xfs", "mount")}
+    for name in ("scripts", "bin", ".ci", ".venv"):
+        (folder / name).mkdir()
+    for name, script in fakes.items():
+        (folder / name).write_text(f"#!/bin/sh\n{script}")
+        (folder / name).chmod(0o755)
+    done = subprocess.run(
+        [shutil.copy(ROOT / ".ci/run", folder / ".ci")],
+        env=os.environ | {"FAILING": failing, "PATH": f"{folder}/bin:{os.environ['PATH']}"},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    calls = (folder / "calls").read_text().splitlines()
+    return done.returncode, done.stdout.splitlines()[-1], calls
+
+
+def test_every_test_run_requires_its_prerequisites(tmp_path: Path) -> None:
+    code, _, calls = run_with_fakes(tmp_path, "nothing")
+    runs = [call.split() for call in calls if call.startswith("./scripts/test")]
+    assert (code, calls[0].strip()) == (0, "./scripts/install-all")
+    assert ["--require-prerequisites" in run for run in runs] == [True] * 5
+
+
+@pytest.mark.parametrize(
+    ("failing", "named"),
+    [("*check*", "checks"), ("*--windows*", "windows"), ("./scripts/[ct]*", STAGES)],
+)
+def test_all_stages_run_and_the_failed_ones_are_named(
+    tmp_path: Path, failing: str, named: str
+) -> None:
+    code, last_line, calls = run_with_fakes(tmp_path, failing)
+    assert (code, last_line.partition(": ")[2]) == (1, named)
+    assert len(calls) == 1 + len(STAGES.split())
