@@ -34,9 +34,12 @@ from tests.folder.scenarios import (
     sync,
 )
 from tests.support.cycles import random_bytes
+from tests.support.restricted.selection import needs
+from tests.support.restricted.systems import Capability
 from tests.support.synced_folders import RandomEditModel
 
 
+@needs(Capability.MODES, Capability.SYMLINKS)
 def test_files_folders_links_modes_and_times_are_synced(a: Person, b: Person) -> None:
     a.create_files("docs/hello.txt", "run")
     (a.path / "run").chmod(0o755)
@@ -73,6 +76,7 @@ def test_inserting_a_byte_into_a_large_file_transfers_about_one_chunk(
     assert (b.path / "big").read_bytes() == b"!" + data
 
 
+@needs(Capability.MODES)
 def test_a_copy_a_touch_and_a_mode_change_transfer_no_content(a: Person, b: Person) -> None:
     a.write("one", random_bytes(200_000, 11))
     create_and_sync(a, b, "f")

@@ -84,6 +84,7 @@ def test_a_displaced_file_that_cannot_be_checked_gets_its_name_back(
     assert texts(root.path) == {"log": "mine"}
 
 
+@needs(Capability.SYMLINKS)
 def test_symlinks_are_never_followed(root: SafeRoot, folder: Directory, tmp_path: Path) -> None:
     (tmp_path / "outside").mkdir()
     (tmp_path / "outside/file").touch()
@@ -96,6 +97,7 @@ def test_symlinks_are_never_followed(root: SafeRoot, folder: Directory, tmp_path
             folder.open(name)
 
 
+@needs(Capability.MODES)
 def test_permissions_of_a_file_that_is_replaced_are_kept(
     root: SafeRoot, folder: Directory
 ) -> None:
@@ -114,6 +116,7 @@ def test_permissions_of_a_file_that_is_replaced_are_kept(
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@needs(Capability.MODES)
 def test_a_replaced_file_keeps_its_owner_group_mode_and_acl(
     root: SafeRoot, folder: Directory
 ) -> None:
@@ -206,6 +209,7 @@ def test_a_name_that_is_too_long_or_whose_end_the_disk_cuts_off_is_refused(
     assert list(texts(root.path)) == ["etc"]
 
 
+@needs(Capability.SYMLINKS)
 def test_a_staged_file_is_not_resumed_if_it_is_hard_linked_or_a_symlink(
     root: SafeRoot, folder: Directory, tmp_path: Path
 ) -> None:
@@ -262,6 +266,7 @@ def test_changing_metadata_does_not_affect_other_hard_links_of_a_file(
 
 
 @pytest.mark.parametrize("mode", [0o644, 0o444])
+@needs(Capability.MODES)
 def test_a_replaced_file_keeps_its_extended_attributes(
     root: SafeRoot, folder: Directory, mode: int
 ) -> None:

@@ -25,6 +25,8 @@ from aeorsync.folder.scan import scan as scan_module
 from aeorsync.folder.scan.listing import Listing
 from tests.folder.scenarios import record_calls
 from tests.support.folders import ScannedFolder
+from tests.support.restricted.selection import needs
+from tests.support.restricted.systems import Capability
 
 
 def has_no_changes(world: ScannedFolder) -> bool:
@@ -55,6 +57,7 @@ def test_a_deleted_directory_is_reported_with_all_its_contents(world: ScannedFol
     assert all(one.fingerprint is None and one.synced is not None for one in found.values())
 
 
+@needs(Capability.ANY_NAME)
 def test_special_files_and_invalid_names_are_reported_and_skipped(world: ScannedFolder) -> None:
     os.mkfifo(world.path / "pipe")
     world.make("bad\nname", "good")
