@@ -210,6 +210,37 @@ class TestMoreReaders:
         assert a.texts == b.texts
         assert (a.texts["public/d/f"], a.texts["mine"]) == ("own/d/f", "by b")
 
+    def test_taking_an_edit_out_of_a_directory_that_both_have_renamed_deletes_nothing(self, a, b):
+        create_and_sync(a, b, "own/d/f", "public/readme")
+        create_public_link(a, "public")
+        b.move("own/d", "own/e")
+        b.write("own/e/f", "by b")
+        move_on_server(a, "own/d", "public/d")
+        assert paths_and_reasons(b.sync().problems) == [("own/e", ProblemReason.WITHHELD)]
+        b.move("own/e/f", "mine")
+        sync(b, a)
+        assert a.texts == {
+            "public/d/f": "own/d/f",
+            "public/readme": "public/readme",
+            "mine": "by b",
+        }
+
+    @pytest.mark.usefixtures("withheld_edit")
+    def test_a_release_does_not_cover_a_further_move_to_other_readers(self, a, b):
+        a.root_request("PUT", f"/files{a.remote}/press/readme", content=b"")
+        visit = create_public_link(a, "press")
+        release(b, "own/d")
+        move_on_server(a, "public/d", "press/d")
+        assert paths_and_reasons(b.sync().problems) == [("own/d", ProblemReason.WITHHELD)]
+        assert visit("d/f") == "own/d/f"
+
+    @pytest.mark.usefixtures("withheld_edit")
+    def test_a_withheld_edit_is_not_sent_as_the_save_of_a_renamed_file_in_use(self, a, b):
+        move_on_server(a, "public/d/f", "public/d/g")
+        with (b.path / "own/d/f").open("r+b"):
+            b.sync()
+        assert a.root_request("GET", f"/files{a.remote}/public/d/g").text == "own/d/f"
+
     @pytest.mark.usefixtures("withheld_edit")
     def test_other_directories_keep_syncing_or_say_that_they_wait(self, a, b):
         move_on_server(a, "public", "web")

@@ -7,9 +7,12 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from aeorsync.core.versions import Kind
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
+from aeorsync.folder.local_checks.exclusions import MARKER_HASH
+from aeorsync.folder.model import remote
 from aeorsync.folder.model.local import FOLDER_FINGERPRINT, LocalChange, SyncedState
 from aeorsync.folder.model.remote import RemoteScope
 from aeorsync.folder.moves import between_folders, handover
@@ -95,6 +98,17 @@ def test_a_directory_that_is_still_at_its_old_path_has_not_left(move: SiblingMov
     assert between_folders._has_left(move)
     Path(move.target.root.path, "Trip").rename(Path(move.source.root.path, "Trip"))
     assert not between_folders._has_left(move)
+
+
+def test_no_move_names_a_path_inside_a_private_folder(move: SiblingMove) -> None:
+    target = move.target
+    (target.root.path / "vault").mkdir()
+    (target.root.path / "Trip").rename(target.root.path / "vault/Trip")
+    into_vault = move._replace(new_path="vault/Trip")
+    assert between_folders._target_uploads(into_vault)
+    marker = remote.RemoteState(Kind.FILE, MARKER_HASH)
+    target.ledger.add_pending({"vault": remote.encode(marker)})
+    assert not between_folders._target_uploads(into_vault)
 
 
 def test_a_moved_directory_that_cannot_be_listed_is_withheld(

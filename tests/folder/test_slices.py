@@ -157,20 +157,32 @@ def test_a_directory_that_is_renamed_during_its_upload_is_moved_and_not_deleted(
     assert are_equal(a, b)
 
 
-@pytest.mark.parametrize("paths", [SLICE, None], ids=["in-slices", "whole"])
-def test_a_denied_file_that_is_moved_onto_a_waiting_upload_is_followed_or_suspends(
-    a: Person, b: Person, paths: int | None
-) -> None:
+def move_denied_file_onto_waiting_upload(a: Person, b: Person, target: str) -> None:
     a.create_files("secret")
     a.sync()
     deny(b, "secret")
-    a.create_files(*PHOTOS)
+    a.create_files(*PHOTOS, target)
     few_per_commit = patch("aeorsync.folder.upload.push.MAX_CHANGES_PER_COMMIT", SLICE)
-    move = before_commit(2, lambda: a.move("secret", PHOTOS[-1]))
-    with slices.of_size(paths), few_per_commit, move:
+    with few_per_commit, before_commit(2, lambda: a.move("secret", target)):
         a.sync()
     sync(a, b)
-    assert b.all_contents == ([] if suspended_paths(a) else PHOTOS[:-1])
+
+
+@pytest.mark.parametrize("paths", [SLICE, None], ids=["in-slices", "whole"])
+def test_a_denial_follows_a_file_that_is_moved_onto_one_that_waits_for_its_upload(
+    a: Person, b: Person, paths: int | None
+) -> None:
+    with slices.of_size(paths):
+        move_denied_file_onto_waiting_upload(a, b, "c/last.jpg")
+    assert (suspended_paths(a), b.all_contents) == ([], PHOTOS)
+
+
+def test_a_denied_file_that_is_moved_among_the_new_files_of_a_later_slice_suspends_its_reader(
+    a: Person, b: Person
+) -> None:
+    """The moved file could be the backup that an editor has left of one of those files."""
+    move_denied_file_onto_waiting_upload(a, b, PHOTOS[-1])
+    assert (suspended_paths(a), b.all_contents) == ([f"{a.remote}/secret"], [])
 
 
 def test_a_rename_among_many_additions_is_no_mass_deletion(a: Person, b: Person) -> None:

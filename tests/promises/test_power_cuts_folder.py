@@ -2,11 +2,13 @@
 
 import os
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.download.local_writer import OpenDirectories
+from aeorsync.folder.moves.on_disk import Rename, rename_all
 from tests.support.crash_recordings import left
 from tests.tools.crashes.folder import STORIES, FolderStory
 from tests.tools.crashes.stories import cut_everywhere, cut_here_and_there, record
@@ -40,3 +42,12 @@ def test_parent_folders_of_a_file_are_as_durable_as_the_file(tmp_path: Path) -> 
         folders.sync()
         folders.close()
     assert set(left(disk, Way.NONE)) == {"a", "b", "c", "file"}
+
+
+def test_a_followed_move_is_durable_before_the_ledger_can_record_it(tmp_path: Path) -> None:
+    for name in ("from", "to"):
+        (tmp_path / name).mkdir()
+    (tmp_path / "from/draft").write_text("unsent")
+    with RecordedDisk(tmp_path) as disk, SafeRoot(tmp_path, "0123abcd") as root:
+        rename_all(Mock(root=root), [Rename("from/draft", "from/draft", "to/final")])
+    assert set(left(disk, Way.NONE)) == {"from", "to", "final"}

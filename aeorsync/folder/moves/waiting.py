@@ -111,7 +111,7 @@ async def _send_saves(
 ) -> None:
     """Upload the edits of items in use to their new paths, since a file may stay open for days.
 
-    An item in use may contain one that waits for a release, whose edits must stay here.
+    An item in use may lie in one that waits for a release, whose edits must stay here.
     """
     is_in_use = waits.subtree_test(in_use)
     is_exposing = waits.subtree_test(exposing)

@@ -6,7 +6,7 @@ from uuid import UUID
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.core.auth.api_keys import KeyRecord, KeyRule, access_of
+from aeorsync.core.auth.api_keys import BoundItem, KeyRecord, KeyRule, access_of
 from aeorsync.core.auth.narrowing import reveals_nothing_new
 from aeorsync.core.auth.tokens import ROOT
 from aeorsync.core.auth.users import UserRecord
@@ -36,6 +36,15 @@ USER = UserRecord(user_id=UUID(int=2), username="Bo", created_at=1, updated_at=1
 )
 def test_changes_of_a_key(change, *, is_narrowing) -> None:
     assert reveals_nothing_new(KEY, replace(KEY, **change)) == is_narrowing
+
+
+def test_showing_more_of_the_history_of_an_item_is_no_narrowing() -> None:
+    def with_history_since(time_ms: int) -> KeyRecord:
+        item = BoundItem("/films", created=1, history_since=time_ms)
+        return replace(KEY, rules=(replace(FILMS, item=item),))
+
+    assert not reveals_nothing_new(with_history_since(5), with_history_since(4))
+    assert reveals_nothing_new(with_history_since(4), with_history_since(5))
 
 
 def test_first_rules_and_reactivation_of_a_user_can_grant() -> None:
