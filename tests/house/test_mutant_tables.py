@@ -17,6 +17,8 @@ def test_mutant_matches_the_source_and_names_existing_tests(mutant: mutants.Muta
     mutants.mutated_source(mutant)
     assert mutant.find != mutant.replace
     for test in mutant.tests:
-        path, _, name = test.partition("[")[0].partition("::")
+        path, *names = test.partition("[")[0].split("::")
         assert (ROOT / path).exists()
-        assert not name or f"def {name}(" in (ROOT / path).read_text()
+        definitions = [f"class {name}:" for name in names[:-1]]
+        definitions += [f"def {name}(" for name in names[-1:]]
+        assert all(definition in (ROOT / path).read_text() for definition in definitions)
