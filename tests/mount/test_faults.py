@@ -52,12 +52,13 @@ def test_a_power_cut_keeps_what_was_flushed_and_deletes_nothing_else(node, tmp_p
         (top / "appended").read_bytes()
         (top / "read").read_bytes()
         place.relay.cut()
+        with (top / "read").open("r+b") as file:
+            file.write(LARGE[:1])  # makes it local, without a flush
+        # These flushes also make the name of that local file durable, but not its content.
         write_durably(top / "appended", b"+", "ab")
         write_durably(top / "replaced", b"saved")
         (top / "new").mkdir()
         write_durably(top / "new/file", b"new")
-        with (top / "read").open("r+b") as file:
-            file.write(LARGE[:1])  # makes it local, without a flush
         cut_power(drive.path)
         place.mount.close()
         drive.pull_out()

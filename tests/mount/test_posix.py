@@ -97,6 +97,7 @@ def test_stopping_the_mount_during_a_save_does_not_publish_half_a_file(place):
     }
     for descriptor in opened.values():
         os.write(descriptor, b"half")
+    os.close(os.open(top / "new", os.O_WRONLY))  # as touch does; the first writer goes on
     os.fsync(opened["flushed"])
     wait_until(lambda: place.read("flushed") == b"half")
     place.mount.process.send_signal(signal.SIGTERM)
@@ -114,6 +115,20 @@ def test_stopping_the_mount_during_a_save_does_not_publish_half_a_file(place):
     assert files_in(top) == expected | dict.fromkeys([*kept, "ignored.log"], b"half")
     place.mount.await_in_sync()
     assert place.remote_files() == expected
+
+
+def test_an_unfinished_save_that_began_by_removing_the_file_does_not_delete_it(place):
+    top = place.start({"plan": b"whole"})
+    place.relay.cut()
+    (top / "plan").unlink()
+    with suppress(OSError), (top / "plan").open("wb", buffering=0) as file:
+        file.write(b"half")
+        place.mount.stop()  # closing the file then fails
+    assert not place.mount.is_running
+    place.relay.restore()
+    place.mount.start()
+    place.mount.await_in_sync()
+    assert place.remote_files() == {"plan": b"whole"}
 
 
 def test_the_owner_keeps_read_access_so_that_every_mode_can_be_uploaded(place):

@@ -244,6 +244,24 @@ def test_eviction_spares_pinned_open_and_unsent_files(place):
 
 
 @plain_only
+def test_eviction_spares_an_unsent_edit_of_a_file_that_the_server_has(place):
+    top = place.start({}, "--cache-size", "1M")
+    edited, newer = top / "edited", top / "newer"
+    edited.touch()
+    newer.touch()
+    with newer.open("rb"), edited.open("rb"):  # an open file is not evicted
+        edited.write_bytes(LARGE)
+        newer.write_bytes(LARGE[1:])
+        await_idle(place.mount)
+        assert place.read("edited") == LARGE
+        place.relay.cut()
+        with edited.open("ab") as file:
+            file.write(b"edit")
+    wait_until(lambda: not place.is_local("newer"))  # older files are considered first
+    assert edited.read_bytes() == LARGE + b"edit"
+
+
+@plain_only
 def test_a_remote_rename_of_most_files_is_not_a_mass_deletion(place):
     top = place.start({f"a/{number}": b"%d" % number for number in range(30)})
     place.server.move(f"{place.root}/a", f"{place.root}/b")

@@ -5,11 +5,13 @@ import random
 import pytest
 
 from aeorsync.adapters.nextcloud import file_ids, properties
+from aeorsync.api.dav import changes
 from aeorsync.core.private.layout import MARKER_TYPE
 from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.views import View
 from tests.support.api.apps import ANDROID, DESKTOP, FILES, SEARCH_OF_PHOTOS, UPLOADS, App, rows_of
 from tests.support.api.people import sign_in
+from tests.support.repositories import put
 
 
 def move(call, path, to):
@@ -208,6 +210,28 @@ def test_a_private_folder_is_neither_listed_as_a_file_nor_deleted_with_its_paren
     call.json("PUT", "/files/ada/a/diary", content="x", headers={"content-type": MARKER_TYPE})
     assert list(app.list("/ada/a")) == ["/ada/a/"]
     assert app("DELETE", f"{FILES}/ada/a").status_code == 403
+
+
+def test_a_private_folder_is_not_deleted_with_a_folder_far_above_it(call, app):
+    path = "/ada/a/b/c/diary"
+    call.json("PUT", f"/files{path}", content="x", headers={"content-type": MARKER_TYPE})
+    assert app("DELETE", f"{FILES}/ada/a").status_code == 403
+    assert call.status("GET", f"/files{path}") == 200
+
+
+def test_the_etag_of_an_upload_does_not_stand_for_an_edit_just_after_it(call, app, monkeypatch):
+    store = changes.put
+
+    async def store_and_edit(*arguments):
+        response = await store(*arguments)
+        put(call.repository, "/ada/plan", b"edited elsewhere")
+        return response
+
+    with monkeypatch.context() as patch:
+        patch.setattr(changes, "put", store_and_edit)
+        etag = app("PUT", f"{FILES}/ada/plan", b"first").headers["oc-etag"]
+    assert app("PUT", f"{FILES}/ada/plan", b"second", if_match=etag).status_code == 412
+    assert call.read("/ada/plan") == b"edited elsewhere"
 
 
 def test_a_file_of_1970_has_a_date_that_the_desktop_client_accepts(app):

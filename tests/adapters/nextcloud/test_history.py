@@ -7,6 +7,8 @@ import pytest
 
 from aeorsync.adapters.nextcloud import history
 from aeorsync.adapters.nextcloud.listings import ListedFiles
+from aeorsync.core.hashing import chunk_id
+from tests.storage.stores import lose_chunks
 from tests.support.api import private_folders
 from tests.support.api.apps import FILES, App, rows_of
 
@@ -207,6 +209,17 @@ def test_a_restore_that_had_to_leave_something_out_says_so(call):
     partial = restore(app, url)
     assert (partial.status_code, private_folders.ROOT in partial.text) == (409, True)
     assert call.read("/home/other.txt") == b"plain"
+
+
+def test_a_restore_names_a_file_whose_content_is_gone(call):
+    write(call, "/home/here", "here")
+    write(call, "/home/gone", "gone")
+    delete(call, "/home")
+    lose_chunks(call.repository.store, [chunk_id(b"gone")])
+    app = App(call)
+    partial = restore(app, trash(app)["home"])
+    assert (partial.status_code, "/home/gone" in partial.text) == (409, True)
+    assert call.read("/home/here") == b"here"
 
 
 def test_bad_requests_are_refused_with_a_message_and_change_nothing(call, app):

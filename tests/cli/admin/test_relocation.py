@@ -190,6 +190,14 @@ def test_a_running_node_is_neither_replaced_nor_moved(data, tmp_path):
     assert startable(tmp_path) == {"aeorsync"}
 
 
+def test_a_restore_does_not_take_the_folder_of_another_node_that_is_running(tmp_path):
+    other = write_files(tmp_path / "other", {"/own": b"own"})
+    with opened(other), pytest.raises(StartupError, match="Stop it"):
+        restore(tmp_path / "usb", str(other))
+    assert startable(tmp_path) == {"aeorsync", "other"}
+    assert read_files(other) == {"/own": b"own"}
+
+
 def test_a_damage_flag_that_came_from_a_backup_does_not_prevent_a_move(data, tmp_path):
     with opened(data) as repository:
         PACKS_MISSING_SINCE.write(repository, 1)

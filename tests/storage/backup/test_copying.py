@@ -157,6 +157,24 @@ def test_content_stays_after_the_node_has_lost_and_forgotten_it(data: Path, back
     assert read_files(backup) == OLD | NEW
 
 
+def test_lost_content_that_no_file_needs_stays_until_a_forced_run(
+    data: Path, backup: Path
+) -> None:
+    name = chunk_id(OLD["/old"])
+    flip_bit(pack_files(data)[0], 1000)
+    with opened(data) as node:
+        node.store.quarantine([name])
+        copy_folder(data, backup)
+        put(node, "/old", b"replaced")
+        node.store.set_record("lost chunks", name.hex(), None)
+    assert not copy_folder(data, backup).is_damaged
+    with opened(backup) as copy:
+        assert copy.store.peek([name])
+    copy_folder(data, backup, force=True)
+    with opened(backup) as copy:
+        assert not copy.store.peek([name])
+
+
 def test_a_node_is_sound_once_lost_content_is_uploaded_again(data: Path, backup: Path) -> None:
     flip_bit(pack_files(data)[0], 1000)
     with opened(data) as node:
@@ -173,6 +191,24 @@ def test_a_purge_erases_even_a_small_file(data: Path, backup: Path) -> None:
     with opened(write_files(data, {"/new": b"x"})) as node:
         collect(node, NEW["/new"])
         node.store.set_record("purges", "id", b"version")
+    copy_folder(data, backup)
+    assert not any(NEW["/new"] in pack.read_bytes() for pack in pack_files(backup))
+
+
+def test_the_next_run_erases_a_purged_file_that_an_interrupted_run_has_left(
+    data: Path, backup: Path
+) -> None:
+    def interrupt(step: str, *_: int) -> None:
+        if step == "removing old data":
+            raise KeyboardInterrupt
+
+    copy_folder(data, backup)
+    with opened(write_files(data, {"/new": b"x"})) as node:
+        collect(node, NEW["/new"])
+        node.store.set_record("purges", "id", b"version")
+    with pytest.raises(KeyboardInterrupt):
+        copy_folder(data, backup, interrupt)
+    assert any(NEW["/new"] in pack.read_bytes() for pack in pack_files(backup))
     copy_folder(data, backup)
     assert not any(NEW["/new"] in pack.read_bytes() for pack in pack_files(backup))
 
