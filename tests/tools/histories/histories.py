@@ -19,8 +19,8 @@ Every content is written only once, so the test knows which version a user saw. 
 deletion or rename is a version that has seen only the version that was in that folder. A history
 is *explained* if, once everything is idle, exactly those versions are visible that no other
 version has seen. A missing version was lost. An extra version was resurrected or is a false
-conflict. A version that a renamer had not seen may move with the file. A file that two users rename
-at the same time must have at least one of the two names.
+conflict. A version that a renamer had not seen may move with the file. A file that two users
+rename at the same time must have at least one of the two names.
 
 A version that a server no longer shows was replaced, deleted or discarded. All such versions are
 less than an hour old, so they must be readable on every server. The clock then advances by several
