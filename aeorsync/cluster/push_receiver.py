@@ -33,7 +33,7 @@ from aeorsync.cluster.pull.plan import (
     make_plan,
 )
 from aeorsync.cluster.push_claims import PushClaims
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.globs import Filter
 from aeorsync.core.replication.cursors import Cursor, format_cursor, parse_cursor
 from aeorsync.core.replication.knowledge import is_valid_knowledge
@@ -91,9 +91,11 @@ class PushReceiver:
     def __init__(self, downloads: Downloads | None = None) -> None:
         self._downloads = downloads or Downloads()
         self._claims = PushClaims(self._downloads)
-        self._expected: dict[tuple[int, bool], frozenset[bytes]] = {}  # by `_stream_of`
-        self._lookups: dict[int, ChunkLookup] = {}  # by sender, until its offer is applied
-        self._unfinished: dict[int, UnfinishedDownload] = {}  # likewise
+        # By `_stream_of`. A peer whose request is evicted offers its page again.
+        self._expected = BoundedDict[tuple[int, bool], frozenset[bytes]](limits.MAX_PUSHING_PEERS)
+        # Both by sender, until its offer is applied.
+        self._lookups = BoundedDict[int, ChunkLookup](limits.MAX_PUSHING_PEERS)
+        self._unfinished = BoundedDict[int, UnfinishedDownload](limits.MAX_PUSHING_PEERS)
 
     async def receive_offer(
         self, repository: Repository, offer: Offer, policy: PushPolicy
@@ -171,7 +173,6 @@ class PushReceiver:
         sender = offer.header.node_id
         source = self._claims.end(sender)
         lookup = self._lookups.setdefault(sender, ChunkLookup())
-        evict_oldest(self._lookups, limits.MAX_PUSHING_PEERS)
         unfinished = self._track_files(repository, sender, plan.needed_contents.keys())
         while True:
             with self._downloads.begin() as download:
@@ -194,7 +195,6 @@ class PushReceiver:
         unfinished = self._unfinished.get(sender)
         if unfinished is None or unfinished.contents != contents:
             unfinished = self._unfinished[sender] = UnfinishedDownload(repository, contents)
-            evict_oldest(self._unfinished, limits.MAX_PUSHING_PEERS)
         return unfinished
 
     async def split_plan(
@@ -235,8 +235,6 @@ class PushReceiver:
         self._expected.pop(_stream_of(header), None)
         if names:
             self._expected[_stream_of(header)] = frozenset(names)
-        # A peer whose request is evicted offers its page again and gets a new one.
-        evict_oldest(self._expected, limits.MAX_PUSHING_PEERS)
 
 
 def _stream_of(header: OfferHeader) -> tuple[int, bool]:

@@ -1,5 +1,6 @@
 """Builds, bounds and filters dictionaries."""
 
+from collections import OrderedDict
 from collections.abc import Container, Iterable, Mapping
 from typing import TypeVar
 
@@ -7,10 +8,28 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 
-def evict_oldest(items: dict[K, V], limit: int) -> None:
-    """Remove the item that was inserted first, if there are more than ``limit``."""
-    if len(items) > limit:
-        del items[next(iter(items))]
+class BoundedDict(OrderedDict[K, V]):
+    """A dictionary of at most ``limit`` items, which evicts the one that was assigned longest ago.
+
+    Reading does not change the order, and costs no more than in a `dict`. To evict the least
+    recently *used* item instead, assign an item again whenever it is used.
+
+    Threads may assign, `get`, `pop` and `clear` without a lock. Iterating needs one.
+    """
+
+    def __init__(self, limit: int) -> None:
+        super().__init__()
+        self._limit = limit
+
+    def __setitem__(self, key: K, value: V) -> None:
+        """Store an item as the newest, and evict the oldest if there are too many."""
+        super().__setitem__(key, value)
+        try:
+            self.move_to_end(key)
+            if len(self) > self._limit:
+                self.popitem(last=False)
+        except KeyError:
+            pass  # another thread has removed items meanwhile, so there is room
 
 
 def without_none(items: Mapping[K, V | None]) -> dict[K, V]:

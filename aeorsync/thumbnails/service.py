@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.versions import Content
 from aeorsync.errors import UnavailableError
@@ -41,7 +41,7 @@ class Thumbnails:
         self._worker = WorkerProcess("aeorsync.thumbnails.render")
         self._lock = threading.Lock()
         # In memory only, because an upgrade or an extra may add a format.
-        self._failures: dict[bytes, str] = {}
+        self._failures = BoundedDict[bytes, str](_MAX_FAILURES)
         self._was_used = False
 
     def find(self, content: Content, side: int) -> bytes | str | None:
@@ -64,7 +64,6 @@ class Thumbnails:
             result = self._render(b"".join(read(content, 0, content.size)), side)
             if isinstance(result, str):
                 self._failures[content.hash] = result
-                evict_oldest(self._failures, _MAX_FAILURES)
             elif self._has_space():
                 self._cache.put(_file_name(content, side), result, generation)
             return result

@@ -6,6 +6,7 @@ from typing import Final
 from aeorsync.adapters.nextcloud.layout import Layout
 from aeorsync.adapters.nextcloud.leaves import files_in, leaves_of
 from aeorsync.api.web.endpoint import Call
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.paths import ROOT, TreePath, ancestors, is_inside
 from aeorsync.storage.tree.views import View
 
@@ -14,8 +15,11 @@ _MAX_NEW_LEAVES: Final = 512
 _MAX_CACHED_LEAVES: Final = 50_000
 
 
-class _LeafSizes(dict[bytes, Counter[TreePath]]):
+class _LeafSizes(BoundedDict[bytes, Counter[TreePath]]):
     """The bytes that a leaf adds to each folder, by access digest and leaf id."""
+
+    def __init__(self) -> None:
+        super().__init__(_MAX_CACHED_LEAVES)
 
 
 class FolderSizes:
@@ -40,8 +44,6 @@ class FolderSizes:
                 if self._leaf_budget == reserved_budget:
                     return 0
                 self._leaf_budget -= 1
-                if len(self._cache) >= _MAX_CACHED_LEAVES:
-                    self._cache.clear()
                 sizes = self._measure_leaf(view, leaf)
                 self._cache[access_digest + leaf] = sizes
             total += sizes[folder]

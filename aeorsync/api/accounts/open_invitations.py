@@ -19,7 +19,7 @@ from aeorsync.core.auth.api_keys import KeyRecord, RuleList
 from aeorsync.core.auth.code_exchange import KeyExchange, SharedSecret
 from aeorsync.core.auth.codes import InvitationCode, random_code_words
 from aeorsync.core.auth.devices import NO_RIGHTS
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.paths import TreePath
 from aeorsync.errors import NotFoundError, StaleError, UnauthorizedError
 from aeorsync.runtime import blocking, randomness
@@ -80,7 +80,7 @@ class Invitation:
         self.expires_at = expires_at  # when the code expires, in monotonic seconds
         self.attempts_left = MAX_WRONG_ATTEMPTS  # remaining wrong attempts
         self.guest: Admission | None = None  # who redeemed the code; None if it is unused
-        self._secrets: dict[str, SharedSecret] = {}  # secrets of unused exchanges, oldest first
+        self._secrets = BoundedDict[str, SharedSecret](_MAX_EXCHANGES)  # of unused exchanges
         self._failed_exchanges: dict[str, int] = {}  # remaining attempts after each wrong exchange
         self._redemption: tuple[str, asyncio.Task[Admission]] | None = None
         self._retry_deadline = 0.0
@@ -107,7 +107,6 @@ class Invitation:
         secret, reply = await blocking.run(agree_on_secret)
         name = randomness.token_hex(16)
         self._secrets[name] = secret
-        evict_oldest(self._secrets, _MAX_EXCHANGES)
         return name, reply
 
     def decrypt_message(

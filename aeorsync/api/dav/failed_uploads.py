@@ -24,6 +24,7 @@ from starlette.types import Message, Scope, Send
 
 from aeorsync.api.dav.clients import is_rclone_client
 from aeorsync.api.web.raw_headers import header_values
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.runtime.concurrency.task_group import loop_time
 
 IS_CLEANUP: Final = "is_upload_cleanup"
@@ -55,7 +56,7 @@ class FailedUploads:
     """The uploads of rclone that may have failed. Belongs to one event loop."""
 
     def __init__(self) -> None:
-        self._uploads: dict[bytes, _Upload] = {}
+        self._uploads = BoundedDict[bytes, _Upload](_MAX_UPLOADS)
 
     def watch(self, scope: Scope, send: Send) -> Send:
         """Record an upload, or mark its cleanup with `IS_CLEANUP`. Return the ``send`` to use."""
@@ -90,9 +91,6 @@ class FailedUploads:
         await send(message)
 
     def _add(self, key: bytes) -> _Upload:
-        self._uploads.pop(key, None)
-        if len(self._uploads) >= _MAX_UPLOADS:
-            del self._uploads[next(iter(self._uploads))]
         upload = self._uploads[key] = _Upload(key, loop_time())
         return upload
 

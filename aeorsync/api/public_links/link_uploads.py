@@ -154,13 +154,13 @@ async def upload_part(call: Call) -> Json[HandedIn]:
         partial.meter.add(part)
         await blocking.run(partial.upload.feed, part)
     if offset + len(part) < size or partial.upload.size < size:
-        waiting.keep(key, partial)
+        waiting[key] = partial
         return json_response(HandedIn(handed_in=False, size=partial.upload.size), 201)
     with partial.meter:
         if partial.content is None:
             partial.content = await blocking.run(partial.upload.finish)
         content = partial.content
-        waiting.keep(key, partial)  # the response may get lost
+        waiting[key] = partial  # the response may get lost
         call.add_to_digest(content.hash)
         return await _commit_upload(call, link_visit, partial.head, lambda: content)
 

@@ -48,7 +48,7 @@ from aeorsync.api.web.sse import (
     reserve_stream,
 )
 from aeorsync.core.auth.access import Access
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.paths import to_key
 from aeorsync.core.tree.nodes import EMPTY_ROOT
 from aeorsync.errors import BadRequestError, CorruptError, OverloadedError
@@ -334,7 +334,7 @@ class SharedTreeDiffs:
         self._repository = repository
         self._pinned = pinned
         self._lock = asyncio.Lock()
-        self._steps: dict[bytes, TreeStep] = {}  # by starting root hash
+        self._steps = BoundedDict[bytes, TreeStep](_MAX_CACHED_STEPS)  # by starting root hash
         self._newest: Head | None = None
         self._next_step_at = 0.0
 
@@ -356,9 +356,7 @@ class SharedTreeDiffs:
             step = self._steps.get(at.root)
             if step is None or step.head.seq <= at.seq or not self._pinned.touch(step.head):
                 step = await self._compute_step(at)
-                self._steps.pop(at.root, None)
                 self._steps[at.root] = step
-                evict_oldest(self._steps, _MAX_CACHED_STEPS)
         return step
 
     async def _compute_step(self, at: Head) -> TreeStep:

@@ -13,7 +13,7 @@ from uuid import UUID
 
 from blake3 import blake3
 
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.times import DAY_S
 from aeorsync.errors import OverloadedError, RateLimitedError
 from aeorsync.runtime import blocking, passwords, randomness
@@ -41,9 +41,7 @@ class RateLimit:
     ) -> None:
         self._limit = limit
         self._window_s = window_s
-        self._max_names = max_names
-        # Ordered from least to most recently used.
-        self._times: dict[str, deque[float]] = {}
+        self._times = BoundedDict[str, deque[float]](max_names)
 
     def count_attempt(self, name: str, now: float) -> None:
         """Count one attempt, unless it is rejected. ``now`` is in monotonic seconds.
@@ -56,11 +54,10 @@ class RateLimit:
 
     def require_capacity(self, name: str, now: float) -> None:
         """Raise `RateLimitedError` if the window is full, without counting an attempt."""
-        times = self._times.pop(name, None) or deque()
+        times = self._times.get(name) or deque()
         while times and times[0] <= now - self._window_s:
             times.popleft()
-        self._times[name] = times
-        evict_oldest(self._times, self._max_names)
+        self._times[name] = times  # a rejected attempt also keeps its name from eviction
         if len(times) >= self._limit:
             wait = int(times[0] + self._window_s - now) + 1
             raise RateLimitedError(f"too many attempts; try again in {_format_wait(wait)}", wait)
@@ -173,7 +170,7 @@ class LinkPasswords:
         self._by_address = RateLimit(10, _PASSWORD_WINDOW_S)
         self._by_link = RateLimit(30, _PASSWORD_WINDOW_S)
         self._key = randomness.token_bytes(32)
-        self._verified: dict[bytes, None] = {}
+        self._verified = BoundedDict[bytes, None](_MAX_CACHED_PASSWORDS)
 
     async def check(
         self, key_id: UUID, stored: str, password: str, address: str, now: float
@@ -195,5 +192,4 @@ class LinkPasswords:
         )
         if is_correct:
             self._verified[name] = None
-            evict_oldest(self._verified, _MAX_CACHED_PASSWORDS)
         return is_correct

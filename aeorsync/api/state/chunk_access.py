@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.core.auth.access import Access, Op
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.hashing import file_identity, symlink_identity
 from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import SYSTEM, TreePath, from_key, parse, to_key
@@ -69,7 +69,7 @@ class ChunkAccess:
         self._repository = repository
         self._wall = wall
         self._uploaded = UploadedChunks(repository.store, wall)
-        self._rule_set_caches: dict[bytes, _RuleSetCache] = {}
+        self._rule_set_caches = BoundedDict[bytes, _RuleSetCache](MAX_CACHED_RULE_SETS)
         self._walks = asyncio.Semaphore(_MAX_CONCURRENT_WALKS)
         self._system_only_cache: frozenset[bytes] | None = None
         self._generation = 0
@@ -164,12 +164,11 @@ class ChunkAccess:
 
     def _cache_for(self, access: Access) -> _RuleSetCache:
         digest = access.digest
-        known = self._rule_set_caches.pop(digest, None)
+        known = self._rule_set_caches.get(digest)
         if known is None:
             known = _RuleSetCache()
-        self._rule_set_caches[digest] = known
         # A request that is using evicted rules keeps them until it ends.
-        evict_oldest(self._rule_set_caches, MAX_CACHED_RULE_SETS)
+        self._rule_set_caches[digest] = known
         return known
 
     def _invalidate(self, _: list[Change]) -> None:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from aeorsync.api.state.unfinished_uploads import UploadMeter
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.versions import Content
 from aeorsync.storage.content.files import Upload
 
@@ -27,10 +27,8 @@ class PartialUpload:
     content: Content | None = None
 
 
-class PartialUploads(dict[object, PartialUpload]):
+class PartialUploads(BoundedDict[object, PartialUpload]):
     """The uploads that no request is working on, oldest first. Belongs to one event loop."""
 
-    def keep(self, key: object, partial: PartialUpload) -> None:
-        """Keep an upload for its next request, and drop the oldest if there are too many."""
-        self[key] = partial
-        evict_oldest(self, MAX_PARTIAL_UPLOADS)
+    def __init__(self) -> None:
+        super().__init__(MAX_PARTIAL_UPLOADS)

@@ -14,6 +14,8 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 from uuid import UUID
 
+from aeorsync.core.dicts import BoundedDict
+
 MAX_COPIES: Final = 3
 _LIFETIME_S: Final = 86_400
 _MAX_RECORDS: Final = 10_000
@@ -42,13 +44,10 @@ class UnfinishedDownloads:
 
     def __init__(self) -> None:
         """Start without downloads."""
-        self._downloads: dict[DownloadKey, UnfinishedDownload] = {}
+        self._downloads = BoundedDict[DownloadKey, UnfinishedDownload](_MAX_RECORDS)
 
     def add(self, key: DownloadKey, now: float) -> UnfinishedDownload:
         """Record a download that was just counted. It replaces any record with the same key."""
-        self._downloads.pop(key, None)
-        if len(self._downloads) >= _MAX_RECORDS:
-            del self._downloads[next(iter(self._downloads))]
         download = self._downloads[key] = UnfinishedDownload(key, now)
         return download
 

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from blake3 import blake3
 
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.encoders import to_base64url
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
@@ -43,7 +43,7 @@ class RecentTrees:
     def __init__(self, repository: Repository) -> None:
         """Follow the commits of ``repository``."""
         self._repository = repository
-        self._states: dict[str, _PastState] = {}
+        self._states = BoundedDict[str, _PastState](MAX_RECENT_TREES)
         self._record_commit(Committed(repository.head, ()))
         repository.add_commit_listener(self._record_commit)
 
@@ -58,4 +58,3 @@ class RecentTrees:
     def _record_commit(self, committed: Committed) -> None:
         head = committed.head
         self._states[trees_digest(head)] = _PastState(self._repository.epoch, head.root)
-        evict_oldest(self._states, MAX_RECENT_TREES)

@@ -50,7 +50,7 @@ from aeorsync.cluster.peers.records import (
 )
 from aeorsync.cluster.peers.scope import PeerScope, scope_for_node
 from aeorsync.core.addresses import is_tls_downgrade, parse_address, replace_host, with_https
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.replication.failure_detector import Presence
 from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, NotFoundError
 from aeorsync.remote.peer import PeerClient
@@ -479,13 +479,11 @@ class PeerDiscovery:
     ) -> None:
         self._context = context
         self._dial_active_peers = helpers
-        self._observed_addresses: dict[int, str] = {}
+        self._observed_addresses = BoundedDict[int, str](_MAX_REMEMBERED_ADDRESSES)
 
     def remember_address(self, node_id: int, address: str) -> None:
         """Remember an observed or advertised address of a node."""
-        self._observed_addresses.pop(node_id, None)
         self._observed_addresses[node_id] = address
-        evict_oldest(self._observed_addresses, _MAX_REMEMBERED_ADDRESSES)
 
     async def find_new_address(
         self, connection: PeerConnectionRecord, vacant: list[str], *, asks_peers: bool

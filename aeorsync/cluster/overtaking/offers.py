@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from aeorsync.cluster.overtaking.waiting import Batch, WaitingChanges, has_unlisted_files
 from aeorsync.cluster.pull.lookup import ChunkLookup
 from aeorsync.cluster.push_receiver import Offer, PushPolicy, PushReceiver, begin_reply, plan_offer
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.errors import StaleError
 from aeorsync.runtime import blocking
 from aeorsync.storage.repository import Repository
@@ -39,7 +39,7 @@ class OvertakingReceiver:
 
     def __init__(self, pushes: PushReceiver) -> None:
         self._pushes = pushes
-        self._attempts: dict[int, _Attempt] = {}  # by sender
+        self._attempts = BoundedDict[int, _Attempt](limits.MAX_PUSHING_PEERS)  # by sender
 
     async def receive_offer(
         self, repository: Repository, offer: Offer, policy: PushPolicy
@@ -74,7 +74,6 @@ class OvertakingReceiver:
         attempt.number = position.number
         if not is_known:
             self._attempts[sender] = attempt
-            evict_oldest(self._attempts, limits.MAX_PUSHING_PEERS)
             key = position.listed_key
             if key is not None and await blocking.run(has_unlisted_files, repository, key):
                 attempt.waiting.give_up_files()

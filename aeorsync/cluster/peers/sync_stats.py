@@ -22,7 +22,7 @@ from typing import Final, Protocol, TypeVar
 import msgspec
 
 from aeorsync.cluster.peers.records import CycleProgress, PeerConnectionRecord
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.paths import from_key, is_system
 from aeorsync.core.versions import Content
 from aeorsync.errors import AeorError
@@ -303,9 +303,8 @@ class SyncStats:
     def __init__(self, history: SyncHistory | None = None, wall: WallClock | None = None) -> None:
         """Begin with empty sums; without a history, one is kept in memory."""
         self.history = history or SyncHistory(None)
-        self.sums: dict[
-            tuple[int, Direction], CycleTotals
-        ] = {}  # by node id of the peer and direction
+        # By node id of the peer and direction.
+        self.sums = BoundedDict[tuple[int, Direction], CycleTotals](MAX_PEERS)
         self.events: deque[SyncEvent] = deque(maxlen=MAX_EVENTS)  # the last events, oldest first
         self.pulled_bytes = 0  # of the chunks of all finished pulls
         self._wall = wall or SystemClock()
@@ -453,7 +452,6 @@ class SyncStats:
     def _count_cycle(self, peer: int, direction: Direction, status: Status) -> CycleTotals:
         sums = self.sums.setdefault((peer, direction), CycleTotals())
         sums.cycles[status] = sums.cycles.get(status, 0) + 1
-        evict_oldest(self.sums, MAX_PEERS)
         return sums
 
     def publish(self, kind: str, payload: SyncCompleted | SyncFailed | PeerChanged) -> None:

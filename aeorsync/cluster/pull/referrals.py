@@ -16,7 +16,7 @@ from collections.abc import Container, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 
 ASK_THIS_NODE: Final = 0
 """Takes the place of a node id for a chunk that the referring node sends itself."""
@@ -46,7 +46,7 @@ class Referrals:
     """Remembers which peers have asked for which chunks. Belongs to one event loop."""
 
     def __init__(self) -> None:
-        self._askers: dict[bytes, _Askers] = {}
+        self._askers = BoundedDict[bytes, _Askers](_MAX_CHUNKS)
 
     def refer(
         self,
@@ -74,7 +74,6 @@ class Referrals:
     def _choose_source(self, asker: int, name: bytes, usable: Container[int] | None) -> int:
         """Record that a peer has asked for a chunk, and return the node that should send it."""
         askers = self._askers.setdefault(name, _Askers())
-        evict_oldest(self._askers, _MAX_CHUNKS)
         if asker in askers.node_ids:
             return ASK_THIS_NODE  # its first attempt has failed
         source = askers.assign_relay(usable)

@@ -15,7 +15,7 @@ from typing import Final
 from blake3 import blake3
 from starlette.requests import Request
 
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.desktop.page import links
 from aeorsync.errors import DeniedError, NotFoundError, UnauthorizedError
 from aeorsync.runtime import blocking, randomness
@@ -34,7 +34,7 @@ class PageAccess:
         self._port = port
         self._host = f"{links.HOST}:{port}"
         self.origin = f"http://{self._host}"
-        self._tokens: dict[bytes, None] = {}  # hashes, oldest first
+        self._tokens = BoundedDict[bytes, None](_MAX_TOKENS)  # hashes
         self._downloads: dict[bytes, tuple[float, str, str]] = {}
         self._redeeming = asyncio.Lock()
 
@@ -62,7 +62,6 @@ class PageAccess:
             raise UnauthorizedError(f"this link was already used or has expired; {_OPEN_AGAIN}")
         token = randomness.token_hex(32)
         self._tokens[_digest(token)] = None
-        evict_oldest(self._tokens, _MAX_TOKENS)
         return token, destination
 
     def require_token(self, request: Request) -> None:

@@ -1,12 +1,12 @@
 """Records which programs have read and written the files of a mount; see `reads`."""
 
 import threading
-from collections import OrderedDict
 from collections.abc import Callable, Container, Mapping
 from typing import Final, TypeAlias
 
 import msgspec
 
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.folder.model.local import SyncedState
 from aeorsync.runtime.system import fuse
 
@@ -58,11 +58,11 @@ class MountReads:
     def __init__(self) -> None:
         self.open_paths: Callable[[], Container[str]] = frozenset
         self._lock = threading.Lock()
-        self._last_reads = OrderedDict[str, _LastRead]()  # the oldest first
+        self._last_reads = BoundedDict[str, _LastRead](_MAX_USED_PATHS)
         self._read_versions: dict[str, set[FileVersion]] = {}  # of the observed paths
         # The observed paths of which a reader was still running at the download.
         self._paths_with_readers = set[str]()
-        self._writers = OrderedDict[int, _Writer]()  # by inode
+        self._writers = BoundedDict[int, _Writer](_MAX_USED_PATHS)  # by inode
 
     @property
     def is_watching(self) -> bool:
@@ -75,21 +75,16 @@ class MountReads:
         started_ns = 0 if age_s is None else now_ns - int(age_s * 1e9)
         is_git = fuse.program_name(pid) == "git"
         with self._lock:
-            earlier = self._writers.pop(inode, _UNKNOWN_WRITER)
+            earlier = self._writers.get(inode, _UNKNOWN_WRITER)
             if not is_first:
                 started_ns = min(started_ns, earlier.started_ns)
             self._writers[inode] = _Writer(now_ns, started_ns, is_git)
-            if len(self._writers) > _MAX_USED_PATHS:
-                self._writers.popitem(last=False)
 
     def record_read(self, path: str, version: FileVersion, pid: int, now_ns: int) -> None:
         """Record that a program reads a version of a file."""
         with self._lock:
             jobs = self._running_readers(path) | {fuse.job_of(pid)}
             self._last_reads[path] = _LastRead(now_ns, version, jobs)
-            self._last_reads.move_to_end(path)
-            if len(self._last_reads) > _MAX_USED_PATHS:
-                self._last_reads.popitem(last=False)
             if path in self._read_versions:
                 self._read_versions[path].add(version)
 

@@ -33,13 +33,13 @@ A scan passes the rules down as it walks. `PathFilter` finds the rules for any p
 that exists only on the server.
 """
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, Self
 
 import msgspec
 from msgspec.structs import replace
 
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.temporary_names import find_other_tool_data, is_desktop_trash
 from aeorsync.core.text import decode_text
@@ -361,7 +361,7 @@ class PathFilter:
     def __init__(self, root: SafeRoot, rules: Ignore) -> None:
         self._root = root
         self._rules = rules
-        self._rules_cache: OrderedDict[str, Ignore | None] = OrderedDict()
+        self._rules_cache = BoundedDict[str, Ignore | None](_CACHE_SIZE)
 
     def includes(self, path: str, *, is_folder: bool) -> bool:
         """Whether a path is synced."""
@@ -385,15 +385,14 @@ class PathFilter:
             self._rules_cache.move_to_end(folder)
             return self._rules_cache[folder]
         # A loop, for a path may have more components than calls can be nested.
-        unknown = [
-            one for one in (*local.path_and_ancestors(folder), "") if one not in self._rules_cache
-        ]
+        unknown, rules = [], None
+        for one in (*local.path_and_ancestors(folder), ""):
+            if one in self._rules_cache:
+                rules = self._rules_cache[one]
+                break
+            unknown.append(one)
         for one in reversed(unknown):
-            above = self._rules_cache[local.parent(one)] if one else None
-            self._rules_cache[one] = self._load_folder_rules(one, above)
-        rules = self._rules_cache[folder]
-        while len(self._rules_cache) > _CACHE_SIZE:
-            self._rules_cache.popitem(last=False)
+            rules = self._rules_cache[one] = self._load_folder_rules(one, above=rules)
         return rules
 
     def _load_folder_rules(self, folder: str, above: Ignore | None) -> Ignore | None:

@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from aeorsync.core import dots, hlc
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.merge import VisibleVersions, join, maximal_versions, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
 from aeorsync.core.tree import merkle
@@ -117,7 +118,7 @@ class Draft:
         self._open_via: dict[bytes, int] = {}
         self._read_keys: set[bytes] = set()
         self._read_subtrees: set[bytes] = set()  # keys whose subtrees the operation depends on
-        self._read: dict[bytes, Entry | None] = {}
+        self._read: dict[bytes, Entry | None] = BoundedDict(_MAX_CACHED_ENTRIES)
         self._replaced: dict[bytes, Entry | None] = {}  # original entries of the edited keys
         self._undo_point = (
             self.node,
@@ -224,8 +225,6 @@ class Draft:
             return self._replaced[key]
         if key in self._read:
             return self._read[key]
-        if len(self._read) >= _MAX_CACHED_ENTRIES:
-            self._read.clear()
         data = self._live.get(key) or self._dead.get(key)
         entry = self._read[key] = None if data is None else decode_entry(data)
         return entry

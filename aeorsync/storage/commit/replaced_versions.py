@@ -30,13 +30,13 @@ The common base of conflicting versions is also retained, so that a user can mer
 """
 
 import re
-from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterator
 from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
 
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.hlc import make_stamp
 from aeorsync.core.merge import decode_winner, is_purged, replaced_versions, visible_versions
 from aeorsync.core.paths import MAX_PATH, TreePath, from_key, to_key
@@ -295,7 +295,7 @@ class ConflictBases:
     def __init__(self, touch: Callable[[Collection[Content]], bool]) -> None:
         """Start empty. For ``touch``, see `SweepGuard.touch_contents`."""
         self._touch = touch
-        self._replaced: OrderedDict[tuple[bytes, bytes], Version] = OrderedDict()
+        self._replaced = BoundedDict[tuple[bytes, bytes], Version](_MAX_BASES)
 
     def retain_bases(self, draft: Draft) -> None:
         """Retain the bases of the conflicts that the current operation causes."""
@@ -304,18 +304,11 @@ class ConflictBases:
                 continue
             for version in before.versions:
                 if version.is_live_file and 0 < version.content.size <= MAX_BASE_SIZE:
-                    self._cache_replaced_version(key, version)
+                    self._replaced[key, version.content.hash] = version
             known = _common_base(after)
             base = self._replaced.get((key, known)) if known else None
             if base and visible_versions(after).losers and self._touch([base.content]):
                 draft.write_tombstones([discarded_version_record(key, base)])
-
-    def _cache_replaced_version(self, key: bytes, version: Version) -> None:
-        record_key = (key, version.content.hash)
-        self._replaced.pop(record_key, None)
-        self._replaced[record_key] = version
-        if len(self._replaced) > _MAX_BASES:
-            self._replaced.popitem(last=False)  # a plain dict would scan for its first item
 
 
 def _common_base(entry: Entry) -> bytes:

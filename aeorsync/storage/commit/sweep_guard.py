@@ -25,9 +25,9 @@ content, through a move, a copy or replication. The change is accepted, and
 """
 
 from collections.abc import Callable, Collection
-from itertools import islice
 from typing import TypeVar
 
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.versions import Content, Entry
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.storage.commit.draft import Draft
@@ -55,7 +55,7 @@ class SweepGuard:
         # Sweeps of other processes are not counted here.
         self._must_recheck = store.is_shared
         self._sweeps = 0
-        self._exempt_uploads: dict[Content, int] = {}
+        self._exempt_uploads = BoundedDict[Content, int](_MAX_EXEMPT_UPLOADS)
 
     def register_upload(self) -> Callable[[Content], None]:
         """Register the start of an upload, and return a callback for the finished content."""
@@ -105,9 +105,6 @@ class SweepGuard:
                 "some of this data was garbage-collected before it was committed; nothing "
                 "was changed; upload it again"
             )
-        if len(self._exempt_uploads) > _MAX_EXEMPT_UPLOADS:
-            for content in list(islice(list(self._exempt_uploads), _MAX_EXEMPT_UPLOADS // 2)):
-                self._exempt_uploads.pop(content, None)
 
     def touch_contents(self, contents: Collection[Content]) -> bool:
         """Protect the chunks of files temporarily, and return whether all are stored."""

@@ -24,7 +24,7 @@ from typing import Final, TypeAlias
 import msgspec
 from blake3 import blake3
 
-from aeorsync.core.dicts import evict_oldest
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.core.versions import (
     MAX_TARGET,
@@ -173,7 +173,7 @@ class PendingReads:
     """The uncommitted read records of this process. Thread-safe."""
 
     def __init__(self) -> None:
-        self._reads: ReadBatch = {}
+        self._reads: ReadBatch = BoundedDict(MAX_PENDING)
         self._lock = threading.Lock()
 
     def find(self, owner: bytes, file: bytes) -> tuple[ReadRecord, ...]:
@@ -185,7 +185,6 @@ class PendingReads:
         with self._lock:
             merged = _merge_read_records([*self._reads.get((owner, read.file), ()), read])
             self._reads[owner, read.file] = tuple(merged[-SLOT_RECORDS:])
-            evict_oldest(self._reads, MAX_PENDING)
 
     def batch(self) -> ReadBatch:
         """Return all pending records; they stay pending until `discard`."""

@@ -16,7 +16,6 @@ ends of the packs.
 import re
 import struct
 import threading
-from collections import OrderedDict
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import Future, wait
 from functools import partial
@@ -26,6 +25,7 @@ from typing import Final
 from blake3 import blake3
 
 from aeorsync.core.batches import batched
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.errors import CorruptError, UnavailableError
 from aeorsync.runtime import randomness
 from aeorsync.runtime.clock import WallClock
@@ -230,8 +230,8 @@ class ReadAhead:
     def __init__(self, fetch: Fetch) -> None:
         self._fetch = fetch
         self._lock = threading.Lock()
-        self._ends: OrderedDict[tuple[int, int], None] = OrderedDict()
-        self._blocks: OrderedDict[tuple[int, int], _Block] = OrderedDict()
+        self._ends = BoundedDict[tuple[int, int], None](_MAX_TRACKED_READS)
+        self._blocks = BoundedDict[tuple[int, int], _Block](_MAX_CACHED_BLOCKS)
 
     def read(self, pack: int, at: int, size: int) -> bytes:
         """Return a byte range of a pack. Errors from ``fetch`` propagate."""
@@ -258,8 +258,6 @@ class ReadAhead:
         with self._lock:
             is_sequential = self._ends.pop((pack, at - RECORD_HEAD), 0) is None
             self._ends[pack, at + size] = None
-            while len(self._ends) > _MAX_TRACKED_READS:
-                self._ends.popitem(last=False)
         return is_sequential
 
     def _get_or_fetch_block(self, pack: int, number: int, *, is_needed: bool = True) -> "_Block":
@@ -268,10 +266,7 @@ class ReadAhead:
             # Prefetching past the end of a pack fails, but no reader needs that block.
             if found is None or (is_needed and found.has_failed):
                 found = _Block(partial(self._fetch, pack, number * BLOCK, BLOCK))
-                self._blocks[pack, number] = found
-            self._blocks.move_to_end((pack, number))
-            while len(self._blocks) > _MAX_CACHED_BLOCKS:
-                self._blocks.popitem(last=False)
+            self._blocks[pack, number] = found
         return found
 
 
@@ -285,7 +280,7 @@ class PackPresenceCache:
     def __init__(self, packs: ObjectPacks, wall: WallClock) -> None:
         self._packs = packs
         self._wall = wall
-        self._seen: dict[int, float] = {}
+        self._seen = BoundedDict[int, float](_MAX_SEEN)
         self._backoff_until = 0.0
 
     def missing(self, numbers: Collection[int]) -> set[int]:
@@ -305,7 +300,7 @@ class PackPresenceCache:
                 wait(checks.values(), _CHECK_TIMEOUT_S)
             results = {number: one.result() for number, one in checks.items() if one.done()}
             gone.update(number for number, is_there in results.items() if is_there is False)
-            self._record_seen([number for number, is_there in results.items() if is_there], now)
+            self._seen.update((number, now) for number, is_there in results.items() if is_there)
             if len(results) < len(checks) or None in results.values():
                 self._backoff_until = self._wall.monotonic() + _BACKOFF_S
         return gone
@@ -320,8 +315,3 @@ class PackPresenceCache:
                 return None
 
         return threads.worker_pool().submit(ask)
-
-    def _record_seen(self, numbers: Collection[int], now: float) -> None:
-        if len(self._seen) > _MAX_SEEN:
-            self._seen = {}
-        self._seen.update(dict.fromkeys(numbers, now))

@@ -41,7 +41,6 @@ from aeorsync.storage.commit import replaced_versions
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.path_state import state_of
 from aeorsync.storage.snapshots.whereabouts import Whereabouts
-from aeorsync.storage.tree.directory_moves import MAX_CACHED_NODES
 from aeorsync.storage.tree.move_records import Move, winning_version
 from aeorsync.storage.tree.snapshot_records import REPLACED
 from aeorsync.storage.tree.views import key_ranges_in_folder
@@ -316,8 +315,6 @@ class Trash:
             if destination is None:
                 return None
             destinations.add(destination)
-        if len(cache) >= MAX_CACHED_NODES:
-            cache.clear()
         folders, times = zip(*destinations, strict=True)
         common = (TreePath(commonpath(folders)), max(times))
         cache[node_id] = common

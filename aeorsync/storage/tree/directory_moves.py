@@ -21,7 +21,6 @@ from aeorsync.storage.tree.move_records import Move, parse_forwarding, winning_v
 from aeorsync.storage.tree.snapshot_records import RESOLVED
 from aeorsync.storage.tree.views import View
 
-MAX_CACHED_NODES: Final = 100_000
 _RECORDS_END: Final = RESOLVED[:-1] + b"\1"  # follows all keys that start with `RESOLVED`
 _stamp_of: Final = attrgetter("stamp")
 
@@ -127,8 +126,6 @@ def _moves_below(view: View, node_id: bytes) -> tuple[Move, ...]:
     else:
         records = map(parse_forwarding, node.keys[first:last], node.values[first:last])
         moves = [move for move in records if move is not None and not move.is_file]
-    if len(cached) >= MAX_CACHED_NODES:
-        cached.clear()
     outermost = tuple(_without_carried(moves))
     cached[node_id] = outermost
     return outermost

@@ -23,7 +23,6 @@ ALWAYS_RECENT: Final = sys.maxsize
 """The time of a conflict. If its resolution was undone, it is newer than its stamps."""
 _MAX_PENDING: Final = 200_000
 """Entries in memory beyond which a node that was read for its time is dropped again."""
-_MAX_CACHED_TIMES: Final = 200_000
 
 TimedEntry: TypeAlias = tuple[int, bytes, bytes]
 """The time of an entry in milliseconds since the Unix epoch, its key and its encoding."""
@@ -149,8 +148,6 @@ class RecentEntries:
         return self._cache_time(name, max(times))
 
     def _cache_time(self, name: bytes, latest_ms: int) -> int:
-        if len(self._times) >= _MAX_CACHED_TIMES:
-            self._times.clear()
         self._times[name] = latest_ms
         return latest_ms
 

@@ -26,6 +26,7 @@ from typing import TypeVar
 
 import msgspec
 
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.merge import decode_winner
 from aeorsync.core.paths import SYSTEM, TreePath, from_key, join, parent_key, to_key
 from aeorsync.core.tree.nodes import EMPTY_ROOT
@@ -56,7 +57,7 @@ _PURGES = to_key(PURGES) + b"\0"
 _EMPTY = EMPTY_ROOT.hex()
 
 _MAX_PARSED = 4096
-_parsed: dict[bytes, "Snapshot | Fork"] = {}
+_parsed: dict[bytes, "Snapshot | Fork"] = BoundedDict(_MAX_PARSED)
 """Cached records by the content hash of their file; all repositories of this process share it."""
 
 ReadContent = Callable[[Content], Iterator[bytes | memoryview]]
@@ -216,8 +217,6 @@ def _read_record(content: Content, read: ReadContent, shape: type[Record]) -> Re
         return known
     record = parse(b"".join(read(content)), shape)
     if record is not None:
-        if len(_parsed) >= _MAX_PARSED:
-            _parsed.clear()
         _parsed[content.hash] = record
     return record
 

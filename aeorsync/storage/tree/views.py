@@ -15,6 +15,7 @@ import msgspec
 from blake3 import blake3
 from msgspec.structs import replace
 
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.hashing import node_id
 from aeorsync.core.merge import VisibleVersions, visible_versions
 from aeorsync.core.paths import ROOT, SYSTEM, TreePath, from_key, to_key
@@ -48,6 +49,8 @@ LIVE_QUERY_HOLD_S: Final = 300.0
 LIVE_QUERY_MAX_LAG: Final = 100_000
 """Number of changes after which a live query's tree is released early, since it pins old nodes."""
 _MAX_READ_AHEAD: Final = 64
+_MAX_CACHED_TIMES: Final = 200_000
+_MAX_CACHED_MOVES: Final = 100_000
 
 
 class NodeCache:
@@ -64,11 +67,11 @@ class NodeCache:
         self._max_bytes = max_bytes
         self._new, self._old = _CacheGeneration(), _CacheGeneration()
         self._lock = threading.Lock()
-        self.latest_ms: dict[bytes, int] = {}
+        self.latest_ms = BoundedDict[bytes, int](_MAX_CACHED_TIMES)
         """The time of the newest entry below a node. Kept by `storage.tree.recent_entries`."""
-        self.directory_moves: dict[bytes, tuple[Any, ...]] = {}
+        self.directory_moves = BoundedDict[bytes, tuple[Any, ...]](_MAX_CACHED_MOVES)
         """The moves that are recorded below a node. Kept by `storage.tree.directory_moves`."""
-        self.move_folders: dict[bytes, tuple[TreePath, int]] = {}
+        self.move_folders = BoundedDict[bytes, tuple[TreePath, int]](_MAX_CACHED_MOVES)
         """Where and when all entries below a node went. Kept by `storage.snapshots.trash`."""
 
     def read(self, name: bytes, following: Callable[[], Collection[bytes]] = tuple) -> Node:

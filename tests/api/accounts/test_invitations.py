@@ -203,9 +203,9 @@ def test_exchanges_of_one_address_are_limited(few_tries: NodeClient) -> None:
 
 
 def test_too_many_exchanges_for_one_code_evict_the_oldest(call: NodeClient) -> None:
-    text = invite(call, path="/notes")["code"]
     with patch("aeorsync.api.accounts.open_invitations._MAX_EXCHANGES", 2):
-        oldest, second, _ = (Guest(call, text) for _ in range(3))
+        text = invite(call, path="/notes")["code"]
+    oldest, second, _ = (Guest(call, text) for _ in range(3))
     assert (oldest.redeem().json()["code"], second.accept_invitation()["label"]) == (
         "STALE",
         "laptop",

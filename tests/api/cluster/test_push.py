@@ -177,6 +177,9 @@ def test_unrequested_or_duplicate_chunk_is_rejected(
 
 def test_pending_senders_and_page_size_are_limited(node: NodeClient) -> None:
     with patch.object(limits, "MAX_PUSHING_PEERS", 2):
+        member = node.here.node.member
+        member.push_receiver = PushReceiver()
+        member.overtaking_receiver = OvertakingReceiver(member.push_receiver)
         for sender in (1, 2, 3):
             offer(node, ONE, node_id=sender)
         assert push_chunks(node, chunk(b"one"), node_id=1).status_code == 409

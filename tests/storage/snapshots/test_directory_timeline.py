@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator
 import pytest
 
 from aeorsync.core.auth.access import EVERYTHING, Access
+from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.paths import parse, to_key
 from aeorsync.core.thinning import DAY_MS, HOUR_MS
 from aeorsync.core.timeline.grouping import ChangeGroup
@@ -433,7 +434,8 @@ def test_hidden_files_and_cached_times_do_not_move_the_end_of_a_page(
         put(node, f"/d/{number // 400}/{number % 400}.key", b"hidden")
     assert starts() == expected
     monkeypatch.setattr(recent_entries, "_MAX_PENDING", 100)
-    monkeypatch.setattr(recent_entries, "_MAX_CACHED_TIMES", 50)
+    with node.view() as view:
+        view.cache.latest_ms = BoundedDict(50)
     assert starts() == expected
 
 
