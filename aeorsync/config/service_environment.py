@@ -14,7 +14,8 @@ from typing import Final
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, state_files
+from aeorsync.runtime.state_files import StateFileError
 
 FILE_VARIABLE: Final = "AEORSYNC_ENV_FILE"
 _PROXIES: Final = ("http_proxy", "https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY")
@@ -68,8 +69,9 @@ def load() -> None:
 
 def _read(path: Path) -> dict[str, str]:
     try:
-        data = path.read_bytes()
-    except OSError:  # the service then reports that it cannot reach its server
+        data = state_files.read(path, bytes) or b""
+    except StateFileError as error:
+        error.warn("Its proxy and certificate settings are not used. Check its owner and disk")
         return {}
     try:
         text = decode_text(data)

@@ -12,6 +12,8 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final, NamedTuple, TypeAlias
 
+import msgspec
+
 from aeorsync.core.plurals import format_count
 from aeorsync.core.times import DAY_MS
 from aeorsync.desktop import instance
@@ -19,7 +21,9 @@ from aeorsync.desktop.summary import active_folders
 from aeorsync.folder.ledger.registry import FolderState
 from aeorsync.folder.ledger.user_pauses import PauseReason
 from aeorsync.folder.model.events import ProblemReason
+from aeorsync.runtime import state_files
 from aeorsync.runtime.redact import redact
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.service.attention import AttentionList
 from aeorsync.service.folder_list import FolderList, ListedFolder
 
@@ -155,9 +159,9 @@ class AlertHistory:
     def __init__(self) -> None:
         self._reported: set[_AlertKey] = set()
         self._first_seen: dict[_AlertKey, float] = {}
-        with suppress(OSError, ValueError, TypeError):  # losing the file only repeats alerts
-            rows = json.loads(instance.state_file(_HISTORY_FILE).read_bytes())
-            self._reported = {(kind, folder, detail) for kind, folder, detail in rows}
+        with suppress(OSError, StateFileError):  # losing the file only repeats alerts
+            reported = state_files.read(instance.state_file(_HISTORY_FILE), _read_history)
+            self._reported = reported or set()
 
     def find_due(
         self, alerts: Sequence[Alert], listing: FolderList, monotonic_s: float
@@ -183,6 +187,11 @@ class AlertHistory:
             self._reported = reported
             with suppress(OSError):  # a full disk must not prevent the notification about it
                 instance.write_state_file(_HISTORY_FILE, json.dumps(list(reported)))
+
+
+def _read_history(data: bytes) -> set[_AlertKey]:
+    # Unlike msgspec, `json` accepts the escapes of a path that is not UTF-8.
+    return msgspec.convert(json.loads(data), set[_AlertKey])
 
 
 def _is_resolved(key: _AlertKey, listing: FolderList) -> bool:

@@ -22,8 +22,9 @@ from aeorsync.core.auth.fingerprints import fingerprint
 from aeorsync.core.internal_files import ADDRESS_CACHE_LOCK
 from aeorsync.core.regexes import lazy_regex
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
-from aeorsync.runtime import durable
-from aeorsync.runtime.system import files, locks
+from aeorsync.runtime import durable, state_files
+from aeorsync.runtime.state_files import StateFileError
+from aeorsync.runtime.system import locks
 from aeorsync.wire.addresses import AddressList
 from aeorsync.wire.limits import MIB
 
@@ -128,13 +129,11 @@ class AddressCache:
     def read(self) -> KnownAddresses:
         """Return the stored addresses."""
         try:
-            with files.open_reader(self.file) as file:
-                return parse_cache_file(file.read(2 * MAX_LIST_SIZE))
-        except OSError:
+            known = state_files.read(self.file, parse_cache_file, max_bytes=2 * MAX_LIST_SIZE)
+        except StateFileError as error:
+            _log.info("ignoring the address cache: %s", error.message)
             return KnownAddresses()
-        except BadRequestError:
-            _log.info("ignoring the damaged address cache %s", self.file)
-            return KnownAddresses()
+        return KnownAddresses() if known is None else known
 
     def update(self, change: Callable[[KnownAddresses], KnownAddresses]) -> None:
         """Apply a change, keeping concurrent changes of other processes. Raises OSError."""

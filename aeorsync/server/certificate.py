@@ -16,10 +16,11 @@ from aeorsync.config.settings import Exit
 from aeorsync.core.auth.certificates import KEY_SIZE, CertificateAuthority, NodeCertificate
 from aeorsync.core.times import utc_datetime
 from aeorsync.errors import StartupError
-from aeorsync.runtime import blocking, randomness
+from aeorsync.runtime import blocking, randomness, state_files
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.log import get_logger
+from aeorsync.runtime.state_files import StateFileError
 
 RENEWAL_CHECK_INTERVAL_S: Final = 60.0
 """Seconds between checks of the clock and the machine's addresses."""
@@ -97,7 +98,7 @@ class OwnCertificate:
     def _load_certificate(self) -> NodeCertificate | None:
         """Return the stored certificate, or None if it is missing or not this node's."""
         try:
-            stored = self._ca.load_certificate(self._file.read_bytes())
-        except (OSError, ValueError):
+            stored = state_files.read(self._file, self._ca.load_certificate)
+        except StateFileError:  # the node issues itself a new one
             return None
-        return stored if stored.serial.node_id == self._node_id else None
+        return stored if stored and stored.serial.node_id == self._node_id else None

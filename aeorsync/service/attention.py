@@ -17,9 +17,10 @@ from blake3 import blake3
 
 from aeorsync.config.xdg import app_directory
 from aeorsync.folder.ledger.registry import FolderRecord, exclude_from_syncing
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, state_files
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import redact
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import files
 from aeorsync.service.folder_status import ClientState, FolderStatus, read_status
 from aeorsync.wire.attention import AttentionItem
@@ -134,8 +135,8 @@ def _has_other_writer(stored: _StoredList, login_id: str, record: FolderRecord) 
 
 
 def _read(login_id: str) -> _StoredList | None:
-    with suppress(OSError, ValueError), files.open_reader(_file_of(login_id)) as file:
-        return msgspec.json.decode(file.read(), type=_StoredList)
+    with suppress(StateFileError):  # the next report replaces the file
+        return state_files.read_json(_file_of(login_id), _StoredList)
     return None
 
 

@@ -36,9 +36,10 @@ from aeorsync.folder.ledger.registry import (
     StatusRecord,
     exclude_from_syncing,
 )
-from aeorsync.runtime import command_lines, durable
+from aeorsync.runtime import command_lines, durable, state_files
 from aeorsync.runtime.command_lines import MountNames
-from aeorsync.runtime.system import files, locks
+from aeorsync.runtime.state_files import StateFileError
+from aeorsync.runtime.system import locks
 from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.service.folder_status import FolderStatus
 
@@ -190,9 +191,14 @@ class MountPoint:
         """Return what has been mounted here, the latest first."""
         found = []
         for file in self._folder.glob(f"*/{_SETTINGS_FILE}"):
-            with suppress(OSError, msgspec.DecodeError), files.open_reader(file) as reader:
-                settings = msgspec.json.decode(reader.read(), type=MountSettings)
-                found.append(MountState(file.parent, settings))
+            try:
+                if settings := state_files.read_json(file, MountSettings):
+                    found.append(MountState(file.parent, settings))
+            except StateFileError as error:
+                error.warn(
+                    "Its mount is left out. Any changes that were not uploaded are kept beside "
+                    "the file. To replace it, mount the same URL at the same directory again"
+                )
         return sorted(found, key=lambda one: -one.settings.mounted_at)
 
     def new_state(self, settings: MountSettings) -> MountState:

@@ -21,14 +21,15 @@ from aeorsync.config.folders import SyncFolder
 from aeorsync.config.xdg import app_directory
 from aeorsync.core import paths
 from aeorsync.core.hashing import content_hash
-from aeorsync.errors import AeorError, NotFoundError
+from aeorsync.errors import AeorError, CorruptError, NotFoundError
 from aeorsync.folder.disk import temp_names
 from aeorsync.folder.ledger.items import Identities
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord, StatusRecord, exclude_from_syncing
 from aeorsync.folder.model.local import printable
 from aeorsync.folder.moves.synced_path import PathMovedError
-from aeorsync.runtime import blocking, durable
+from aeorsync.runtime import blocking, durable, state_files
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.wire.items import ItemLocation
 
 _TOP: Final = ""  # the path of the synced folder itself in its ledger
@@ -125,13 +126,27 @@ async def _refuse_more_readers(client: FolderClient, old: str, new: str) -> None
 
 
 def _load_origin(local: Path) -> Origin | None:
-    """Return the stored origin of a local folder; None if there is none or the folder is empty."""
-    with suppress(FileNotFoundError, NotADirectoryError, msgspec.DecodeError):
-        origin = msgspec.json.decode(_origin_file(local).read_bytes(), type=Origin)
-        is_empty = all(temp_names.is_temp(entry.name) for entry in local.iterdir())
-        if not is_empty:
-            return origin
-    return None
+    """Return the stored origin of a local folder; None if there is none or the folder is empty.
+
+    Raises `CorruptError` if it is damaged, since the folder's path may be another directory's now.
+    """
+    try:
+        origin = state_files.read_json(_origin_file(local), Origin)
+    except StateFileError as error:
+        if not _has_files(local):
+            return None
+        raise CorruptError(
+            f"{error.message}. It records the directory on the server that this folder was synced "
+            "with. Nothing was sent. Check whether that directory has been moved. Then delete the "
+            "file, and sync with the directory's current path"
+        ) from error
+    return origin if origin is not None and _has_files(local) else None
+
+
+def _has_files(local: Path) -> bool:
+    with suppress(FileNotFoundError, NotADirectoryError):
+        return not all(temp_names.is_temp(entry.name) for entry in local.iterdir())
+    return False
 
 
 def _origin_file(local: Path) -> Path:

@@ -29,10 +29,11 @@ from aeorsync.errors import (
     StartupError,
     UnavailableError,
 )
-from aeorsync.runtime import command_lines, randomness
+from aeorsync.runtime import command_lines, randomness, state_files
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import sync_folder, write_atomically
 from aeorsync.runtime.progress import Progress, ignore_progress
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import files, volumes
 from aeorsync.storage.random_ids import first_head, new_node_id
 from aeorsync.storage.repository import Repository
@@ -122,8 +123,12 @@ class DataFolder:
     def unshown_key(self) -> str | None:
         """Return a root key that was generated but never displayed. It may be invalid."""
         try:
-            return (self.path / _UNSHOWN_KEY_FILE).read_text("ascii").strip()
-        except (OSError, ValueError):
+            return state_files.read_ascii(self.path / _UNSHOWN_KEY_FILE)
+        except StateFileError as error:
+            error.warn(
+                "The new root key in it cannot be shown. No data is affected. Delete the file. If "
+                "you have no root key, stop the node and run aeorsync emergency-reset"
+            )
             return None
 
     def save_unshown_key(self, key: str) -> None:
@@ -232,8 +237,14 @@ class DataFolder:
         database, packs = self.path / _DATABASE, self.path / "packs"
         if database.exists() and database.stat().st_size:
             return
-        with suppress(FileNotFoundError):
-            location = (self.path / _MOVED).read_text("utf-8")
+        try:
+            location = state_files.read(self.path / _MOVED, bytes.decode)
+        except StateFileError as error:
+            raise _unusable_data_error(
+                f"{error.message}; nothing was changed. The file records where this folder's data "
+                "has been moved: specify that folder with -D"
+            ) from error
+        if location is not None:
             raise _unusable_data_error(
                 f"the data that was in {self.path} has been moved to {location}; start the "
                 "node there, and specify another folder with -D"
@@ -274,13 +285,14 @@ class DataFolder:
         """Return the signing key in this folder."""
         path = self.path / "signing.key"
         try:
-            return SigningKey.from_file(decode_text(path.read_bytes()))
-        except OSError as error:
-            text = f"{path} cannot be read: {error.strerror}; {_KEY_REMEDY}"
-            raise _unusable_data_error(text) from error
-        except (UnicodeDecodeError, BadRequestError) as error:
-            text = f"{path} does not contain a valid signing key; {_KEY_REMEDY}"
-            raise _unusable_data_error(text) from error
+            key = state_files.read(path, lambda data: SigningKey.from_file(decode_text(data)))
+        except StateFileError as error:
+            invalid = f"{path} does not contain a valid signing key"
+            problem = error.message if error.os_error else invalid
+            raise _unusable_data_error(f"{problem}; {_KEY_REMEDY}") from error
+        if key is None:
+            raise _unusable_data_error(f"{path} cannot be read: it is missing; {_KEY_REMEDY}")
+        return key
 
     def missing_key_error(self) -> StartupError:
         """Return the error for a node whose signing key is missing."""
@@ -302,10 +314,8 @@ class DataFolder:
         """Return the id that `reserve_node_id` stored; None if there is none."""
         path = self.path / _RESERVED_ID_FILE
         try:
-            return msgspec.json.decode(path.read_bytes(), type=_NodeId)
-        except FileNotFoundError:
-            return None
-        except (OSError, msgspec.MsgspecError) as error:
+            return state_files.read_json(path, _NodeId)
+        except StateFileError as error:
             text = (
                 f"{path} cannot be read; nothing was changed. The file records the id with which "
                 "this node asked to join a cluster: remove it, and join again"
@@ -334,11 +344,10 @@ class DataFolder:
         """Return the granted join that is not finished yet, or None."""
         path = self.path / "join.json"
         try:
-            granted = msgspec.json.decode(path.read_bytes(), type=GrantedJoin)
-            SigningKey.from_text(granted.signing_key)
-        except FileNotFoundError:
-            return None
-        except (OSError, msgspec.MsgspecError, UnicodeDecodeError, AeorError) as error:
+            granted = state_files.read_json(path, GrantedJoin)
+            if granted is not None:
+                SigningKey.from_text(granted.signing_key)
+        except (StateFileError, BadRequestError) as error:
             text = (
                 f"{path} cannot be read; nothing was changed. The file records a join that "
                 "was granted but not completed: remove it, and join again with --join and "
@@ -356,15 +365,16 @@ class DataFolder:
 
 def read_identity(path: Path) -> Identity | None:
     """Return the keys in an identity file; None when there is no such file."""
-    if not path.exists():
-        return None
     try:
-        identity = msgspec.json.decode(decode_text(path.read_bytes()), type=Identity)
-        SigningKey.from_text(identity.signing_key)
-    except OSError as error:
-        raise StartupError(f"{path} cannot be read: {error.strerror}", CONFIG) from error
-    except (msgspec.MsgspecError, AeorError) as error:
-        raise StartupError(f"{path} is not an identity file of aeorsync", CONFIG) from error
+        return state_files.read(path, _read_identity_keys)
+    except StateFileError as error:
+        text = error.message if error.os_error else f"{path} is not an identity file of aeorsync"
+        raise StartupError(text, CONFIG) from error
+
+
+def _read_identity_keys(data: bytes) -> Identity:
+    identity = msgspec.json.decode(decode_text(data), type=Identity)
+    SigningKey.from_text(identity.signing_key)
     return identity
 
 

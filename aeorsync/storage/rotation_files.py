@@ -16,9 +16,10 @@ from uuid import UUID
 import msgspec
 
 from aeorsync.core.auth.rotation import NODE_KEY_SIZE, Cleanup, Rotation
-from aeorsync.errors import DECODE_ERRORS, StartupError
-from aeorsync.runtime import randomness
+from aeorsync.errors import StartupError
+from aeorsync.runtime import randomness, state_files
 from aeorsync.runtime.durable import sync_folder, write_atomically
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import files
 from aeorsync.storage.data_folder import DATA_UNUSABLE
 
@@ -130,10 +131,12 @@ class RotationFiles:
 
     def load_or_create_node_key(self) -> bytes:
         """Return the private node key. A missing or damaged one is replaced."""
-        if self._node_key_path.exists():
-            node_key = self._node_key_path.read_bytes()
-            if len(node_key) == NODE_KEY_SIZE:
-                return node_key
+        try:
+            node_key = state_files.read(self._node_key_path, bytes)
+        except StateFileError as error:  # the key may be intact, so it must stay
+            raise error.os_error or error from None
+        if node_key is not None and len(node_key) == NODE_KEY_SIZE:
+            return node_key
         return self.replace_node_key()
 
     def replace_node_key(self) -> bytes:
@@ -194,11 +197,9 @@ class RotationFiles:
 
 def _read(path: Path, shape: type[T], remedy: str) -> T | None:
     try:
-        return msgspec.json.decode(path.read_bytes(), type=shape)
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise StartupError(f"{path} cannot be read: {error.strerror}", DATA_UNUSABLE) from error
-    except DECODE_ERRORS as error:
+        return state_files.read_json(path, shape)
+    except StateFileError as error:
+        if error.os_error:
+            raise StartupError(error.message, DATA_UNUSABLE) from error
         text = f"{path} is damaged or from a newer version; nothing was changed. {remedy}"
         raise StartupError(text, DATA_UNUSABLE) from error

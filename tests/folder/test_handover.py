@@ -8,6 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from aeorsync.core.versions import Kind
+from aeorsync.errors import CorruptError
 from aeorsync.folder.disk import directory_ids
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
@@ -119,6 +120,16 @@ def test_a_moved_directory_that_cannot_be_listed_is_withheld(
     [arrivals] = handover.read_arrivals(move.target.ledger).values()
     handover.receive_arrivals(move.target, arrivals)
     assert set(move.target.ledger.journal.withheld.all()) == {"Trip"}
+
+
+def test_a_damaged_handover_stops_the_pass_since_it_may_list_files_to_withhold(
+    move: SiblingMove,
+) -> None:
+    handover.write_moves(move.source.ledger, move.target.ledger, [move])
+    [file] = handover.read_arrivals(move.target.ledger)
+    file.write_bytes(bytes(100))
+    with pytest.raises(CorruptError, match=f"{file.name} is damaged"):
+        handover.read_arrivals(move.target.ledger)
 
 
 def test_a_file_that_its_user_may_no_longer_see_is_withheld_in_the_new_folder(

@@ -193,6 +193,21 @@ def test_a_fresh_start_does_not_return_to_the_old_name(office, loss):
     assert office.remote_files() == {"2026/old", "2026/first", "2026/second", "inbox/next"}
 
 
+def test_a_fresh_start_sends_nothing_while_its_stored_origin_is_damaged(office):
+    office.sync()
+    office.move()
+    office.run("forget", office.folder)
+    office.put("inbox/next", "next")
+    [origin] = office.machine.home.rglob("forgotten/*.json")
+    origin.write_bytes(bytes(100))
+    assert origin.name in office.sync(code=Exit.DAMAGED)
+    assert office.remote_files() == {"2026/old", "inbox/next"}
+    origin.unlink()
+    office.write("scan")
+    office.sync("2026")
+    assert office.remote_files() == {"2026/old", "2026/scan", "inbox/next"}
+
+
 def test_a_new_local_folder_gets_the_path_that_it_names(office):
     office.sync()
     office.move()

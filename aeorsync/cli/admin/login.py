@@ -43,6 +43,8 @@ from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth.codes import looks_like_code
 from aeorsync.core.text import decode_text
 from aeorsync.errors import NotFoundError, StartupError, UnauthorizedError
+from aeorsync.runtime import state_files
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import user
 
 if TYPE_CHECKING:
@@ -156,8 +158,10 @@ def _find_revoked_server_login(url: str | None, profile: str | None) -> Profile 
     command's arguments; if they name another login, return None.
     """
     try:
-        own_key = (app_directory("XDG_DATA_HOME") / "root.key").read_text("ascii").strip()
-    except (OSError, ValueError, StartupError):
+        own_key = state_files.read_ascii(app_directory("XDG_DATA_HOME") / "root.key")
+    except (StateFileError, StartupError):  # the command then treats the login like any other
+        return None
+    if own_key is None:
         return None
     profiles = Profiles.for_current_user()
     login = next((one for one in profiles.all() if one.key == own_key), None)

@@ -16,7 +16,8 @@ from aeorsync.config.settings import SETTINGS, AuthMode, Settings, as_flags, is_
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.dicts import without_keys
 from aeorsync.errors import StartupError
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, state_files
+from aeorsync.runtime.state_files import StateFileError
 
 _JOIN_SETTINGS: Final = ("join", "join_token", "fingerprint")
 _SET_BY_SERVICE: Final = ("data", "tls", "port")
@@ -55,7 +56,10 @@ def record_joined_node(settings: Settings, flags: Mapping[str, str | None]) -> N
             options=options,
             can_run_as_service=can_run_as_service,
         )
-        earlier = find_joined_node()
+        try:
+            earlier = state_files.read_json(_file(), JoinedNode)
+        except StateFileError:  # this start replaces the file
+            earlier = None
         if earlier and earlier.is_in_default_folder and not node.is_in_default_folder:
             return
         if node != earlier:
@@ -79,10 +83,18 @@ def _can_run_as_service(settings: Settings, flags: Mapping[str, str]) -> bool:
 
 
 def find_joined_node() -> JoinedNode | None:
-    """Return the recorded node, or None if there is none."""
-    with suppress(OSError, StartupError, msgspec.MsgspecError):
-        return msgspec.json.decode(_file().read_bytes(), type=JoinedNode)
-    return None
+    """Return the recorded node; None if there is none, or after a warning if it is unknown."""
+    try:
+        return state_files.read_json(_file(), JoinedNode)
+    except StartupError:  # there is no home directory
+        return None
+    except StateFileError as error:
+        error.warn(
+            "This command does not know of a server on this computer that has joined a cluster. "
+            "That server's data is unchanged. To replace the file, run the server once with "
+            "`aeorsync start` and its usual options"
+        )
+        return None
 
 
 def forget_joined_node() -> None:

@@ -18,8 +18,9 @@ from aeorsync.config.profiles import Profiles
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.auth.codes import InvitationCode
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, state_files
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import user
 from aeorsync.wire.invitations import InvitationGrant
 
@@ -116,8 +117,12 @@ def _read_unexpired() -> _StoredResponse | None:
     if (file := _file()) is None:
         return None
     try:
-        stored = msgspec.json.decode(user.unseal(file.read_bytes()), type=_StoredResponse)
-    except (OSError, ValueError, msgspec.DecodeError):
+        stored = state_files.read(
+            file, lambda data: msgspec.json.decode(user.unseal(data), type=_StoredResponse)
+        )
+    except StateFileError:  # the code is sent again, and the server says if it is used up
+        return None
+    if stored is None:
         return None
     if SystemClock().now_ms() >= stored.expires_at:
         forget_redeemed_code()

@@ -19,8 +19,10 @@ from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.fingerprints import fingerprint
+from aeorsync.runtime import state_files
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import write_atomically
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.storage.data_folder import DataFolder
 from aeorsync.wire.authors import root_key_name
 
@@ -93,11 +95,14 @@ def _store_authority(url: str, folder: DataFolder) -> Path | None:
 
 
 def _read_root_key(url: str, folder: DataFolder) -> str:
+    advice = f"log in: aeorsync login {url}"
     try:
-        return folder.root_key_path.read_text("ascii").strip()
-    except OSError as error:
-        text = f"the root key is not in {folder.root_key_path}; log in: aeorsync login {url}"
-        raise CommandError(text, Exit.CONFIG) from error
+        key = state_files.read_ascii(folder.root_key_path)
+    except StateFileError as error:
+        raise CommandError(f"{error.message}; {advice}", Exit.CONFIG) from error
+    if key is None:
+        raise CommandError(f"the root key is not in {folder.root_key_path}; {advice}", Exit.CONFIG)
+    return key
 
 
 def is_server_named(caller: ServerOptions) -> bool:

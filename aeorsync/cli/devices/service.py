@@ -4,7 +4,6 @@ The first service manager that works is used; `runtime.system.interface.services
 """
 
 import os
-from contextlib import suppress
 from functools import cache
 from pathlib import Path
 from typing import Final
@@ -17,7 +16,8 @@ from aeorsync.config import service_environment
 from aeorsync.config.services import location_variables
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, state_files
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import services, user
 from aeorsync.runtime.system.interface.services import (
     ManagerKind,
@@ -85,8 +85,14 @@ def mount_services() -> list[MountService]:
     """Return the services of all mounts, ordered by mount point."""
     found = []
     for file in _mount_services_folder().glob("aeorsync-mount-*.json"):
-        with suppress(OSError, msgspec.DecodeError):
-            found.append(msgspec.json.decode(file.read_bytes(), type=MountService))
+        try:
+            if service := state_files.read_json(file, MountService):
+                found.append(service)
+        except StateFileError as error:
+            error.warn(
+                "The service of one mount is left out, and may still be running. To replace the "
+                "file, repeat that mount's command with --service"
+            )
     return sorted(found, key=lambda one: one.directory)
 
 

@@ -9,7 +9,8 @@ from pathlib import Path
 
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, state_files
+from aeorsync.runtime.state_files import StateFileError
 
 
 def mark_setup_unfinished(url: str) -> None:
@@ -20,8 +21,9 @@ def mark_setup_unfinished(url: str) -> None:
 
 def is_setup_unfinished(url: str) -> bool:
     """Whether the marker names this node."""
-    with suppress(OSError, StartupError):  # there is no marker, or no home directory
-        return _marker().read_bytes() == url.encode()
+    # A marker that cannot be read must not make a node that is in use pass for a new one.
+    with suppress(StateFileError, StartupError):  # or there is no home directory
+        return state_files.read(_marker(), bytes) == url.encode()
     return False
 
 

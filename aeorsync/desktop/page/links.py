@@ -25,8 +25,9 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.desktop.page import folders
 from aeorsync.errors import BusyError, StartupError
 from aeorsync.folder.ledger.lock import is_locked, try_lock_briefly
-from aeorsync.runtime import durable, randomness
+from aeorsync.runtime import durable, randomness, state_files
 from aeorsync.runtime.clock import SystemClock
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import files, locks
 from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.service.folder_list import ListedFolder
@@ -76,9 +77,11 @@ def redeem_link(code: str, port: int) -> str | None:
     """
     file = _link_file(code, port)
     try:
-        stored = msgspec.json.decode(file.read_bytes(), type=_StoredLink)
+        stored = state_files.read_json(file, _StoredLink)
+        if stored is None:
+            return None
         files.remove(file)
-    except (OSError, ValueError):
+    except (OSError, StateFileError):  # the page tells the user to open a new link
         return None
     is_valid = abs(SystemClock().now_ms() - stored.created_at) < LIFETIME_MS
     return stored.destination if is_valid else None
@@ -117,9 +120,9 @@ def _link_file(code: str, port: int) -> Path:
 
 def _read_port() -> int | None:
     # After a crash the file remains, and its port may belong to another user's program.
-    with suppress(OSError, ValueError):
+    with suppress(OSError, StateFileError):
         if is_locked(_directory() / _LOCK_FILE):
-            return int((_directory() / _PORT_FILE).read_bytes())
+            return state_files.read(_directory() / _PORT_FILE, int)
     return None
 
 

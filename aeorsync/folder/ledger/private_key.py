@@ -12,12 +12,13 @@ import msgspec
 from blake3 import blake3
 
 from aeorsync.core.batches import batched
-from aeorsync.errors import DECODE_ERRORS, CorruptError
+from aeorsync.errors import CorruptError
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, state_files
 from aeorsync.runtime.command_lines import forget_command
-from aeorsync.runtime.system import files, user
+from aeorsync.runtime.state_files import StateFileError
+from aeorsync.runtime.system import user
 
 FILE: Final = "private.key"
 
@@ -36,11 +37,10 @@ class PrivateKey(msgspec.Struct, frozen=True):
 def read_key(record: Path) -> PrivateKey | None:
     """Return the key in the directory of a folder's record; None if it has none."""
     try:
-        with files.open_reader(record / FILE) as file:
-            return msgspec.json.decode(user.unseal(file.read()), type=PrivateKey)
-    except (FileNotFoundError, NotADirectoryError):
-        return None
-    except (OSError, *DECODE_ERRORS) as error:
+        return state_files.read(
+            record / FILE, lambda data: msgspec.json.decode(user.unseal(data), type=PrivateKey)
+        )
+    except StateFileError as error:
         status = FolderRecord(record).read()
         forget = forget_command(status.local if status else "FOLDER")
         raise CorruptError(

@@ -15,13 +15,14 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from aeorsync.errors import DECODE_ERRORS, BusyError
+from aeorsync.errors import BusyError
 from aeorsync.folder.ledger.lock import try_lock_briefly
 from aeorsync.folder.ledger.registry import is_same_folder
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, state_files
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.command_lines import visible_path
-from aeorsync.runtime.system import files, locks
+from aeorsync.runtime.state_files import StateFileError
+from aeorsync.runtime.system import locks
 from aeorsync.runtime.system.interface.files import FileDescriptor
 
 METERED_PAUSE_S: Final = 90
@@ -136,13 +137,15 @@ class Pauses:
         self._update(lambda stored: replace(stored, metered=None))
 
     def _read(self) -> _Stored:
-        """Return the pauses that are in force. A damaged file has none."""
+        """Return the pauses that are in force. A damaged file has none, and causes a warning."""
         try:
-            with files.open_reader(self._file) as file:
-                stored = msgspec.json.decode(file.read(), type=_Stored)
-        except (FileNotFoundError, NotADirectoryError, PermissionError, *DECODE_ERRORS):
+            stored = state_files.read_json(self._file, _Stored)
+        except StateFileError as error:
+            if error.os_error and not isinstance(error.os_error, PermissionError):
+                raise error.os_error from None  # it may pass, and must not end a pause
+            error.warn("The pauses in it do not apply. Pause again, or delete the file")
             return _Stored()
-        return _only_active(stored, self._clock.now_ms())
+        return _Stored() if stored is None else _only_active(stored, self._clock.now_ms())
 
     def _update(self, change: Callable[[_Stored], _Stored]) -> None:
         def changed() -> _Stored | None:

@@ -15,12 +15,13 @@ import msgspec
 
 from aeorsync.core.private.keys import FolderKey
 from aeorsync.core.private.seals import History, MarkedId
-from aeorsync.errors import DECODE_ERRORS
 from aeorsync.folder.disk import identity, temp_names
 from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import PrivateKey
 from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.runtime import state_files
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import files
 
 FILE: Final = f"{temp_names.PREFIX}last-synced"
@@ -68,12 +69,21 @@ def write_last_synced(folder: Path, ledger: Ledger, key: PrivateKey, scope: Remo
 
 def read_last_synced(folder: Path, scope: RemoteScope) -> dict[str, LastSynced]:
     """Return the stored states by path, if they belong to this path on the server."""
-    with suppress(OSError, *DECODE_ERRORS), files.open_reader(folder / FILE) as file:
-        prefix, states = msgspec.msgpack.decode(
-            file.read(), type=tuple[str, dict[str, LastSynced]]
+    shape = tuple[str, dict[str, LastSynced]]
+    try:
+        stored = state_files.read(
+            folder / FILE, lambda data: msgspec.msgpack.decode(data, type=shape)
         )
-        return states if prefix == scope.prefix else {}
-    return {}
+    except StateFileError as error:
+        error.warn(
+            "The folder is merged with the server's files, and nothing is lost. Look for conflict "
+            "copies, and for deleted files that have returned"
+        )
+        return {}
+    if stored is None:
+        return {}
+    prefix, states = stored
+    return states if prefix == scope.prefix else {}
 
 
 def remove_last_synced(folder: Path) -> None:

@@ -10,7 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.errors import AeorError
+from aeorsync.runtime import state_files
 from aeorsync.runtime.durable import sync_folder, write_atomically
+from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.destination import (
     SECRET_FILES,
@@ -57,8 +59,8 @@ def startable_database(folder: Path) -> int | None:
 
 def is_retired_for(old: Path, new: Path) -> bool:
     """Whether `retire` has run for these folders."""
-    with suppress(OSError):
-        return DataFolder(old).is_new and (old / "moved").read_text("utf-8") == str(new)
+    with suppress(OSError, StateFileError):  # `DataFolder.check_usable` reports a damaged marker
+        return DataFolder(old).is_new and state_files.read(old / "moved", bytes.decode) == str(new)
     return False
 
 

@@ -6,7 +6,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.plurals import format_count
-from aeorsync.errors import CorruptError
+from aeorsync.runtime import state_files
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.system import files
 
@@ -35,17 +35,9 @@ def describe_lacking(count: int) -> str:
 def read_state(data: Path) -> BackupState | None:
     """Return a node's backup state, or None if no backup was set up.
 
-    Raises `CorruptError` if the file is damaged or unreadable, since there may be a backup then.
+    Raises `StateFileError` if the file is damaged or unreadable: there may be a backup then.
     """
-    path = data / STATE_FILE
-    try:
-        return msgspec.json.decode(path.read_bytes(), type=BackupState)
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise CorruptError(f"{path} cannot be read: {error.strerror}") from error
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise CorruptError(f"{path} is damaged") from error
+    return state_files.read_json(data / STATE_FILE, BackupState)
 
 
 def write_state(data: Path, state: BackupState) -> None:
