@@ -14,7 +14,8 @@ class BoundedDict(OrderedDict[K, V]):
     Reading does not change the order, and costs no more than in a `dict`. To evict the least
     recently *used* item instead, assign an item again whenever it is used.
 
-    Threads may assign, `get`, `pop` and `clear` without a lock. Iterating needs one.
+    Threads may assign, `get`, `pop` and `clear` without a lock. Iterating needs one. To copy it,
+    use ``dict(items)``.
     """
 
     def __init__(self, limit: int) -> None:
@@ -26,10 +27,10 @@ class BoundedDict(OrderedDict[K, V]):
         super().__setitem__(key, value)
         try:
             self.move_to_end(key)
-            if len(self) > self._limit:
+            while len(self) > self._limit:
                 self.popitem(last=False)
         except KeyError:
-            pass  # another thread has removed items meanwhile, so there is room
+            pass  # another thread has removed items; the next assignment evicts any excess
 
 
 def without_none(items: Mapping[K, V | None]) -> dict[K, V]:

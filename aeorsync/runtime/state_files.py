@@ -33,7 +33,7 @@ class StateFileError(CorruptError):
         self.os_error = os_error  # None if the file was read, but is damaged
 
     def warn(self, consequence: str) -> None:
-        """Log the problem, with what follows and what to do. A process does so only once."""
+        """Log the problem, with what follows and what to do. A process logs each text once."""
         _warn_once(f"{self.message}. {consequence}")
 
 

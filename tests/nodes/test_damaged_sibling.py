@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.command_runner import commands_in_one_process, runner
+from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 from tests.tools.folders.clients import FolderProcess
 
@@ -77,3 +78,14 @@ def test_a_damaged_folder_that_only_downloads_suspends_nobody(
     (folders.new.root / "notes.txt").write_text("new")
     assert "could not be searched" not in folders.sync_new()
     assert folders.can_read("new/notes.txt")
+
+
+def test_a_damaged_status_file_is_warned_of_and_its_folder_reports_the_move_later(
+    node: NodeProcess, tmp_path: Path
+) -> None:
+    folders = TwoFolders(node, tmp_path)
+    folders.old_ledger.with_name("note.json").write_bytes(b"damaged")
+    (folders.old.root / "pay.txt").rename(folders.new.root / "pay.txt")
+    assert_mentions(folders.sync_new(), "note.json", "denials")
+    assert folders.old.once().returncode == 0
+    assert not folders.can_read("new/pay.txt")

@@ -168,10 +168,10 @@ class _FolderPlan(NamedTuple):
     Attributes:
         entries: What to fetch, by path in the folder.
         earlier_versions: For ``--at``, the path and version to read, by path on the server.
-        closed: The users to whom a new local folder is closed (`core.modes`).
+        closed: The permission bits to clear on a new local folder (`core.modes`).
         problems: The paths on the server that are left out, each with the reason.
         forged: Likewise, for files that fail authentication.
-        has_namesake: Whether ``to`` has a folder of this one's name, which stays as it is.
+        has_namesake: Whether ``to`` has a subfolder of this folder's name, which causes a warning.
     """
 
     path: str

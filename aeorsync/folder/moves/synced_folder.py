@@ -59,7 +59,7 @@ class DiskId(NamedTuple):
 
 
 class _DirectoryAge(NamedTuple):
-    """A directory, which sorts before those that have changed earlier."""
+    """A directory and its ctime. The most recently changed one sorts first."""
 
     negated_ctime_ns: int
     path: str
@@ -156,7 +156,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
         return self.selection.includes(own_path, is_folder=is_directory)
 
     def read_change_time(self, path: str) -> int:
-        """Return the ctime of the nearest directory above a path. The item's return changes it."""
+        """Return the ctime of the nearest directory above a path, which a move back changes."""
         parents = self._read_ages(local.ancestors_and_root(path))
         return next((parent.ctime_ns for parent in parents), 0)
 
