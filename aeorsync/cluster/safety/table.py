@@ -179,6 +179,12 @@ class ReportTable:
         if peer := self._peers.get(peer_id):
             peer.is_connected = False
 
+    def record_older_release(self, peer_id: int) -> None:
+        """Drop the last report of a peer that sends none any more, as after a downgrade."""
+        if peer := self._peers.pop(peer_id, None):
+            self._replace_relayed(peer, [], "")
+        self._expired.pop(peer_id, None)
+
     def _replace_relayed(
         self, peer: _PeerReports, relayed: list[RelayedReport], digest: str
     ) -> None:

@@ -71,9 +71,10 @@ LAGGING_MESSAGE: Final = (
 _CLASH_MESSAGE: Final = "the server has a folder of this name too; both were kept. Rename the file"
 _MAX_LISTED_HIDDEN: Final = 10
 _HIDDEN_MESSAGE: Final = (
-    "you no longer have access to this on the server; the local copy is kept, and your changes are"
-    " uploaded if access returns. `aeorsync sync status` shows whether access is only suspended."
-    " If access has ended and you want to sync this as your own, copy it into a folder of yours"
+    "you no longer have access to this on the server; the local copy is kept. If access returns,"
+    " your edits and new files are uploaded, but files that you have deleted or renamed come back."
+    " `aeorsync sync status` shows whether access is only suspended. If access has ended and you"
+    " want to sync this as your own, copy it into a folder of yours"
 )
 
 
