@@ -35,6 +35,7 @@ from aeorsync.cluster.pull.plan import (
 from aeorsync.cluster.push_claims import PushClaims
 from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.globs import Filter
+from aeorsync.core.paths import from_key
 from aeorsync.core.replication.cursors import Cursor, format_cursor, parse_cursor
 from aeorsync.core.replication.knowledge import is_valid_knowledge
 from aeorsync.core.versions import Content
@@ -124,6 +125,7 @@ class PushReceiver:
         takes_everything = not (policy.sync_paths or policy.excludes or complete.problems)
         if knowledge is not None and takes_everything and is_valid_knowledge(knowledge):
             await blocking.run(repository.add_knowledge, dict(knowledge))
+        failed_paths = [from_key(key) for key in complete.failed_keys[: limits.MAX_WAITING_PATHS]]
         return replace(
             reply,
             receipt=format_cursor(Cursor(repository.epoch, repository.head.seq)),
@@ -135,6 +137,7 @@ class PushReceiver:
                 for problem in complete.problems[:_MAX_REPORTED_PROBLEMS]
             ],
             problem_count=len(complete.problems),
+            failed_paths=None if repository.placement.has_missing_content else failed_paths,
         )
 
     async def receive_chunks(

@@ -290,7 +290,7 @@ async def run_first_cycle(context: PeerContext) -> CycleReport:
     except NotFoundError:  # the peer has a filter for this node, and so shows no tree
         return await run_cycle(context)
     # Rejected entries also appear in the listing, and may be available by then.
-    before = replace(repair.pulled, problems=(), problem_count=0, space_needed=0)
+    before = replace(repair.pulled, problems=(), problem_count=0, failed_keys=(), space_needed=0)
     return await run_cycle(replace(context, merged_roots=repair.merged_roots), before=before)
 
 

@@ -1,5 +1,6 @@
 """One node of a cluster has a small disk, which peers and other programs fill."""
 
+import json
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -66,6 +67,23 @@ def test_file_that_does_not_fit_blocks_no_others_and_arrives_once_there_is_space
         subprocess.run(["mount", "-o", "remount,size=200m", small], check=True)
         wait_until(lambda: b.get("/files/big").content == BIG, 30)
         wait_until(lambda: peer_of(b)["awaited_bytes"] == 0, 30)
+
+
+def test_node_without_space_for_a_file_confirms_only_the_writes_that_it_holds(
+    nodes: tuple[NodeProcess, NodeProcess],
+) -> None:
+    quorum = {"X-Consistency": "quorum"}
+    with nodes[0].client() as a, nodes[1].client() as b:
+        wait_until(lambda: a.put("/files/first", content=BODY, headers=quorum).is_success)
+        key = a.post("/auth/keys", json={"rules": [{"/**": "-r--l---"}]}).json()
+        refused = a.put("/files/big", content=BIG, headers=quorum)
+        assert refused.status_code == 504
+        for name in ("small", "new/small"):
+            assert a.put(f"/files/{name}", content=BODY, headers=quorum).status_code == 201
+            assert b.get(f"/files/{name}").content == BODY
+        revoked = a.delete(f"/auth/keys/{key['key_id']}", headers={"X-Ack-Report": "1"})
+        assert json.loads(revoked.headers["X-Unconfirmed"])["count"] == 0
+        assert has(b, "big", 404)
 
 
 def test_deletions_commands_and_startup_work_on_a_completely_full_disk(

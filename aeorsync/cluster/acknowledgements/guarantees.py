@@ -242,10 +242,26 @@ class ConsistencyGuarantees:
         scope = self._rights.narrow_scope(scope_for_node(node_id, records))
         if self.positions.acknowledges_lost_changes(taken, scope.fingerprint):
             await self.vote.suspend()
+        latest_seqs = None
+        if taken.cursor is None and taken.ahead is not None:
+            latest_seqs = await blocking.run(self._read_latest_seqs, self.writers.waiting)
         self.positions.record_acknowledgement(node_id, run, taken, scope.fingerprint)
+        if latest_seqs:
+            self.positions.record_latest_seqs(node_id, latest_seqs)
         await self.vote.start_voting_if_ready()
         if self.writers.has_waiting_clients:
             await self.writers.release_acknowledged()
+
+    def _read_latest_seqs(self, writers: Collection[WaitingWriter]) -> dict[bytes, int]:
+        """Return `PeerPosition.latest_seqs` for some requests. Blocking."""
+        committed = [writer for writer in writers if writer.seq and writer.keys]
+        if not committed:
+            return {}
+        keys = {key for writer in committed for key in writer.keys}
+        rows = self._repository.changes(min(one.seq for one in committed), MAX_COUNTED_CHANGES)
+        if len(rows) >= MAX_COUNTED_CHANGES:
+            return dict.fromkeys(keys, self._repository.head.seq)  # any of them may have changed
+        return {row.key: row.seq for row in rows if row.key in keys}
 
     async def pull_from_majority(self, path: TreePath | None, timeout_s: float) -> None:
         """Pull from a majority of the voters, so that a local read sees all their writes.
@@ -300,7 +316,7 @@ class ConsistencyGuarantees:
             )
 
     async def describe_transfers(self, node_ids: Collection[int]) -> str:
-        """Return a clause about the running transfers with some nodes, to append to an error.
+        """Return a clause about the running or failed transfers with some nodes, for an error.
 
         It is empty if none is known. It names no paths, because the caller may not read them.
         """
@@ -314,6 +330,8 @@ class ConsistencyGuarantees:
             elif self.positions.waiting_keys(node_id):
                 # The peer pulls, so only the peer knows how much is left.
                 clauses.append(f"a transfer to {name} is under way")
+            elif self.positions.has_failed_files(node_id):
+                clauses.append(f"{name} could not store some files")
         return "".join(f"; {clause}" for clause in clauses)
 
     async def _is_majority(self, done: set[int], path: TreePath | None) -> bool:

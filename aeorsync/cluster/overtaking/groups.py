@@ -11,7 +11,7 @@ Two changes are in one group if they share a *tie*:
     a repository   all changes in one Git directory
 """
 
-from collections.abc import Callable, Collection, Hashable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -27,6 +27,7 @@ from aeorsync.storage.tree.snapshot_records import (
     path_in_purge,
 )
 from aeorsync.storage.tree.views import is_system_key
+from aeorsync.wire.limits import MAX_WAITING_PATHS
 
 _GIT_SUFFIX: Final = b".git"
 _STORE_SUFFIX: Final = layout.SUFFIX.encode()
@@ -187,6 +188,15 @@ def owner_key(key: bytes) -> bytes:
     """Return the key of the user's file that a history record belongs to; else ``key``."""
     owner = history_owner_key(key)
     return key if is_system_key(owner) else owner
+
+
+def covering_keys(changed: Iterable[bytes]) -> set[bytes]:
+    """Return at most `MAX_WAITING_PATHS` keys, at or below which the owners of some keys lie."""
+    keys = set(map(owner_key, changed))
+    while len(keys) > MAX_WAITING_PATHS:
+        deepest = max(key.count(b"\0") for key in keys)
+        keys = {parent_key(key) if key.count(b"\0") == deepest else key for key in keys}
+    return keys
 
 
 def ancestor_keys(key: bytes) -> Iterator[bytes]:

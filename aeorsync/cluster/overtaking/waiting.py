@@ -24,17 +24,17 @@ from aeorsync.cluster.overtaking import grants
 from aeorsync.cluster.overtaking.groups import (
     Change,
     Group,
+    covering_keys,
     depends_on_older_files,
     find_groups,
-    owner_key,
     total_size,
 )
 from aeorsync.cluster.pull.plan import IncomingEntry, PullPlan
 from aeorsync.core.merge import new_versions
-from aeorsync.core.paths import SYSTEM, from_key, join, parent_key, to_key
+from aeorsync.core.paths import SYSTEM, from_key, join, to_key
 from aeorsync.core.versions import Entry, contents_of
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.limits import MAX_WAITING_PATHS, MIB
+from aeorsync.wire.limits import MIB
 
 SMALL_BYTES: Final = MIB
 LARGE_BATCH_BYTES: Final = 8 * MIB
@@ -204,11 +204,7 @@ class WaitingChanges:
         """Return a few paths, at or below which all missing changes lie; None if unknown."""
         if self._is_listing or self.has_rejections or not self.takes_files:
             return None
-        keys = set(map(owner_key, self._items))
-        while len(keys) > MAX_WAITING_PATHS:
-            deepest = max(key.count(b"\0") for key in keys)
-            keys = {parent_key(key) if key.count(b"\0") == deepest else key for key in keys}
-        return sorted(map(from_key, keys))
+        return sorted(map(from_key, covering_keys(self._items)))
 
     def _forget(self, key: bytes) -> None:
         for known in (self._items, self._fetched, self._failed):

@@ -31,6 +31,7 @@ from aeorsync.wire.sync import KeyedEntry
 
 MAX_RECORD_BYTES: Final = 64 * KIB
 """Maximum size of a system record; a larger file in that namespace belongs to a fork."""
+TreeKeys = tuple[bytes, ...]
 _decode_items = msgspec.msgpack.Decoder(list[KeyedEntry]).decode
 
 
@@ -93,6 +94,7 @@ class ApplicablePlan(msgspec.Struct, frozen=True):
     # Free bytes needed for the smallest file that did not fit on this node's disk; 0 if all
     # fitted.
     space_needed: int = 0
+    failed_keys: TreeKeys = ()  # of the entries whose files could not be fetched
 
 
 def make_plan(
@@ -131,13 +133,15 @@ def exclude_failed_files(
     failed = _blocking_failures(repository, plan, failed)
     news: list[IncomingEntry] = []
     problems = list(plan.problems)
+    failed_keys: list[bytes] = []
     for item in plan.new_entries:
         reason = next((failed[c] for c in item.contents if c in failed), None)
         if reason is None:
             news.append(item)
         else:
             problems.append(Problem(format_tree_key(item.key), reason))
-    return ApplicablePlan(news, problems)
+            failed_keys.append(item.key)
+    return ApplicablePlan(news, problems, failed_keys=tuple(failed_keys))
 
 
 def _blocking_failures(repository: Repository, plan: PullPlan, failed: FailedFiles) -> FailedFiles:

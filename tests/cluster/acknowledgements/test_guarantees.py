@@ -19,8 +19,9 @@ from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
 from aeorsync.storage.repository import Repository
-from aeorsync.wire.peers import SyncAcknowledgement, VotingStatus
+from aeorsync.wire.peers import PositionAhead, SyncAcknowledgement, VotingStatus
 from tests.support.clock import FakeClock
+from tests.support.cycles import remove
 from tests.support.guarantees import standalone_guarantees
 from tests.support.peer import FakePeer
 from tests.support.repositories import memory_repository, pull, put
@@ -62,6 +63,13 @@ class Cluster:
         await self.guarantees.record_acknowledgement(
             node, SyncAcknowledgement(cursor, paths, None, standing), run_id
         )
+
+    async def tell_failed(self, node: int, *paths: str) -> None:
+        """Receive a node's report that it has all changes, except files that it cannot fetch."""
+        cursor = format_cursor(Cursor(self.repository.epoch, self.repository.head.seq))
+        standing = VotingStatus(votes=True, members=[*self.members])
+        taken = SyncAcknowledgement(None, standing=standing, ahead=PositionAhead(cursor, [*paths]))
+        await self.guarantees.record_acknowledgement(node, taken, 1)
 
     async def write(self, level: Level = "quorum", path: str = "/a") -> int:
         """Write a file at the given consistency level and return the change's seq."""
@@ -298,6 +306,37 @@ async def test_partial_pull_is_not_acknowledged(cluster: Cluster) -> None:
             connection, CycleReport(final_cursor="cursor", problem_count=1)
         )
     ).cursor is None
+
+
+async def test_node_that_lacks_a_file_confirms_writes_to_other_paths(cluster: Cluster) -> None:
+    await cluster.begin(2, 2)
+    await cluster.write(path="/big")
+    await cluster.tell_failed(2, "/big")
+    assert await cluster.missing("node 2 could not store some files") == [2]
+    await cluster.write(path="/small")
+    await cluster.tell_failed(2, "/big")
+    assert await cluster.holders() == {1, 2}
+
+
+async def test_write_that_has_moved_to_a_path_that_a_node_lacks_is_not_confirmed(
+    ours: Repository, cluster: Cluster
+) -> None:
+    await cluster.begin(2, 2)
+    await cluster.write(path="/big")
+    put(ours, "/moved", b"1")
+    remove(ours, "/big")
+    await cluster.tell_failed(2, "/moved")
+    assert await cluster.missing() == [2]
+
+
+async def test_refused_write_does_not_call_a_node_that_rejects_changes_unreachable(
+    cluster: Cluster,
+) -> None:
+    await cluster.begin(2, 2)
+    taken = SyncAcknowledgement(None, standing=VotingStatus(votes=True, members=[1, 2]))
+    await cluster.guarantees.record_acknowledgement(2, taken, 1)
+    with pytest.raises(QuorumError, match="1 connected node has not caught up"):
+        await cluster.write()
 
 
 async def test_lag_is_measured_from_the_missing_change_or_from_startup(

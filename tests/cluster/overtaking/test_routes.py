@@ -24,6 +24,7 @@ from tests.cluster.overtaking.pair import (
 )
 from tests.support.repositories import entry_at
 from tests.support.seeded import seeded_bytes
+from tests.support.small_disk import FakeStorageSpace
 from tests.tools.simulation.running import run_complete_nodes
 
 pytestmark = pytest.mark.usefixtures("real_time")  # the simulation has its own virtual time
@@ -53,6 +54,38 @@ def test_quorum_counts_a_node_only_for_the_files_that_it_has(route) -> None:
         assert pair.read("/note.txt") == b"a note"
         with pytest.raises(UnconfirmedError):
             await pair.put_with_quorum("/films/other.mp4", VIDEO[::-1])
+
+    run(route, story)
+
+
+@pytest.mark.parametrize("route", MEMBERS)
+def test_quorum_write_passes_a_file_that_does_not_fit(route) -> None:
+    async def story(pair: Pair) -> None:
+        await pair.start()
+        pair.target.repository.store.disk_space = FakeStorageSpace(len(VIDEO) // 2)
+        await pair.send_video()
+        for path in ("/note.txt", "/films/note.txt"):
+            await pair.put_with_quorum(path, b"a note")
+            assert pair.read(path) == b"a note"
+            await asyncio.sleep(40)  # until the video has been tried again
+        with pytest.raises(UnconfirmedError, match="could not store some files"):
+            await pair.put_with_quorum("/other.mp4", VIDEO[::-1])
+        await pair.put_with_quorum("/last.txt", b"a note")
+        assert (pair.read("/last.txt"), pair.read("/other.mp4")) == (b"a note", None)
+
+    run_complete_nodes(0, partial(Pair, route), story)
+
+
+@pytest.mark.parametrize("route", MEMBERS)
+def test_new_key_waits_if_it_could_read_a_file_that_was_renamed_in_transit(route) -> None:
+    async def story(pair: Pair) -> None:
+        await pair.send_video()
+        await pair.move("/films/video.mp4", "/films/film.mp4")
+        await pair.save_key(GUEST, KeyRule("/films/**", "-r--l---"))
+        await pair.save_key(LAPTOP, KeyRule("/docs/**", "-r--l---"))
+        await asyncio.sleep(SOON_S)
+        assert (pair.key(GUEST) is None, pair.key(LAPTOP) is None) == (True, False)
+        assert pair.read("/films/film.mp4") is None
 
     run(route, story)
 
