@@ -35,17 +35,21 @@ class _StoredList(msgspec.Struct, frozen=True, kw_only=True):
     items: list[AttentionItem]
     received_at: int
     writer: str
+    reported_by: str = ""
 
 
 class AttentionList(msgspec.Struct, frozen=True, kw_only=True):
     """What needs the attention of one login. Its texts are safe to display.
 
     Attributes:
+        url: The address of the login, which also works while its own node is down.
+        reported_by: The address of the node that sent the list.
         received_at: When the list was stored, in milliseconds since the Unix epoch.
         is_current: Whether a connected client keeps the list up to date.
     """
 
     url: str
+    reported_by: str
     cluster: str
     login_id: str
     received_at: int
@@ -59,7 +63,12 @@ def identify_login(url: str, key: str | None) -> str:
 
 
 def store_attention(
-    login_id: str, record: FolderRecord, items: list[AttentionItem], *, is_final: bool
+    login_id: str,
+    record: FolderRecord,
+    items: list[AttentionItem],
+    *,
+    is_final: bool,
+    reported_by: str = "",
 ) -> None:
     """Store the list that a folder has received, if it differs from the stored one.
 
@@ -72,10 +81,14 @@ def store_attention(
         if stored is not None:
             forget_attention(login_id)
         return
-    if stored is not None and stored.items == items and not is_final:
+    is_same = stored is not None and (stored.items, stored.reported_by) == (items, reported_by)
+    if is_same and not is_final:
         return
     received = _StoredList(
-        items=items, received_at=SystemClock().now_ms(), writer=str(record.folder)
+        items=items,
+        received_at=SystemClock().now_ms(),
+        writer=str(record.folder),
+        reported_by=reported_by,
     )
     file = _file_of(login_id)
     durable.make_folders(file.parent, mode=_DIRECTORY_MODE)
@@ -107,6 +120,7 @@ def _describe(stored: _StoredList, folders: Sequence[FolderStatus]) -> Attention
     latest = max((folder.status_record for folder in folders), key=lambda record: record.last_pass)
     return AttentionList(
         url=redact(latest.url),
+        reported_by=redact(stored.reported_by or latest.url),
         cluster=latest.cluster,
         login_id=latest.login_id,
         received_at=stored.received_at,

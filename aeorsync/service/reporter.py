@@ -256,16 +256,19 @@ class Reporter:
         async with asyncio.timeout(timeout_s):
             reply = await self._client.call("POST", "/devices/reports", request)
         self._has_sent_known_folders = True
+        address = self._client.current_address
         with suppress(AeorError, OSError, msgspec.ValidationError):
-            await blocking.run(self._store_attention, reply, is_final=is_final)
+            await blocking.run(self._store_attention, reply, address, is_final=is_final)
 
-    def _store_attention(self, reply: object, *, is_final: bool) -> None:
+    def _store_attention(self, reply: object, address: str, *, is_final: bool) -> None:
         """Store the list in a reply, unless the user has logged out since. Blocking."""
         items = msgspec.convert(reply, ReportReply).attention
         login_id = self._status.status_record.login_id
         if items and login_id != self._identify_login():
             return
-        store_attention(login_id, self._status.record, items, is_final=is_final)
+        store_attention(
+            login_id, self._status.record, items, reported_by=address, is_final=is_final
+        )
 
     async def _disconnect(self) -> None:
         client, self._client = self._client, None

@@ -254,6 +254,22 @@ def test_cluster_commands_use_a_living_node_only_while_the_named_one_is_gone(
     assert [one["node_id"] for one in nodes] == [far.node_id]
 
 
+def test_sync_status_names_the_node_that_reported_what_needs_attention(stack, tmp_path, home, far):
+    laptop = logged_in(stack, tmp_path, "laptop", home)
+    succeed(laptop, "addresses", "try", far.url)
+    home.put("/docs/hr/pay")
+    succeed(laptop, "keys", "create", "eve", "--read", "docs", "--deny", "docs/hr")
+    home.post("/sync/vanished", items={}, is_behind=True)
+    await_idle(home, far)
+    assert laptop.once().returncode == 0
+    assert f"Needs attention on {home.url}" in succeed(laptop, "sync", "status")
+    home.kill()
+    assert laptop.once().returncode == 0
+    status = " ".join(succeed(laptop, "sync", "status").split())
+    assert f"Needs attention on {far.url}" in status
+    assert "The key eve is suspended: a node lacked changes" in status
+
+
 def test_status_on_a_server_fails_while_its_own_node_is_down(stack, tmp_path, home, far):
     server = logged_in(stack, tmp_path, "server", home)
     succeed(server, "addresses", "try", far.url)

@@ -47,6 +47,9 @@ def test_a_suspended_folder_deletes_nothing_and_uploads_its_edits_after_the_resu
         bo.run("sync", "--all", code=None)
         status = bo.run("sync", "status", code=None)
         assert "suspended until" in " ".join(status.split())
+        assert "no folder that is shared" not in " ".join(status.split())
+        if "home" in settings:
+            assert "your access is suspended, leave it" in " ".join(status.split())
         assert set(menu.parent.rglob("*")) > before
         assert node.read("/docs/menu") == b"first"
         resume(node)

@@ -45,6 +45,7 @@ class Laptop:
         self.hangs = self.is_forgotten = False
         self.now_s = 0.0
         self.login_id = "ada"
+        self.current_address = "http://a:1"
         self.status.set_fields(login_id=self.login_id)
         self.attention: list[AttentionItem] = []
         self.reporter = Reporter(
@@ -137,6 +138,18 @@ async def test_an_unchanged_attention_list_is_not_written_again(
     laptop.attention = []
     await laptop.tick(REPORT_INTERVAL_S)
     assert laptop.shown() == []
+
+
+async def test_an_unchanged_attention_list_names_the_node_that_sent_it_last(
+    laptop: Laptop,
+) -> None:
+    laptop.attention = [FULL_DISK]
+    laptop.complete_pass()
+    await laptop.tick()
+    laptop.current_address = "http://b:1"
+    await laptop.tick(REPORT_INTERVAL_S)
+    [shown] = read_attention([FolderStatus(laptop.status.status_record, ClientState.WATCHING)])
+    assert (shown.url, shown.reported_by) == ("http://a:1", "http://b:1")
 
 
 async def test_a_running_client_does_not_bring_the_list_back_after_a_logout(

@@ -244,9 +244,13 @@ def _to_items(
     id_: UUID, holder: Holder, label: str, suspensions: list[Suspension]
 ) -> Iterator[SuspensionItem]:
     """Yield one item for all lost denials of a holder, and one for each other suspension."""
-    if lost := [path for path, reason in suspensions if reason == "denied_item_lost"]:
-        yield SuspensionItem(id_, holder, label, lost[0], "denied_item_lost", tuple(lost[1:]))
-    for path, reason in suspensions:
+    if lost := [one for one in suspensions if one.reason == "denied_item_lost"]:
+        first, *others = dict.fromkeys(one.path for one in lost)
+        is_precaution = all(one.is_precaution for one in lost)
+        yield SuspensionItem(
+            id_, holder, label, first, "denied_item_lost", tuple(others), is_precaution
+        )
+    for path, reason, _ in suspensions:
         if reason != "denied_item_lost":
             yield SuspensionItem(id_, holder, label, path, reason)
 

@@ -47,6 +47,13 @@ def _to_entry(item: SuspensionItem) -> AttentionItem:
     return AttentionItem(
         id=f"suspended:{item.id}:{short_hash(item.path, _PATH_HASH_DIGITS)}",
         kind="suspension",
-        text=explain(item.holder, item.label, item.path, item.reason, item.other_paths),
+        text=explain(
+            item.holder,
+            item.label,
+            item.path,
+            item.reason,
+            item.other_paths,
+            is_precaution=item.is_precaution,
+        ),
         command=f"aeorsync keys resume {item.id} {quote_posix(item.path)}",
     )

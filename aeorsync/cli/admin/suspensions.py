@@ -77,7 +77,15 @@ def render_weaker_denials(node: TargetNode) -> list[Text]:
 
 def _explain(item: "JsonOf[SuspensionItem]") -> str:
     others = item.get("other_paths", ())
-    return explain(item["holder"], item["label"], item["path"], item["reason"], others)
+    is_precaution = item.get("is_precaution", False)
+    return explain(
+        item["holder"],
+        item["label"],
+        item["path"],
+        item["reason"],
+        others,
+        is_precaution=is_precaution,
+    )
 
 
 def find_suspension(node: TargetNode, name: str, path: str | None) -> "JsonOf[SuspensionItem]":

@@ -149,7 +149,7 @@ def print_attention(console: Console, lists: Sequence[AttentionList]) -> None:
     """Print what needs attention. Each command has its own line, so it can be copied."""
     for attention in lists:
         age = "" if attention.is_current else f" (as of {format_time_ago(attention.received_at)})"
-        lines = [Text(f"Needs attention on {attention.url}{age}:", "bold yellow")]
+        lines = [Text(f"Needs attention on {attention.reported_by}{age}:", "bold yellow")]
         for item in attention.items:
             lines.append(Text(f"  {item.text}"))
             if item.command:

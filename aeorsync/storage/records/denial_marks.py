@@ -2,15 +2,17 @@
 
 A *mark* is a second denial of the path, bound to an item that does not exist. It is therefore a
 lost denial, also for older nodes, and suspends its list. The first denial goes on following its
-item. The times of a mark are in fields that older nodes keep, and do not use for a denial:
+item. The details of a mark are in fields that older nodes keep, and do not use for a denial:
 
     `BoundItem.history_since`   the first report, from which the owner must review the uploads
     `BoundItem.bound_at`        the last report, so that a resume cannot overlook a later one
+    `BoundItem.merged`          `NO_IDENTITY` if it `is_precaution`, which changes only its message
 
 Blocking.
 """
 
 from collections.abc import Callable, Collection
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -23,20 +25,32 @@ from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Reference, TreeReader
 
 
+class Report(NamedTuple):
+    """What a client has reported, as tests of a denied item's current path.
+
+    Attributes:
+        is_vanished: Whether the item may be uploaded under another path.
+        is_precaution: Whether the only reason for that is that the node lacks changes.
+    """
+
+    is_vanished: Callable[[TreePath], bool]
+    is_precaution: Callable[[TreePath], bool] = lambda _: False
+
+
 def list_marks(rules: RuleList) -> list[BoundItem]:
     """Return the marks in a rule list."""
     return list(dict.fromkeys(rule.item for rule in rules if rule.item and rule.is_mark))
 
 
-def mark(
-    rules: RuleList, is_vanished: Callable[[TreePath], bool], tree: TreeReader, now_ms: int
-) -> RuleList:
-    """Add or renew a mark for each denied item whose current path ``is_vanished``."""
-    for path in sorted(filter(is_vanished, _find_current_paths(rules, tree))):
+def mark(rules: RuleList, report: Report, tree: TreeReader, now_ms: int) -> RuleList:
+    """Add or renew a mark for each denied item that a report covers."""
+    for path in sorted(filter(report.is_vanished, _find_current_paths(rules, tree))):
         earlier = [item for item in list_marks(rules) if item.path == path]
         first_ms = min([now_ms, *(item.history_since for item in earlier)])
         last_ms = max([now_ms, *(item.bound_at + 1 for item in earlier)])
         new = BoundItem(path, NO_IDENTITY, bound_at=last_ms, history_since=first_ms)
+        if report.is_precaution(path) and all(item.is_precaution for item in earlier):
+            new = replace(new, merged=(NO_IDENTITY,))
         rules = (*denial_rules(new), *unmark(rules, earlier))
     return rules
 

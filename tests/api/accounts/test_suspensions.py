@@ -109,6 +109,36 @@ def test_only_a_writer_who_can_read_the_item_can_suspend(call, eve, rules):
     assert eve.read(MENU) == MENU
 
 
+def explanation(call):
+    [entry] = (
+        one for one in call.json("GET", "/attention")["items"] if one["kind"] == "suspension"
+    )
+    return entry["text"]
+
+
+@pytest.mark.parametrize(
+    "body", [{"items": {}, "is_behind": True}, {"items": {"/docs/new": 2**50}}]
+)
+def test_the_owner_reads_that_a_node_lacked_changes_if_nothing_else_was_reported(call, eve, body):
+    for _ in range(2):
+        call.json("POST", "/sync/vanished", json=body)
+    assert eve.read(MENU) is None
+    assert suspensions(call) == LOST
+    assert "a node lacked changes" in explanation(call)
+    assert "deleted" not in explanation(call)
+    assert resume(call).json()["is_still_suspended"] is False
+    assert eve.read(MENU) == MENU
+    assert eve.read(f"{HR}/pay") is None
+
+
+@pytest.mark.usefixtures("eve")
+@pytest.mark.parametrize("reports", [[(), (HR,)], [(HR,), ()], [(HR,)]])
+def test_a_node_that_is_behind_does_not_hide_that_the_item_itself_was_reported(call, reports):
+    for paths in reports:
+        report(call, *paths, is_behind=True)
+    assert f"{HR} was deleted or replaced" in explanation(call)
+
+
 @pytest.mark.usefixtures("eve")
 def test_a_report_that_concerns_nobody_commits_nothing(call):
     head = call.repository.head

@@ -49,7 +49,7 @@ function showParts(parts) {
 }
 
 /** @param {import("./types.js").AttentionList} list */
-function attentionBanners({ url, items, is_current: isCurrent, received_at: receivedAt }) {
+function attentionBanners({ reported_by: url, items, is_current: isCurrent, received_at: receivedAt }) {
   const source = isCurrent ? t`Reported by ${url}` : t`Reported by ${url}, ${formatRelativeTime(receivedAt)}`;
   return items.map(({ text, command }) => {
     const details = h("span", null, h("span", null, text), command && h("code", null, command), smallText(source));

@@ -28,7 +28,7 @@
  * @property {{name: string, why: string, message: string}[]} problems
  * @property {HeldDeletions[]} held
  *
- * @typedef {{url: string, received_at: number, is_current: boolean, items: {text: string, command: string}[]}} AttentionList
+ * @typedef {{reported_by: string, received_at: number, is_current: boolean, items: {text: string, command: string}[]}} AttentionList
  * @typedef {{folders: Folder[], attention: AttentionList[], settings_problem: string, bandwidth_limit: number}} Overview
  * @typedef {{name: string, is_synced: boolean, is_locked: boolean, is_partial: boolean}} Subfolder
  * @typedef {{items: Subfolder[], has_more: boolean, server_problem: string}} Subfolders
