@@ -42,6 +42,8 @@ MAX_TRIES: Final = 5
 MAX_PROBLEMS: Final = 10_000
 _READ_FAILURES: Final = frozenset((ProblemReason.UNREADABLE, ProblemReason.DISK))
 """A directory with one of these problems may contain undetected changes."""
+_MIN_ANNOUNCED_FILES: Final = 100
+"""A phase with so many files reports its totals before the first batch, which may take long."""
 _LATE_EVENTS_S: Final = 1.0
 """For so long after a pass, the disk and the server may still report what it has changed."""
 
@@ -169,11 +171,20 @@ class ProgressCounter(msgspec.Struct):
     bytes_total: int = 0
     files: int = 0
     bytes: int = 0
+    _is_announced: bool = False
+
+    def begin(self) -> None:
+        """Report the totals, unless there are only a few files."""
+        if self.files_total >= _MIN_ANNOUNCED_FILES:
+            self._is_announced = True
+            self.add()
 
     def exclude_large_file(self, size: int) -> None:
         """Remove a large file from the totals. Background transfers are counted separately."""
         self.files_total -= 1
         self.bytes_total -= size
+        if self._is_announced:
+            self.add()
 
     def add(self, files: int = 0, size: int = 0) -> None:
         """Count what was done, and report the progress."""

@@ -73,7 +73,7 @@ class StatusWriter:
         self._conflicts: dict[str, tuple[str, ...]] = {}
         self._problems: dict[str, Problem] = {}
         self._warnings: dict[str, StoredProblem] = {}
-        self._waiting = self._pending = 0
+        self._waiting = self._downloads = self._pending = 0
 
     def record_start(
         self, failure: Failure | None = None, started_at: int = 0, pid: int = 0, command: str = ""
@@ -180,12 +180,16 @@ class StatusWriter:
         )
 
     def _record_waiting(self, event: events.Waiting) -> None:
-        self._waiting = event.paths
+        self._waiting, self._downloads = event.paths, event.downloads
         self._update_status(
-            waiting=event.paths + self._pending,
+            waiting=self._count_waiting(),
             bytes_left=event.bytes_left,
             late=[DelayedPath(one.path, one.why.value, one.done, one.size) for one in event.late],
         )
+
+    def _count_waiting(self) -> int:
+        """Return the number of paths left. A download that is also pending counts once."""
+        return self._waiting + max(0, self._pending - self._downloads)
 
     def set_fields(self, **fields: Any) -> None:  # noqa: ANN401  # fields of `StatusRecord`
         """Change fields of the status, and schedule a write."""
@@ -276,7 +280,7 @@ class StatusWriter:
             if status.moved_to is not None:
                 self.status_record = self.status_record.moved(status.moved_to)
             self.set_fields(
-                waiting=self._waiting + self._pending,
+                waiting=self._count_waiting(),
                 deselected=status.deselected,
                 other_tool_data=status.other_tool_data[:MAX_LISTED],
             )

@@ -7,6 +7,7 @@ import asyncio
 import os
 import shutil
 from collections.abc import Callable, Iterator
+from itertools import pairwise
 from pathlib import Path
 from unittest.mock import patch
 
@@ -15,7 +16,16 @@ import pytest
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.folder import sync_pass
 from aeorsync.folder.ledger import backlog
-from aeorsync.folder.model.events import Deleted, Moved, Phase, Progress, Side, Uploaded, Waiting
+from aeorsync.folder.model.events import (
+    Deleted,
+    Moved,
+    PassStarted,
+    Phase,
+    Progress,
+    Side,
+    Uploaded,
+    Waiting,
+)
 from aeorsync.folder.model.options import Options
 from aeorsync.folder.plan import growing_directories
 from aeorsync.folder.plan.holds import MassDeletionError
@@ -288,6 +298,54 @@ def test_progress_covers_all_slices(a: Person, b: Person) -> None:
     done = [one.files_done for one in progress]
     assert done == sorted(done)
     assert done[-1] == 68
+
+
+def test_a_large_plan_reports_its_total_before_its_first_transfer(a: Person, b: Person) -> None:
+    a.create_files(*map(str, range(100)))
+    with slices.of_size(None):
+        sync(a, b)
+    for person, phase in ((a, Phase.PUSH), (b, Phase.PULL)):
+        events = [one for one in person.events if isinstance(one, Progress) and one.phase is phase]
+        assert (events[0].files_done, events[0].files_total) == (0, 100)
+
+
+async def test_a_watcher_shows_the_upload_from_the_start_of_each_slice(a: Person) -> None:
+    a.create_files(*PHOTOS)
+    async with watching_all(a):
+        await idle(a)
+    uploads = [at for at, event in enumerate(a.events) if isinstance(event, Uploaded)]
+    events = a.events[uploads[0] : uploads[-1]]
+    firsts = [after for event, after in pairwise(events) if isinstance(event, PassStarted)]
+    assert len(firsts) > 10
+    assert all(isinstance(event, Progress) for event in firsts)
+    assert {event.phase for event in events if isinstance(event, Progress)} == {Phase.PUSH}
+
+
+async def test_a_watcher_counts_each_download_that_is_left_once(a: Person, b: Person) -> None:
+    a.create_files(*PHOTOS)
+    await asyncio.to_thread(a.sync)
+    async with watching_all(b):
+        await idle(b)
+    counts = [event for event in b.events if isinstance(event, Waiting) and event.downloads]
+    assert max(event.paths for event in counts) == 68
+    assert all(event.paths == event.downloads for event in counts)
+
+
+async def test_the_rest_is_still_counted_when_a_slice_asks_for_a_full_pass(a: Person) -> None:
+    a.create_files(*PHOTOS)
+    run_stages, slice_numbers = sync_pass.SyncPass._run_stages, iter(range(10_000))
+
+    async def abandon_first_slice(self) -> bool:
+        is_first = bool(self._scan_scope.additions) and next(slice_numbers) == 0
+        return is_first or await run_stages(self)
+
+    with patch.object(sync_pass.SyncPass, "_run_stages", abandon_first_slice):
+        async with watching_all(a):
+            await until(lambda: sum(isinstance(event, Uploaded) for event in a.events) == 68)
+            await idle(a)
+    full = [at for at, one in enumerate(a.events) if isinstance(one, PassStarted) and one.is_full]
+    counts = [event.paths for event in a.events[: full[1]] if isinstance(event, Waiting)]
+    assert counts[-1] >= 30
 
 
 def test_small_files_arrive_before_large_ones(a: Person) -> None:

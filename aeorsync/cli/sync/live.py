@@ -15,7 +15,8 @@ from collections.abc import Collection, Iterator
 from contextlib import contextmanager
 from typing import Final, Self
 
-from rich.console import Console, RenderableType
+from rich.cells import cell_len
+from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
 from rich.filesize import decimal
 from rich.live import Live
 from rich.progress_bar import ProgressBar
@@ -35,6 +36,11 @@ from aeorsync.service.screen import Screen
 MAX_LINES: Final = 40
 _RATE_WINDOW_S: Final = 3.0
 _BAR_WIDTH: Final = 24
+_NARROW_BAR_WIDTH: Final = 10
+_WIDE_COLUMNS: Final = 110
+_SEPARATOR: Final = " · "
+_OPTIONAL_FIGURES: Final = ("path", "rate", "bytes", "time")
+"""The figures that are left out of a row that is too long, in this order."""
 _PHASE_LABELS: Final = {
     Phase.SCAN: "scanning",
     Phase.LISTING: "listing",
@@ -53,11 +59,11 @@ class _BrokenPipeSafeConsole(Console):
         terminal.discard_stdout()
 
 
-def terminal_screen(*, quiet: bool, is_named: bool) -> Screen:
+def terminal_screen(*, quiet: bool, is_named: bool, is_watching: bool) -> Screen:
     """Return a live screen for a terminal, else one that prints lines in colour."""
     console = _BrokenPipeSafeConsole(highlight=False, markup=False, emoji=False, soft_wrap=True)
     if console.is_terminal and not quiet:
-        return LiveScreen(console, is_named=is_named)
+        return LiveScreen(console, is_named=is_named, is_watching=is_watching)
     return ColourScreen(console, is_named=is_named, quiet=quiet)
 
 
@@ -77,8 +83,9 @@ class ColourScreen(LineScreen):
 class LiveScreen(ColourScreen):
     """Draws a progress bar for each folder, and prints lines above the bars."""
 
-    def __init__(self, console: Console, *, is_named: bool) -> None:
+    def __init__(self, console: Console, *, is_named: bool, is_watching: bool = True) -> None:
         super().__init__(console, is_named=is_named)
+        self._is_watching = is_watching
         self._rows: dict[str, ProgressRow] = {}
         self._live = Live(
             console=console,
@@ -89,7 +96,7 @@ class LiveScreen(ColourScreen):
 
     def show_event(self, folder: str, event: Event) -> None:
         """Update the bar of the folder, and print the event if it has a text form."""
-        row = self._rows.setdefault(folder, ProgressRow(folder))
+        row = self._rows.setdefault(folder, ProgressRow(folder, is_watching=self._is_watching))
         row.update(event, time.monotonic())
         if isinstance(event, events.PassEnded) and row.hidden_lines:
             self._print(folder, [(f"... and {row.hidden_lines} more", "dim")])
@@ -124,21 +131,40 @@ class LiveScreen(ColourScreen):
         self._live.stop()
 
     def _draw(self) -> RenderableType:
-        table = Table.grid(padding=(0, 1))
-        for _ in range(2 + self._is_named):
-            table.add_column(no_wrap=True)
-        table.add_column(no_wrap=True, overflow="ellipsis", ratio=1)
+        columns = self._console.width
+        bar_width = _BAR_WIDTH if columns >= _WIDE_COLUMNS else _NARROW_BAR_WIDTH
+        table = Table.grid(padding=(0, 1), expand=True)
+        if self._is_named:
+            table.add_column(no_wrap=True, max_width=columns // 3)
+        table.add_column(no_wrap=True)
+        table.add_column(no_wrap=True)
+        table.add_column(no_wrap=True, ratio=1)  # the figures get the remaining width
         for row in list(self._rows.values()):
             name = [Text(redact(row.folder), "bold")] if self._is_named else []
-            table.add_row(*name, *row.render_cells(time.monotonic()))
+            table.add_row(*name, *row.render_cells(time.monotonic(), bar_width))
         return table
+
+
+class _Figures:
+    """The text beside a bar. Figures that do not fit are left out instead of being cut."""
+
+    def __init__(self, parts: dict[str, str]) -> None:
+        self._parts = parts
+
+    def __rich_console__(self, _console: Console, options: ConsoleOptions) -> RenderResult:
+        parts = dict(self._parts)
+        for name in _OPTIONAL_FIGURES:
+            if cell_len(_SEPARATOR.join(parts.values())) > options.max_width:
+                parts.pop(name, None)
+        yield Text(_SEPARATOR.join(parts.values()))
 
 
 class ProgressRow:
     """The progress of one folder."""
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, *, is_watching: bool = True) -> None:
         self.folder = folder
+        self._is_watching = is_watching
         self.lines = 0
         self._activity = "connecting"
         self._current_path = ""
@@ -156,6 +182,8 @@ class ProgressRow:
         match event:
             case events.PassStarted():
                 self._activity, self._progress, self.lines = "scanning", None, 0
+            case events.Progress(Phase.LISTING, 0):
+                pass  # the server had nothing new, and the pass has gone on
             case events.Progress():
                 if self._progress is None or self._progress.phase is not event.phase:
                     self._samples.clear()
@@ -168,8 +196,7 @@ class ProgressRow:
             case events.Waiting(paths):
                 self._waiting = paths
             case events.PassEnded(outcome):
-                is_equal = not (self._waiting or outcome.failures)
-                self._activity = "in sync, watching" if is_equal else "not in sync yet"
+                self._activity = self._describe_outcome(outcome)
                 self._progress, self._current_path = None, ""
             case events.Offline():
                 self._activity, self._progress, self._current_path = "offline", None, ""
@@ -180,7 +207,7 @@ class ProgressRow:
             case _:
                 pass
 
-    def render_cells(self, now: float) -> list[RenderableType]:
+    def render_cells(self, now: float, bar_width: int = _BAR_WIDTH) -> list[RenderableType]:
         """Return the cells to draw: the activity, a bar, and figures with the current file."""
         progress = self._progress
         if progress is None:
@@ -189,23 +216,31 @@ class ProgressRow:
         total = progress.bytes_total if by_bytes else progress.files_total
         done = progress.bytes_done if by_bytes else progress.files_done
         bar = ProgressBar(
-            total or None, done, width=_BAR_WIDTH, pulse=not total, animation_time=now
+            total or None, done, width=bar_width, pulse=not total, animation_time=now
         )
-        return [Text(self._activity), bar, Text(" · ".join(self._format_progress_parts(progress)))]
+        return [Text(self._activity), bar, _Figures(dict(self._format_figures(progress)))]
 
-    def _format_progress_parts(self, progress: events.Progress) -> Iterator[str]:
+    def _describe_outcome(self, outcome: events.Outcome) -> str:
+        if not self._is_watching:
+            return ""  # a single run ends with its summary
+        return "not in sync yet" if self._waiting or outcome.failures else "in sync, watching"
+
+    def _format_figures(self, progress: events.Progress) -> Iterator[tuple[str, str]]:
+        """Yield the name and the text of each figure."""
         total = f"/{progress.files_total:,}" if progress.files_total else ""
-        yield f"{progress.files_done:,}{total} files"
+        yield "files", f"{progress.files_done:,}{total} files"
         files_rate, bytes_rate = self._transfer_rates()
         if progress.bytes_total:
-            yield f"{decimal(progress.bytes_done)}/{decimal(progress.bytes_total)}"
+            yield "bytes", f"{decimal(progress.bytes_done)}/{decimal(progress.bytes_total)}"
             if bytes_rate:
-                yield f"{decimal(int(bytes_rate))}/s"
-                yield _format_time_left((progress.bytes_total - progress.bytes_done) / bytes_rate)
+                yield "rate", f"{decimal(int(bytes_rate))}/s"
+                bytes_left = progress.bytes_total - progress.bytes_done
+                yield "time", _format_time_left(bytes_left / bytes_rate)
         elif files_rate and progress.files_total:
-            yield _format_time_left((progress.files_total - progress.files_done) / files_rate)
+            files_left = progress.files_total - progress.files_done
+            yield "time", _format_time_left(files_left / files_rate)
         if self._current_path:
-            yield redact(self._current_path)
+            yield "path", redact(self._current_path)
 
     def _transfer_rates(self) -> tuple[float, float]:
         """Return the recent files and bytes per second; 0 while they are not known."""

@@ -115,6 +115,8 @@ def format_pass_summary(outcome: Outcome, conflicts: int) -> StyledLine:
 def event_json(event: Event) -> dict[str, Any]:
     """Return an event as a JSON object with its name and its fields."""
     fields: dict[str, Any] = msgspec.to_builtins(event)
+    if isinstance(event, events.Waiting):
+        del fields["downloads"]  # only the status file needs it
     return {"event": _event_name(type(event)), **fields}
 
 

@@ -39,7 +39,10 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions, file_limit: in
     with the worst status.
     """
     screen = make_screen(
-        as_json=sync_options.as_json, quiet=sync_options.quiet, folder_count=len(folders)
+        as_json=sync_options.as_json,
+        quiet=sync_options.quiet,
+        folder_count=len(folders),
+        is_watching=_keeps_watching(sync_options),
     )
     registry = user_registry()
     if _keeps_watching(sync_options) and all(_is_watched(registry, one) for one in folders):
@@ -66,7 +69,9 @@ def run(folders: Sequence[SyncFolder], sync_options: SyncOptions, file_limit: in
         return processes.run(_run_folders(group, settings, sync_options))
 
 
-def make_screen(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
+def make_screen(
+    *, as_json: bool, quiet: bool, folder_count: int, is_watching: bool = True
+) -> Screen:
     """Return the screen for this process.
 
     With a single folder (``folder_count``), lines do not repeat its name.
@@ -79,7 +84,7 @@ def make_screen(*, as_json: bool, quiet: bool, folder_count: int) -> Screen:
     # Imported here: loading it takes longer than a pass with nothing to do.
     from aeorsync.cli.sync.live import terminal_screen  # noqa: PLC0415
 
-    return terminal_screen(is_named=is_named, quiet=quiet)
+    return terminal_screen(is_named=is_named, quiet=quiet, is_watching=is_watching)
 
 
 def _keeps_watching(sync_options: SyncOptions) -> bool:

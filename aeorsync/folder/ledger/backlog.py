@@ -67,6 +67,8 @@ class Backlog:
         is_in_use: Whether anything was set aside since the last `clear`.
         left: The amount that waits, by whether it is local.
         done: The same for what slices have taken since the backlog began.
+        dropped: What waited when a pass asked for a full pass, until that one has its plan. It
+            is only reported.
         has_found: Whether the current pass has set anything aside.
         is_first_sync: Whether nothing was synced when the backlog began.
         fresh_start: `Journal.fresh_start` of the pass that set the additions aside.
@@ -78,6 +80,7 @@ class Backlog:
         self._next_rank = _SMALL_RANK
         self.left = {True: Amount(), False: Amount()}
         self.done = {True: Amount(), False: Amount()}
+        self.dropped = {True: Amount(), False: Amount()}
         self.has_found = False
         self.is_first_sync = False
         self.fresh_start: int | None = None
@@ -85,6 +88,14 @@ class Backlog:
     def __len__(self) -> int:
         """Return the number of waiting additions."""
         return self.left[True].paths + self.left[False].paths
+
+    def unsynced(self, *, is_local: bool) -> Amount:
+        """Return the amount of one side that waits for a slice, or for the next full pass."""
+        return max(self.left[is_local], self.dropped[is_local])
+
+    def forget_dropped(self) -> None:
+        """Record that a full pass has found the dropped additions again."""
+        self.dropped = {True: Amount(), False: Amount()}
 
     def clear(self) -> None:
         """Forget all additions, and delete their file."""

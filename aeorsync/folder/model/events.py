@@ -258,11 +258,14 @@ class Waiting(msgspec.Struct, frozen=True):
         paths: Number of paths known to be out of sync.
         bytes_left: Bytes left in the running transfers of large files.
         late: Some of the paths, each with its reason.
+        downloads: How many of the paths are downloads in the pass or in the backlog. They are
+            also pending in the ledger.
     """
 
     paths: int = 0
     bytes_left: int = 0
     late: tuple[Late, ...] = ()
+    downloads: int = 0
 
 
 class Cause(Enum):

@@ -78,6 +78,8 @@ class ProgressMeter:
                 if reason == "interval" and self._pace.is_idle:
                     self._began += _ROUTINE_SCAN_S
                 self._pace.record_activity()
+            case Progress(Phase.LISTING) if self._backlog:
+                event = self._progress_of_slices(self._backlog)
             case Progress(phase, done, total):
                 self._left[phase] = max(0, total - done)
                 event = self._with_backlog(event)
@@ -89,6 +91,8 @@ class ProgressMeter:
             case _:
                 pass
         self._report(event)
+        if self._backlog and isinstance(event, PassStarted):
+            self._report(self._progress_of_slices(self._backlog))
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Report]:
@@ -98,6 +102,11 @@ class ProgressMeter:
             yield self.on_event
         finally:
             await cancel_and_wait([task])
+
+    def _progress_of_slices(self, backlog: Backlog) -> Progress:
+        """Return the progress of all slices, for a pass that has not transferred anything yet."""
+        phase = Phase.PULL if backlog.left[False].paths else Phase.PUSH
+        return self._with_backlog(Progress(phase, 0, 0))
 
     def _with_backlog(self, event: Progress, *, is_of_queue: bool = False) -> Progress:
         """Return the progress of a slice, or of the large transfers, as that of all slices."""
@@ -155,17 +164,22 @@ class ProgressMeter:
         ]
         late += [Late(path, DelayReason.WRITING) for path in self._paths_being_written()]
         late.sort(key=lambda one: one.done - one.size)
-        waiting = len(self._queued_paths) + len(late)
+        queued = len(self._queued_paths)
         now = loop_time()
         is_long = self._began is not None and now - self._began >= _MIN_REPORTED_PASS_S
-        paths_left = max(sum(self._left.values()), int(is_long and not self._has_failed))
+        by_phase = dict(self._left)
         left = sum(one.size - one.done for one in late)
-        if self._backlog:
-            # The status adds the downloads in the backlog, because they are pending in the ledger.
-            paths_left = max(paths_left, self._backlog.left[True].paths, 1)
-            left += sum(amount.size for amount in self._backlog.left.values())
-        waiting += paths_left
-        return Waiting(waiting, left, tuple(late[:_MAX_LISTED_PATHS]))
+        if self._backlog is not None:
+            for phase in _DELAY_REASONS:
+                # It includes the running slice.
+                amount = self._backlog.unsynced(is_local=phase is Phase.PUSH)
+                by_phase[phase] = max(by_phase.get(phase, 0), amount.paths)
+                left += amount.size
+            if self._backlog.unsynced(is_local=False).paths:
+                queued = 0  # nearly all of them are the files that the slices have just written
+        paths_left = max(sum(by_phase.values()), int(is_long and not self._has_failed))
+        listed = tuple(late[:_MAX_LISTED_PATHS])
+        return Waiting(queued + len(late) + paths_left, left, listed, by_phase.get(Phase.PULL, 0))
 
     def _queues(self) -> Iterator[tuple[Phase, list[Transfer]]]:
         yield Phase.PUSH, list(self._traffic.uploads)
@@ -173,4 +187,4 @@ class ProgressMeter:
 
 
 def _summary_without_bytes(waiting: Waiting) -> tuple[object, ...]:
-    return waiting.paths, *((late.path, late.why) for late in waiting.late)
+    return waiting.paths, waiting.downloads, *((late.path, late.why) for late in waiting.late)

@@ -4,6 +4,7 @@ import io
 import json
 import sys
 import threading
+from unittest.mock import patch
 
 import pytest
 from rich.console import Console
@@ -39,6 +40,40 @@ def test_a_row_shows_files_bytes_rate_time_left_and_the_current_file() -> None:
         events.PassEnded(Outcome(problems=(events.Problem("", events.ProblemReason.HELD, ""),))), 4
     )
     assert "not in sync yet" in render_row(row, 4)
+
+
+def last_frame(*shown: events.Event, is_watching: bool = True) -> str:
+    """Return the row that a terminal with 80 columns shows after some events, one a second."""
+    output = io.StringIO()
+    console = Console(file=output, width=80, force_terminal=True, color_system=None)
+    screen = LiveScreen(console, is_named=False, is_watching=is_watching)
+    for second, event in enumerate(shown):
+        with patch("time.monotonic", return_value=second):
+            screen.show_event("x", event)
+    with screen:
+        pass
+    return output.getvalue()
+
+
+@pytest.mark.parametrize("files", [1, 28_035])
+def test_no_word_of_a_row_is_cut_at_80_columns(files: int) -> None:
+    text = last_frame(
+        events.Downloaded("a/long/name" * 9, 1, is_new=True),
+        events.Progress(Phase.PULL, files - 1, files, 11_500_000, 1_100_000_000),
+        events.Progress(Phase.PULL, files - 1, files, 15_700_000, 1_100_000_000),
+    )
+    assert_mentions(text, "downloading", f"/{files:,} files", "15.7 MB/1.1 GB", "4:18 left")
+    assert "…" not in text
+
+
+def test_a_single_run_does_not_say_that_it_is_watching() -> None:
+    assert "watching" in last_frame(events.PassEnded(Outcome()))
+    assert "watching" not in last_frame(events.PassEnded(Outcome()), is_watching=False)
+
+
+def test_an_empty_listing_is_not_shown() -> None:
+    started = events.PassStarted("start", is_full=True)
+    assert "scanning" in last_frame(started, events.Progress(Phase.LISTING, 0, 0))
 
 
 def test_the_transfer_rate_covers_only_the_last_seconds() -> None:
