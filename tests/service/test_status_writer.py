@@ -15,6 +15,7 @@ from aeorsync.folder.model.events import (
     PassStarted,
     Problem,
     ProblemReason,
+    Waiting,
 )
 from aeorsync.folder.status import Status
 from aeorsync.service import status_writer
@@ -104,6 +105,13 @@ async def test_finished_transfers_are_no_longer_pending(place: FolderRecord) -> 
         keeping.handle_event(PassStarted("retry", is_full=False))
         keeping.handle_event(PassEnded(Outcome(downloaded=3)))
         assert keeping.status_record.waiting == 0
+
+
+async def test_a_running_download_that_is_also_pending_counts_once(place: FolderRecord) -> None:
+    writer = make_writer(place)
+    async with writer.write_in_background(lambda: Status(waiting=500)):
+        writer.handle_event(Waiting(502, downloads=500))
+        assert writer.status_record.waiting == 502
 
 
 async def test_the_time_of_an_idle_pass_is_written_only_on_closing(
