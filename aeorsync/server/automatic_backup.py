@@ -60,8 +60,9 @@ async def backup_loop(monitor: BackupMonitor) -> None:
 
 
 def _is_due(monitor: BackupMonitor, state: BackupState) -> bool:
-    """Whether a watched record has changed, the last run failed, or the backup is a day old."""
-    if monitor.is_due or state.error:
+    """Whether the backup lacks a watched change or awaited files, failed, or is a day old."""
+    have_files_arrived = state.was_receiving and not monitor.is_receiving
+    if monitor.is_due or state.error or have_files_arrived:
         return True
     age_ms = monitor.wall.now_ms() - (state.good_ms or 0)
     was_clock_set_back = age_ms < 0

@@ -72,6 +72,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         pushing: What it is pushing, by the id of the receiver.
         backup_at: When its last good backup began, in milliseconds since the Unix epoch.
         backup_lacks: How many files that backup lacks, because only other nodes stored them.
+        backup_was_receiving: Whether that backup may lack files that were on their way.
         copies: The fewest copies of a file in its tree, ignoring changes of the last minute.
         shortfall: Its files at risk, except new ones that may merely not be confirmed yet.
         attention: Its own entries of the attention list.
@@ -90,6 +91,7 @@ class NodeReport(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     pushing: dict[int, BatchProgress] = {}
     backup_at: _Count | None = None
     backup_lacks: _Count = 0
+    backup_was_receiving: bool = False
     copies: _Count | None = None
     shortfall: Shortfall | None = None
     attention: Annotated[tuple[AttentionItem, ...], Meta(max_length=MAX_ENTRIES)] = ()

@@ -1,6 +1,8 @@
 """Every real node gives the same true answer to whether the files are safe."""
 
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -257,3 +259,39 @@ def test_files_that_went_with_a_removed_node_still_need_attention(nas, tmp_path)
     nas.delete("/films/one")
     await_answer("This is the only server." + NO_BACKUP, nas)
     assert "copies-missing" not in attention_ids(nas)
+
+
+def test_a_backup_of_a_receiving_node_is_not_called_complete(nas, tmp_path):
+    def back_up(*command):
+        arguments = ["backup", *command, "-D", tmp_path / "attic"]
+        done = subprocess.run(
+            [sys.executable, "-m", "aeorsync", *arguments], capture_output=True, check=True
+        )
+        return " ".join(done.stdout.decode().split())
+
+    nas.put("/film", seeded_bytes(20_000_000))
+    with nas.start_peer(tmp_path / "attic", "--name", "attic", "--bandwidth-limit", "50") as attic:
+        wait_until(lambda: attic.peers() and attic.link(nas)["progress"])
+        back_up("init", tmp_path / "usb", "--same-disk", "--manual")
+        wait_until(lambda: answer(attic) and "this node was still receiving" in back_up("run"))
+        doubt = ", but that backup may lack files that attic was still receiving."
+        wait_until(lambda: answer(nas).endswith(doubt))
+        attic.restart("--name", "attic", "--bandwidth-limit", "0")
+        wait_until(lambda: answer(nas).startswith("Every file is on 2 servers."))
+        assert answer(nas).endswith(doubt)
+        wait_until(lambda: answer(attic) and "is up to date" in back_up("run"))
+        wait_until(lambda: answer(nas).endswith(" ago."))
+
+        pause(nas, attic, is_paused=True)
+        nas.put("/late")
+        wait_until(lambda: answer(nas).endswith(", but only the files that attic has."))
+
+
+def test_spare_copies_do_not_hide_a_policy_of_one_copy(nas, tmp_path):
+    for number in range(8):
+        nas.put(f"/films/{number}", seeded_bytes(1000))
+    nas.request_json("PUT", "/sync/policies", json={"path": "/films", "copies": 1})
+    with nas.start_peer(tmp_path / "attic", "--name", "attic") as attic:
+        wait_until(lambda: have_same_tree(nas, attic))
+        wait_until(lambda: nas.get("/sync/safety")["state"] == "safe")
+        assert "only 1 " in answer(nas)

@@ -69,6 +69,19 @@ def schedule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Schedule:
     return schedule
 
 
+async def test_a_backup_is_repeated_once_when_awaited_files_have_arrived(
+    schedule: Schedule,
+) -> None:
+    monitor = schedule.monitor
+    state = BackupState(
+        "usb", is_automatic=True, good_ms=schedule.clock.now_ms(), was_receiving=True
+    )
+    write_state(monitor.data, state)
+    monitor.is_due, monitor.is_receiving = False, True
+    schedule.events = {90: lambda: setattr(monitor, "is_receiving", False)}
+    assert await schedule.starts_within(300) == [100]
+
+
 async def test_a_running_node_notices_init_and_leaves_a_manual_backup_alone(
     schedule: Schedule,
 ) -> None:

@@ -7,6 +7,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from aeorsync.api.cluster.unfinished_transfers import UnfinishedTransfers
 from aeorsync.api.request.credentials import caller_node_id
 from aeorsync.api.state.copies import CopyCount, counts_copies, view_cluster
 from aeorsync.api.state.node import Node
@@ -110,10 +111,12 @@ async def report_to_peers(node: Node, list_entries: EntryLister | None = None) -
     ``list_entries`` returns the entries of the attention list that belong in the report.
     """
     table, inventory = node.member.reports, Inventory(node.repository)
+    transfers = UnfinishedTransfers(node)
     try:
         while True:
             began, finished = loop_time(), table.begin_refresh()
             table.members = await node.member.roster.current_ids() | {table.node_id}
+            await transfers.update()
             if await counts_copies(node):
                 entries = await list_entries(node) if list_entries else []
                 table.own = replace(table.own, attention=tuple(entries[:MAX_ENTRIES]))
@@ -180,6 +183,7 @@ async def describe_this_node(node: Node) -> NodeReport:
         pushing=node.sync_stats.page_progress("push", now_ms),
         backup_at=None if backup is None else backup.last_success_at,
         backup_lacks=0 if backup is None else backup.lacking_files,
+        backup_was_receiving=backup is not None and backup.was_receiving,
     )
 
 

@@ -67,11 +67,12 @@ async def describe_safety(node: Node) -> SafetyReply:
         state, text = "unknown", "This server is still counting its files."
         copies = shortfall = None
     else:
-        state, text = _judge_copies(view, copies, shortfall)
+        state, text = _judge_copies(view, counts, copies, shortfall)
         text = " ".join((text, *filter(None, map(view.describe_last_shortfall, view.unknown))))
+    backup = _describe_backup(view, counts, node.wall.now_ms())
     return SafetyReply(
         state=state,
-        answer=f"{text} {_describe_backup(view, node.wall.now_ms())}",
+        answer=f"{text} {backup}",
         copies=None if view.unknown else copies,  # a silent node may have files of its own
         files_at_risk=0 if shortfall is None else shortfall.files,
         bytes_at_risk=0 if shortfall is None else shortfall.size,
@@ -96,7 +97,7 @@ def _worst_shortfall(own: Shortfall | None, others: Iterable[NodeReport]) -> Sho
 
 
 def _judge_copies(
-    view: ClusterView, copies: int | None, shortfall: Shortfall | None
+    view: ClusterView, counts: Counts, copies: int | None, shortfall: Shortfall | None
 ) -> tuple[str, str]:
     """Return the state and the sentence about the copies."""
     if shortfall is not None:
@@ -105,6 +106,9 @@ def _judge_copies(
         text = "There are no files yet"
     elif copies > 1:
         text = f"Every file is on {copies} servers"
+        # The other copies are about to be dropped, such as those that a new node has fetched.
+        if any(group.policy_copies == 1 for group in counts.files):
+            text += " for now, but a folder's policy asks for only 1 copy"
     else:
         text = "Some files are on only 1 server, as their folder's policy says"
     if view.unknown:
@@ -112,7 +116,7 @@ def _judge_copies(
     return "safe", f"{text}."
 
 
-def _describe_backup(view: ClusterView, now_ms: int) -> str:
+def _describe_backup(view: ClusterView, counts: Counts, now_ms: int) -> str:
     node_id = max(view.latest, key=lambda one: view.latest[one].report.backup_at or 0)
     newest = view.latest[node_id].report
     if not newest.backup_at:
@@ -120,9 +124,22 @@ def _describe_backup(view: ClusterView, now_ms: int) -> str:
     text = f"Backed up {format_age((now_ms - newest.backup_at) / 1000)} ago"
     if newest.backup_lacks:
         text += f", but that backup lacks {format_count(newest.backup_lacks, 'file')}"
-    elif len(view.members) > 1 and (newest.is_full or newest.is_rejecting or newest.is_partial):
+    elif newest.backup_was_receiving:
+        text += f", but that backup may lack files that {view.name(node_id)} was still receiving"
+    elif len(view.members) > 1 and _may_lack_files(view, counts, node_id):
         text += f", but only the files that {view.name(node_id)} has"
     return f"{text}."
+
+
+def _may_lack_files(view: ClusterView, counts: Counts, node_id: int) -> bool:
+    """Return whether there may be files, in the tree of any node, that one node does not store."""
+    report = view.latest[node_id].report
+    if report.is_full or report.is_rejecting or report.is_partial or view.transfer_to(node_id):
+        return True
+    shortfalls = filter(None, (aged.report.shortfall for aged in view.latest.values()))
+    if any(node_id not in shortfall.holders for shortfall in shortfalls):
+        return True
+    return any(node_id not in group.holders for group in counts.files)
 
 
 def _describe_node(

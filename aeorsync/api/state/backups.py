@@ -24,12 +24,14 @@ class BackupStatus(msgspec.Struct, frozen=True):
             milliseconds since the Unix epoch. Null if the first check is unfinished.
         lacking_files: The number of current files that the backup lacked after its last update,
             because only other nodes stored them.
+        was_receiving: Whether it may lack files that the node was still receiving then.
     """
 
     last_success_at: int | None = None
     warning: str | None = None
     last_checked_at: int | None = None
     lacking_files: int = 0
+    was_receiving: bool = False
 
 
 class BackupMonitor:
@@ -37,12 +39,14 @@ class BackupMonitor:
 
     Attributes:
         is_due: Whether the automatic backup should run, because a change may be missing from it.
+        is_receiving: Whether a backup that began now would lack files that are on their way.
     """
 
     def __init__(self, data: Path, wall: WallClock) -> None:
         self.data = data
         self.wall = wall
         self.is_due = True  # access may have changed just before the last stop
+        self.is_receiving = False
         self._changes_ms: deque[int] = deque(maxlen=1000)
 
     def record_change(self, _: object) -> None:
@@ -60,7 +64,9 @@ class BackupMonitor:
             return BackupStatus(warning=None if has_peers else NO_BACKUP_ADVICE)
         trouble = self._trouble_of(state)
         warning = None if trouble is None else _as_warning(trouble)
-        return BackupStatus(state.good_ms, warning, state.checked_ms, state.lacking_files)
+        return BackupStatus(
+            state.good_ms, warning, state.checked_ms, state.lacking_files, state.was_receiving
+        )
 
     def find_trouble(self) -> AttentionItem | None:
         """Return the backup's entry in the attention list. Blocking."""

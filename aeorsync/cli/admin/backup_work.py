@@ -164,12 +164,19 @@ def _report(state: BackupState, *, as_json: bool) -> None:
                 "destination": state.destination,
                 "good_ms": state.good_ms,
                 "lacking_files": state.lacking_files,
+                "was_receiving": state.was_receiving,
             }
         )
     elif state.lacking_files:
         lacking = describe_lacking(state.lacking_files)
         print_text(
             f"The backup in {state.destination} was updated, but lacks {lacking}.", "yellow"
+        )
+    elif state.was_receiving:
+        print_text(
+            f"The backup in {state.destination} was updated, but may lack files that this node "
+            "was still receiving. Update it again when they have arrived.",
+            "yellow",
         )
     else:
         print_text(f"The backup in {state.destination} is up to date.")
@@ -213,6 +220,7 @@ def _state_after_copy(
         state.good_ms = origin.at_ms
         state.checked_ms = origin.check_round.finished_ms
         state.lacking_files = origin.lacking_files or 0
+        state.was_receiving = origin.was_receiving
     return state
 
 

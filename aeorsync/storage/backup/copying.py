@@ -33,6 +33,7 @@ from aeorsync.storage.backup.destination import (
     ORIGIN,
     SECRET_FILES,
     START_OF_PACKS,
+    UNFINISHED_SENDERS,
     CheckRound,
     Origin,
     explain_errors,
@@ -368,6 +369,7 @@ def _take_snapshot(reader: FolderReader) -> tuple[MovableStoreState, Origin]:
             at_ms=now_ms,
             host=socket.gethostname(),
             path=str(reader.folder.resolve()),
+            was_receiving=UNFINISHED_SENDERS.key in snapshot.notes,
         )
     origin.is_damaged |= PACKS_MISSING_SINCE.key in snapshot.notes
     return snapshot, origin

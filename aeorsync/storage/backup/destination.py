@@ -66,8 +66,11 @@ class Origin(msgspec.Struct):
     # version made the copy.
     lacking_files: int | None = None
     has_peer_states: bool = False  # whether the source had a `foreign.sqlite3`
+    was_receiving: bool = False  # whether the source had `UNFINISHED_SENDERS`
 
 
+UNFINISHED_SENDERS: Final = LocalRecord("backup", "unfinished senders", as_json(frozenset[int]))
+"""The peers whose files the node has begun to receive. It exists only while there are any."""
 ORIGIN: Final = LocalRecord("backup", "origin", as_json(Origin))
 SECRET_FILES: Final = LocalRecordMap("backup files", RAW)
 """The content of the node's key files, by name."""

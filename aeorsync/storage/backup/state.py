@@ -25,6 +25,7 @@ class BackupState(msgspec.Struct):
     disk_risk: str | None = None  # why the last automatic backup is on an unsafe disk
     lacking_files: int = 0  # current files that the backup lacks, since only other nodes had them
     allows_partial: bool = False  # the owner gave `--partial`
+    was_receiving: bool = False  # files were on their way to the node during the last good run
 
 
 def describe_lacking(count: int) -> str:
