@@ -100,6 +100,7 @@ def test_nodes_behind_nat_learn_of_each_other_through_their_common_peer(nas, tmp
     ):
         home.put("/photo")
         await_answer("Every file is on 3 servers." + NO_BACKUP, nas, home, cabin)
+        wait_until(lambda: states(home).keys() == {"nas", "home", "cabin"})
         own, other, _ = home.get("/sync/safety")["nodes"]
         assert (other["name"], own["cut_off_from"]) == ("cabin", [other["node_id"]])
         cabin.kill()
@@ -223,6 +224,7 @@ def test_files_that_only_a_lost_node_knew_are_named_before_it_is_removed(nas, tm
 def test_a_removal_is_called_harmless_only_while_the_node_reports(nas, tmp_path):
     with nas.start_peer(tmp_path / "attic", "--name", "attic") as attic:
         await_answer("There are no files yet." + NO_BACKUP, nas, attic)
+        wait_until(lambda: "attic" in states(nas))
         route = f"/sync/members/{nas.link(attic)['node_id']}/orphans"
         assert nas.get(route)["lines"] == []
         attic.kill()
