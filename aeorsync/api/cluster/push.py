@@ -50,9 +50,9 @@ async def accept_offer(call: Call) -> Json[OfferReply]:
     connection = node.member.connections.by_node_id(sender)
     if connection is not None and reply.receipt is not None:
         _record_applied_offer(connection, offer.header, reply)
-    return json_response(
-        replace(reply, standing=await node.member.guarantees.vote.voting_status())
-    )
+    standing = await node.member.guarantees.vote.voting_status()
+    lacks_content = node.repository.placement.has_missing_content
+    return json_response(replace(reply, standing=standing, lacks_content=lacks_content))
 
 
 def _record_applied_offer(

@@ -242,26 +242,24 @@ class ConsistencyGuarantees:
         scope = self._rights.narrow_scope(scope_for_node(node_id, records))
         if self.positions.acknowledges_lost_changes(taken, scope.fingerprint):
             await self.vote.suspend()
-        latest_seqs = None
-        if taken.cursor is None and taken.ahead is not None:
-            latest_seqs = await blocking.run(self._read_latest_seqs, self.writers.waiting)
+        if taken.ahead is not None and self.writers.has_waiting_clients:
+            # Such a file may have moved to a path that the peer lacks.
+            for writer in await blocking.run(self._find_changed_writes, self.writers.waiting):
+                writer.keys = []
         self.positions.record_acknowledgement(node_id, run, taken, scope.fingerprint)
-        if latest_seqs:
-            self.positions.record_latest_seqs(node_id, latest_seqs)
         await self.vote.start_voting_if_ready()
         if self.writers.has_waiting_clients:
             await self.writers.release_acknowledged()
 
-    def _read_latest_seqs(self, writers: Collection[WaitingWriter]) -> dict[bytes, int]:
-        """Return `PeerPosition.latest_seqs` for some requests. Blocking."""
+    def _find_changed_writes(self, writers: Collection[WaitingWriter]) -> list[WaitingWriter]:
+        """Return the requests whose files have changed since they were written. Blocking."""
         committed = [writer for writer in writers if writer.seq and writer.keys]
-        if not committed:
-            return {}
-        keys = {key for writer in committed for key in writer.keys}
-        rows = self._repository.changes(min(one.seq for one in committed), MAX_COUNTED_CHANGES)
-        if len(rows) >= MAX_COUNTED_CHANGES:
-            return dict.fromkeys(keys, self._repository.head.seq)  # any of them may have changed
-        return {row.key: row.seq for row in rows if row.key in keys}
+        with self._repository.view() as view:
+            return [
+                writer
+                for writer in committed
+                if any(view.entry(key) != entry for key, entry in writer.files.items())
+            ]
 
     async def pull_from_majority(self, path: TreePath | None, timeout_s: float) -> None:
         """Pull from a majority of the voters, so that a local read sees all their writes.

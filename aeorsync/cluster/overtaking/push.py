@@ -186,7 +186,7 @@ class _PushReader:
     ) -> SyncAcknowledgement | None:
         if self._mark is None or self._cursor is None:
             return None
-        if reply.standing is None or result.waiting is None:
+        if reply.standing is None or result.waiting is None or reply.lacks_content:
             return None
         ahead = PositionAhead(format_cursor(self._cursor), result.waiting)
         filters = reply.sync_paths, reply.excludes

@@ -46,16 +46,19 @@ class Pair(Whole):
 
     async def send_video(self, path="/films/video.mp4", **settings) -> None:
         """Return when the video is on its way. Members have synced all earlier changes."""
-        ends = (0, 1) if self._route.endswith("push") else (1, 0)
         is_first_sync = self._route.startswith("first")
         if not is_first_sync:
-            await self.set_link(*ends, PeerSettings(**settings))
+            await self.connect(**settings)
             await asyncio.sleep(10)
         self.network.lines.limit(self.source.id, RATE)
         await self.put(path, VIDEO)
         if is_first_sync:
-            await self.set_link(*ends, PeerSettings(**settings))
+            await self.connect(**settings)
         await asyncio.sleep(5)
+
+    async def connect(self, **settings) -> None:
+        ends = (0, 1) if self._route.endswith("push") else (1, 0)
+        await self.set_link(*ends, PeerSettings(**settings))
 
     async def do(self, operation, by=None) -> None:
         commit(self.source, operation, by=by or Intent())

@@ -7,8 +7,11 @@ import pytest
 
 from aeorsync.cluster.overtaking import waiting
 from aeorsync.core.auth.api_keys import KeyRule
+from aeorsync.core.paths import parse
 from aeorsync.errors import UnconfirmedError
+from aeorsync.storage.changes.moves import move
 from aeorsync.storage.commit import replaced_versions
+from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.snapshots.snapshots import delete_snapshot, make_snapshot
 from tests.cluster.overtaking.pair import (
     ALL_ROUTES,
@@ -276,3 +279,42 @@ def test_revocation_passes_more_changes_than_can_be_held_but_no_grant_does(
 
     monkeypatch.setattr(waiting, "MAX_WAITING_ENTRIES", 50)
     run(route, story)
+
+
+async def start_with_small_disk(pair: Pair) -> FakeStorageSpace:
+    """Start both nodes, with a target that has no space for the video."""
+    await pair.start()
+    space = pair.target.repository.store.disk_space = FakeStorageSpace(len(VIDEO) // 2)
+    await pair.connect()
+    await asyncio.sleep(10)
+    await pair.put("/first")
+    await asyncio.sleep(3)
+    return space
+
+
+@pytest.mark.parametrize("route", MEMBERS)
+@pytest.mark.parametrize("case", ["moved", "moved in the same commit", "limited copies"])
+def test_quorum_write_that_does_not_fit_is_never_confirmed(route, case) -> None:
+    async def story(pair: Pair) -> None:
+        space = await start_with_small_disk(pair)
+        repository = pair.source.repository
+        if case == "limited copies":
+            repository.policies.update(parse("/"), {"copies": 2})
+            await asyncio.sleep(10)
+        pair.network.lines.limit(pair.source.id, RATE)
+        writers = pair.lives[pair.source.id].member.guarantees.writers
+        writer = await writers.begin("quorum", parse("/big"))
+        repository.commit(pair.writing("/big", VIDEO), Intent(observer=writer))
+        if case == "moved in the same commit":
+            repository.commit(lambda draft: move(draft, parse("/big"), parse("/moved")))
+        await asyncio.sleep(0.01)
+        waiting = asyncio.create_task(writers.wait(writer, 8))
+        if case == "moved":
+            await asyncio.sleep(1)
+            await pair.move("/big", "/moved")
+            await asyncio.sleep(1)
+            space.free = 10**10  # the video is tried again, and other changes overtake it
+        with pytest.raises(UnconfirmedError):
+            await waiting
+
+    run_complete_nodes(0, partial(Pair, route), story)
