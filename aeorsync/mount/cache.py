@@ -22,9 +22,9 @@ from typing import Final
 import msgspec
 
 from aeorsync.core.hashing import hasher
-from aeorsync.folder.disk.reserve import disk_reserve
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock, WallClock
+from aeorsync.runtime.disk_reserve import disk_reserve
 from aeorsync.runtime.durable import write_all_at
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files, volumes

@@ -21,12 +21,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from aeorsync.folder.disk.reserve import disk_reserve
 from aeorsync.folder.on_demand.state import MountBridge
 from aeorsync.mount.cache import BlockCache
 from aeorsync.mount.overlay import Overlay
 from aeorsync.runtime import blocking, randomness
 from aeorsync.runtime.concurrency.task_group import loop_time
+from aeorsync.runtime.disk_reserve import disk_reserve
 from aeorsync.runtime.durable import write_all_at
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files

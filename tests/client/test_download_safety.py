@@ -15,6 +15,7 @@ from aeorsync.client.calls.downloads import TEMP_PREFIX, PartialDownload
 from aeorsync.client.model import Entry
 from aeorsync.core.hashing import content_hash
 from aeorsync.errors import BusyError, ConflictError, CorruptError, NotFoundError
+from aeorsync.runtime.system import volumes
 from tests.support.hostile import HostileServer, diff_page, file_entry, link_entry
 from tests.support.loops import run
 from tests.tools.fuzz.bad_names import NAMES, Verdict
@@ -104,6 +105,39 @@ def test_symlink_at_the_destination_is_replaced_and_not_followed(
     fetch(to, entry())
     assert to.read_bytes() == BODY
     assert sentinel.read_text() == "sentinel"
+
+
+LARGE = bytes(2 << 20)
+LARGE_ENTRY = entry(size=len(LARGE), content_hash=content_hash(LARGE).hex(), etag='"large"')
+
+
+@pytest.mark.parametrize("free_mib", [[33], [35, 35, 32]], ids=["at once", "later"])
+def test_a_download_that_would_use_the_reserve_fails_and_leaves_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free_mib: list[int]
+) -> None:
+    spaces = [Mock(total=1 << 30, free=free << 20) for free in (*free_mib, 0)]
+    monkeypatch.setattr(volumes, "space", Mock(side_effect=spaces))
+
+    def download() -> None:
+        with PartialDownload(tmp_path / "a", LARGE_ENTRY, overwrite=False) as part:
+            part.begin()
+            part.add([LARGE[: 1 << 20]])
+            part.add([LARGE[1 << 20 :]])
+
+    with pytest.raises(OSError, match="downloads leave 32 MiB free"):
+        download()
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_download_deletes_only_abandoned_parts_of_its_other_versions(tmp_path: Path) -> None:
+    for name in ("a", "b"):
+        with PartialDownload(tmp_path / name, entry(), overwrite=False) as part:
+            part.add([f"old {name}".encode()])
+    with PartialDownload(tmp_path / "a", entry(etag='"other"'), overwrite=False) as running:
+        running.add([b"active"])
+        fetch(tmp_path / "a", LARGE_ENTRY, LARGE)
+    left = sorted(one.read_bytes() for one in tmp_path.glob(f"{TEMP_PREFIX}*"))
+    assert left == [b"active", b"old b"]
 
 
 def test_bytes_beyond_the_announced_size_are_not_written(tmp_path: Path) -> None:

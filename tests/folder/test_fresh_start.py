@@ -1,15 +1,12 @@
 """A client without synced state does not restore files that others deleted or renamed."""
 
 import shlex
-from contextlib import AbstractContextManager
 from pathlib import Path
 from unittest.mock import patch
 
-import msgspec
 import pytest
 from msgspec.structs import replace
 
-from aeorsync.client.call import Call
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.core.auth.api_keys import KeyRule
 from aeorsync.core.private.layout import MARKER_CONTENT
@@ -34,6 +31,7 @@ from tests.folder.scenarios import (
 )
 from tests.support.git import commit, commit_subjects, git
 from tests.support.hosts import Host
+from tests.support.joining import node_in_first_sync
 from tests.support.messages import assert_mentions
 from tests.support.nodes import NodeProcess
 from tests.support.private import PrivateFolderSetup
@@ -77,18 +75,6 @@ def test_a_lost_ledger_does_not_undo_deletions_and_renames(a: Person, b: Person)
     assert (b.sync().changes, notices(b)) == (0, [])
 
 
-def node_in_first_sync() -> AbstractContextManager[object]:
-    """Make the node respond like one that has joined, and has received no deletions yet."""
-    request_json = SyncCalls._request_json
-
-    async def respond(self: SyncCalls, call: Call, reply_type: type) -> object:
-        if reply_type is TrashReply:
-            return msgspec.convert({"items": [], "is_joining": True}, TrashReply)
-        return await request_json(self, call, reply_type)
-
-    return patch.object(SyncCalls, "_request_json", respond)
-
-
 @pytest.mark.parametrize("options", [DEFAULT, PUSH, PULL], ids=["both", "push", "pull"])
 def test_a_fresh_start_waits_for_a_node_in_its_first_sync(
     a: Person, b: Person, options: Options
@@ -117,6 +103,18 @@ def test_only_unknown_local_files_wait_for_a_node_in_its_first_sync(a: Person, b
         b.write("new", "new")
         assert b.sync().uploaded == 1
     assert b.names == ["keep", "new"]
+
+
+def test_a_new_folder_is_not_in_sync_until_its_node_has_finished_its_first_sync(
+    a: Person, b: Person
+) -> None:
+    create_and_sync(a, a, "keep")
+    with node_in_first_sync():
+        for _ in range(2):
+            [problem] = b.sync().problems
+            assert_mentions(problem.message, "first sync", "files may be missing")
+    assert b.names == ["keep"]
+    assert not b.sync().problems
 
 
 @pytest.mark.parametrize(

@@ -114,6 +114,16 @@ def test_many_files_take_few_requests(run, here, node, base):
     assert look(here / "back").tree == look(here / "many").tree
 
 
+def test_interrupted_no_clobber_upload_says_how_its_repetition_ends(here, environment, wire, base):
+    (here / "film").write_bytes(Random(2).randbytes(FILM // 4))
+    wire.rate = FILM / 32
+    process = begin(environment, here, "put", "-n", "film", base)
+    wait_until(lambda: wire.bytes_forwarded > 200_000)
+    process.send_signal(signal.SIGINT)
+    _, said = process.communicate(timeout=60)
+    assert b"as existing, and exit with code 1" in b" ".join(said.split())
+
+
 def test_large_transfer_resumes_after_ctrl_c(here, environment, wire, base):
     fill(here / "many")
     (here / "many/film").write_bytes(Random(1).randbytes(FILM))

@@ -38,6 +38,17 @@ def call(
         assert peer.call_count == len(replies)
 
 
+async def test_https_is_suggested_only_for_a_server_that_has_never_responded() -> None:
+    closed = httpx.RemoteProtocolError("closed")
+    replies = Mock(side_effect=[closed, closed, make_response(200), closed, closed])
+    way = Connection("http://node", None, httpx.MockTransport(replies))
+    with pytest.raises(UnavailableError, match="must begin with https://"):
+        await way.call("POST", "/x", b"{}")
+    await way.call("POST", "/x", b"{}")
+    with pytest.raises(UnavailableError, match=r"closed$"):
+        await way.call("POST", "/x", b"{}")
+
+
 @pytest.mark.parametrize(
     ("status", "error"),
     [

@@ -69,6 +69,7 @@ INCLUDED: Final = (
 
 EXCLUDED: Final = (
     # Nearly all of these need a node process or PostgreSQL, or start another program.
+    "cli/files/test_joining_node.py",
     "cli/files/test_local_arguments.py",
     "cli/files/test_restore_folder.py",
     "cli/files/test_restore_previews.py",

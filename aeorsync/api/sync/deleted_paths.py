@@ -71,8 +71,9 @@ class _DeletedPathVersions(NamedTuple):
 async def check_deleted_paths(call: Call) -> Json[TrashReply]:
     """Check which paths were deleted, and which of their versions can be restored."""
     permissions.require_login(call)
-    await require_may_sync(call)
     request = await call.body(TrashRequest, limits.MAX_BLOBS_JSON)
+    if request.paths or request.versions:  # commands that only read send an empty request
+        await require_may_sync(call)
     if len(request.paths) + len(request.versions) > MAX_PATHS:
         raise TooLargeError(f"a request may list at most {MAX_PATHS} paths")
     repository, access = call.node.repository, call.caller.access

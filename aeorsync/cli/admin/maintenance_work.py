@@ -20,7 +20,7 @@ from rich.progress import BarColumn, Progress, SpinnerColumn, TextColumn, TimeEl
 from rich.text import Text
 
 from aeorsync.cli.output.text import aligned_lines, print_json, print_lines, printable_text
-from aeorsync.cli.printing import print_remark, print_text
+from aeorsync.cli.printing import print_remark, print_text, print_warning
 from aeorsync.config.settings import Exit, load
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import SYSTEM
@@ -45,6 +45,7 @@ from aeorsync.storage.maintenance.collector import CollectionResult, GarbageColl
 from aeorsync.storage.maintenance.verify import CURRENT, Finding, VerificationResult
 from aeorsync.storage.maintenance.verify import verify as verify_store
 from aeorsync.storage.random_ids import new_node_id
+from aeorsync.storage.records.members import is_catching_up
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.transfer.exporting import export as export_tree
 from aeorsync.storage.transfer.importing import import_archive
@@ -139,6 +140,9 @@ def export(
             base=base,
             progress=report_progress,
         )
+        is_partial = is_catching_up(repository)
+    if is_partial:
+        print_warning("this node has not caught up with its cluster, so the export may lack files")
     if as_json:
         print_json({**asdict(done), "file": str(file)})
         return

@@ -18,8 +18,8 @@ from aeorsync.config.settings import TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.core.paths import ROOT, TreePath
 from aeorsync.errors import AeorError
-from aeorsync.folder.disk.reserve import disk_reserve
 from aeorsync.runtime.command_lines import command_line
+from aeorsync.runtime.disk_reserve import disk_reserve
 from aeorsync.runtime.system import volumes
 
 if TYPE_CHECKING:

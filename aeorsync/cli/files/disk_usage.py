@@ -9,6 +9,7 @@ from rich.text import Text
 from aeorsync.cli.commands import Commands
 from aeorsync.cli.file_client import ForkOption, SnapshotOption
 from aeorsync.cli.files.completion import path_argument
+from aeorsync.cli.files.joining_node import warn_if_node_is_joining
 from aeorsync.cli.output.text import aligned_lines, format_size, styled_name
 from aeorsync.cli.path_arguments import resolve_path
 from aeorsync.cli.private.opening import read_path
@@ -45,6 +46,7 @@ def du(
     where = resolve_path(path, caller)
 
     async def sum_sizes(client: "BaseClient") -> dict[str, Any]:
+        await warn_if_node_is_joining(client, where)
         top = where.path.rstrip("/") + "/"
         sums: dict[str, list[int]] = {}
         # By name, so that it takes no memory for each file.

@@ -8,6 +8,7 @@ from rich.text import Text
 from aeorsync.cli.amounts import parse_moment, parse_size
 from aeorsync.cli.commands import Commands, flag, option
 from aeorsync.cli.file_client import ForkOption, ServerPath, SnapshotOption
+from aeorsync.cli.files.joining_node import warn_if_node_is_joining
 from aeorsync.cli.files.listing import (
     FolderArgument,
     GlobOption,
@@ -100,6 +101,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
         return
 
     async def run_query(client: "BaseClient") -> "tuple[list[Entry], bool]":
+        await warn_if_node_is_joining(client, where)
         found = client.query(
             where.path,
             **filters,

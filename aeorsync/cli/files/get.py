@@ -11,7 +11,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import BinaryIO, Final, NamedTuple
 
 from aeorsync.cli.amounts import format_moment
 from aeorsync.cli.commands import UsageError
@@ -26,6 +26,7 @@ from aeorsync.cli.files.batches import (
 )
 from aeorsync.cli.files.folder_at_time import rewind_listing
 from aeorsync.cli.files.hashes import hash_open_file
+from aeorsync.cli.files.joining_node import JOINING_TEXT, is_node_joining
 from aeorsync.cli.files.target_folder import TargetFolder, create_folders, create_target_folder
 from aeorsync.cli.files.transfer_report import (
     ProgressBar,
@@ -68,6 +69,10 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import files
+
+_JOINING_REASON: Final = (
+    f"{JOINING_TEXT}, so files may be missing. Run the same command later, or with another node"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,6 +177,7 @@ class _FolderPlan(NamedTuple):
         problems: The paths on the server that are left out, each with the reason.
         forged: Likewise, for files that fail authentication.
         has_namesake: Whether ``to`` has a subfolder of this folder's name, which causes a warning.
+        may_lack_files: Whether the node was in its first sync when it listed the folder.
     """
 
     path: str
@@ -183,6 +189,7 @@ class _FolderPlan(NamedTuple):
     problems: list[tuple[str, str]]
     forged: list[tuple[str, str]]
     has_namesake: bool
+    may_lack_files: bool = False
 
     def locate(self, path: str) -> tuple[str, ReadSource]:
         """Return the path and the version from which to read one of the files."""
@@ -211,7 +218,11 @@ class _Planner:
                 to = await self._choose_target(path, is_folder=False, is_alone=is_alone)
                 return to if isinstance(to, _Refusal) else _FilePlan(entry, source, to)
         to = await self._choose_target(path, is_folder=True, is_alone=is_alone)
-        return to if isinstance(to, _Refusal) else await self.plan_folder(path, to, earlier)
+        if isinstance(to, _Refusal):
+            return to
+        is_joining = not self.is_backup and await is_node_joining(client)
+        folder = await self.plan_folder(path, to, earlier)
+        return folder._replace(may_lack_files=is_joining)
 
     async def _choose_target(
         self, path: str, *, is_folder: bool, is_alone: bool
@@ -426,6 +437,8 @@ class _Downloader:
         self.report.problems += plan.problems
         for path, reason in plan.forged:
             self.report.record_forged(path, reason)
+        if plan.may_lack_files:
+            self.report.incomplete_folders.append((plan.path, _JOINING_REASON))
         if plan.has_namesake:
             self.report.warn_of_same_name_folder(name(plan.path), str(plan.to))
 

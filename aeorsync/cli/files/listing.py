@@ -21,6 +21,7 @@ from aeorsync.cli.file_client import (
     parse_at_option,
 )
 from aeorsync.cli.files.completion import path_argument
+from aeorsync.cli.files.joining_node import warn_if_node_is_joining
 from aeorsync.cli.incompatible_flags import reject_incompatible_flags
 from aeorsync.cli.output.text import (
     aligned_lines,
@@ -142,6 +143,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
         after = ""  # so that --after continues where this listing ends
 
     async def list_entries(client: "BaseClient") -> "tuple[list[Entry], bool]":
+        await warn_if_node_is_joining(client, where)
         stored_path, entry = await _stat_any_spelling(client, where.path, snapshot, fork)
         if not entry.is_folder:
             return [entry], False
@@ -250,6 +252,7 @@ def tree(
     where = resolve_path(path, caller)
 
     async def list_entries(client: "BaseClient") -> "list[Entry]":
+        await warn_if_node_is_joining(client, where)
         listing = client.walk(where.path, depth=depth, snapshot=snapshot, fork=fork)
         return [entry async for entry in listing]
 

@@ -26,6 +26,7 @@ from aeorsync.cli.files.batches import (
 )
 from aeorsync.cli.files.source_folder import SourceFolder
 from aeorsync.cli.files.transfer_report import (
+    RESUME_HINT,
     ProgressBar,
     TransferJob,
     TransferReport,
@@ -65,6 +66,10 @@ _HIDDEN_PRIVATE_REASON: Final = (
 _LOCAL_PRIVATE_REASON: Final = (
     "it is in a local private folder, so it was not uploaded unencrypted"
 )
+_NO_CLOBBER_RESUME_HINT: Final = (
+    f"{RESUME_HINT}. Because of -n, it will list the completed files as existing, and exit with "
+    "code 1"
+)
 _MAX_SINGLE_LOOKUPS: Final = 50
 """Up to so many paths are looked up one by one on the server; for more, a listing is read."""
 _UNUSED_TEMP_FILE_TAG: Final = "0" * 8
@@ -90,7 +95,8 @@ def put(  # one parameter per flag
             text = f"{named[source.name]} and {source} have the same name; nothing was stored"
             raise UsageError(text)
     report = TransferReport()
-    with progress_bar(is_quiet=is_quiet) as progress:
+    hint = RESUME_HINT if options.base is None else _NO_CLOBBER_RESUME_HINT
+    with progress_bar(is_quiet=is_quiet, resume_hint=hint) as progress:
         run = _Uploader(options, report, progress)
         is_into = to.is_folder or len(sources) > 1 or is_local_folder(sources[0])
         run_on_paths(

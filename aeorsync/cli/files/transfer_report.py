@@ -38,7 +38,7 @@ TransferJob: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
 MAX_CONCURRENT_TRANSFERS: Final = 8
 _MAX_PROBLEMS_SHOWN: Final = 20
-_RESUME_HINT: Final = "completed files are kept; run the same command to resume"
+RESUME_HINT: Final = "completed files are kept; run the same command to resume"
 
 
 @dataclass
@@ -50,6 +50,7 @@ class TransferReport:
         skipped: The number of files that were already on both sides.
         size: Bytes of the transferred files.
         problems: Why other files were not transferred.
+        incomplete_folders: Why folders may have more files than the server has listed.
         notes: Further remarks for the user.
         exit_code: The command's exit code if there are problems.
     """
@@ -58,6 +59,7 @@ class TransferReport:
     skipped: int = 0
     size: int = 0
     problems: list[tuple[str, str]] = field(default_factory=list)
+    incomplete_folders: list[tuple[str, str]] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     exit_code: int = Exit.FAILED
 
@@ -82,7 +84,8 @@ class TransferReport:
             CommandError: Not all files were transferred.
         """
         if as_json:
-            problems = [{"path": path, "error": reason} for path, reason in self.problems]
+            failed = (*self.incomplete_folders, *self.problems)
+            problems = [{"path": path, "error": reason} for path, reason in failed]
             fields = {"files": self.transferred, "skipped": self.skipped, "bytes": self.size}
             print_json({**fields, "problems": problems})
         elif not is_quiet and make_console(err=True).is_terminal:
@@ -94,6 +97,8 @@ class TransferReport:
             print_remark(text)
         for note in self.notes:
             print_warning(f"note: {note}")
+        for path, reason in self.incomplete_folders:
+            print_warning(f"{escape_unprintable(path)}: {reason}")
         if self.problems:
             for path, reason in self.problems[:_MAX_PROBLEMS_SHOWN]:
                 print_warning(f"{escape_unprintable(path)}: {escape_unprintable(reason)}")
@@ -101,6 +106,9 @@ class TransferReport:
                 print_warning(f"and {more:,} more (--json lists all)")
             text = f"{format_count(len(self.problems), 'file')} not {verb}"
             raise CommandError(text, self.exit_code, is_reported=True)
+        if self.incomplete_folders:
+            text = f"{format_count(len(self.incomplete_folders), 'folder')} may be incomplete"
+            raise CommandError(text, Exit.NODE_UNREACHABLE, is_reported=True)
 
 
 class ProgressBar:
@@ -146,7 +154,7 @@ class ProgressBar:
 
 
 @contextmanager
-def progress_bar(*, is_quiet: bool, resume_hint: str = _RESUME_HINT) -> Iterator[ProgressBar]:
+def progress_bar(*, is_quiet: bool, resume_hint: str = RESUME_HINT) -> Iterator[ProgressBar]:
     """Show a progress bar if standard error is a terminal. On Ctrl-C, explain how to resume."""
     out = make_console(err=True)
     columns = (

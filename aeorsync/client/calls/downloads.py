@@ -3,10 +3,12 @@
     .aeorsync-tmp-<hash>     the partial download, which may grow over several runs
     <name>                   appears when the file is complete, verified and durable
 
-The hash covers the name and the version, so a partial download of another version is never
-resumed. The downloading process holds a lock on the temporary file.
+The first half of the hash covers the name and the second half the version, so a partial download
+of another version is never resumed, and can be found and deleted. The downloading process holds a
+lock on the temporary file. A download that does not fit on the disk deletes its temporary file.
 """
 
+import errno
 import os
 import stat
 import threading
@@ -35,7 +37,9 @@ from aeorsync.core.versions import MAX_SIZE
 from aeorsync.errors import BadRequestError, BusyError, ConflictError, CorruptError
 from aeorsync.moved import add_released_names
 from aeorsync.runtime import blocking, durable
+from aeorsync.runtime.disk_reserve import fits_beside_reserve, no_space_error
 from aeorsync.runtime.system import files, locks
+from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.wire.headers import parse_closed
 from aeorsync.wire.limits import MIB
 
@@ -288,8 +292,9 @@ class PartialDownload:
         self._listed_name = listed_name
         self._is_published = False
         self._check_destination()
-        digest = short_hash(f"{to.name}\0{entry.content_hash}\0{entry.etag}", 24)
-        self._temp = self._to.sibling(f"{TEMP_PREFIX}{digest}")
+        self._temp_prefix = TEMP_PREFIX + short_hash(to.name, 12)
+        self._temp_name = self._temp_prefix + short_hash(f"{entry.content_hash}\0{entry.etag}", 12)
+        self._temp = self._to.sibling(self._temp_name)
         self._file = self._open_locked(must_be_new=False)
         found = files.fstat(self._file)
         # With a second hard link, or another owner, the file could be read or changed by another
@@ -317,7 +322,11 @@ class PartialDownload:
         return handle
 
     def begin(self) -> int:
-        """Hash the data that was already downloaded and return its size."""
+        """Hash the data that was already downloaded and return its size.
+
+        Raises:
+            OSError: The rest of the file does not fit on the disk.
+        """
         found = files.fstat(self._file)
         if not stat.S_ISREG(found.st_mode):
             raise ConflictError(f"{self._temp} is not a regular file; remove it and try again")
@@ -326,7 +335,26 @@ class PartialDownload:
         while piece := os.read(self._file, _BLOCK_SIZE):
             self._hasher.update(piece)
             self.size += len(piece)
+        # For a small file, listing the directory could take longer than the download.
+        if self._entry.size > _BLOCK_SIZE:
+            with suppress(OSError):
+                self._remove_other_versions()
+        self._require_space()
         return self.size
+
+    def _remove_other_versions(self) -> None:
+        """Delete the partial downloads of other versions, unless a process is writing them."""
+        path, directory = self._to
+        handle = files.open_directory(path.parent) if directory is None else os.dup(directory)
+        with FileDescriptor(handle) as folder:
+            names = {entry.name for entry in files.list_entries(folder)} - {self._temp_name}
+            for name in names:
+                if name.startswith(self._temp_prefix) and _is_abandoned(name, folder):
+                    files.remove(name, folder)
+
+    def _require_space(self) -> None:
+        if not fits_beside_reserve(self._file, self._entry.size - self.size):
+            raise no_space_error(self._file)
 
     def drop(self) -> None:
         """Discard all downloaded data."""
@@ -339,7 +367,9 @@ class PartialDownload:
 
         Raises:
             CorruptError: There are more bytes than the file has; the temporary file was deleted.
+            OSError: The rest of the file no longer fits on the disk.
         """
+        self._require_space()  # other downloads and programs use the same disk
         for piece in pieces:
             if self.size + len(piece) > self._entry.size:
                 self._discard_corrupt()
@@ -428,15 +458,24 @@ class PartialDownload:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        is_disk_full = isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}
         try:
             # On some FUSE disks, a descriptor is stale once its temporary name is gone.
             is_empty = not self._is_published and files.fstat(self._file).st_size == 0
         finally:
             os.close(self._file)
-        if is_empty:
-            # There is nothing to resume.
+        if is_empty or is_disk_full:
+            # There is nothing to resume, or no room to finish.
             self._remove_temp_file()
+
+
+def _is_abandoned(name: str, directory: int) -> bool:
+    """Whether an entry is a file of this user that no process has locked."""
+    if not stat.S_ISREG(files.stat(name, directory).st_mode):
+        return False
+    with FileDescriptor(files.open_to_update(name, directory)) as handle:
+        return files.is_own(handle) and locks.try_lock(handle)
 
 
 def _exists_error(path: Path) -> ConflictError:

@@ -40,11 +40,11 @@ from aeorsync.errors import AeorError, BadRequestError, StaleError, UnavailableE
 from aeorsync.folder.disk import identity, names
 from aeorsync.folder.disk.directory import Directory, RootSettings
 from aeorsync.folder.disk.identity import RootId
-from aeorsync.folder.disk.reserve import disk_reserve
 from aeorsync.folder.model import local
 from aeorsync.folder.model.permissions import UNRESTRICTED
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.command_lines import forget_command
+from aeorsync.runtime.disk_reserve import fits_beside_reserve, no_space_error
 from aeorsync.runtime.system import files, volumes
 from aeorsync.runtime.system.interface.files import (
     FileDescriptor,
@@ -306,17 +306,13 @@ class SafeRoot:
 
     def has_free_space(self, size: int) -> bool:
         """Whether so many bytes fit beside the reserve, or the disk does not report its size."""
-        space = volumes.space(self._handle)
-        available = max(0, space.free - disk_reserve(space.total))
-        return not space.total or size <= available
+        return fits_beside_reserve(self._handle, size)
 
     def require_free_space(self, path: str, size: int) -> None:
         """Raise `DiskError` for a file that does not fit, before anything is fetched."""
         with translate_disk_errors(path):
             if not self.has_free_space(size):
-                reserve = disk_reserve(volumes.space(self._handle).total)
-                reason = f"downloads leave {reserve / (1 << 20):.3g} MiB free"
-                raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)} ({reason})")
+                raise no_space_error(self._handle)
 
     def sync(self) -> None:
         """Make everything durable that was done on the folder's disk; see `has_reliable_sync`."""

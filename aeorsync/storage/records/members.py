@@ -32,8 +32,13 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.record_cache import read_record
-from aeorsync.storage.store.local_records import FLAG, LocalRecord, msgpack_encoding
-from aeorsync.storage.store.startup_checks import NON_VOTING_REASON
+from aeorsync.storage.store.local_records import (
+    FLAG,
+    LocalRecord,
+    LocalRecordStore,
+    msgpack_encoding,
+)
+from aeorsync.storage.store.startup_checks import CATCHING_UP, NON_VOTING_REASON
 from aeorsync.storage.tree.views import Child, View
 
 MEMBERS: Final = join(SYSTEM, "members")
@@ -279,3 +284,8 @@ def _record_hash(record: _MemberRecord) -> bytes:
 
 def _member_record_path(node_id: int) -> TreePath:
     return join(MEMBERS, f"{node_id}.json")
+
+
+def is_catching_up(store: LocalRecordStore) -> bool:
+    """Whether a node, running or not, has yet to get its cluster's files. Blocking."""
+    return JOINING.read(store) == CATCHING_UP

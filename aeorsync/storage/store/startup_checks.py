@@ -48,6 +48,8 @@ from aeorsync.storage.store.tables import insert_locations, write_local_record
 NON_VOTING_REASON: Final = LocalRecord("votes", "joining", RAW)
 """The local record of why a node does not vote yet: `CRASHED` or any other value."""
 CRASHED: Final = b"crashed"
+CATCHING_UP: Final = b"1"
+"""The reason of a node that has joined a cluster, or has found that it is an older copy."""
 COPY_MARK: Final = LocalRecord("life", "copy", RAW)
 """The local record of a random value that changes when a data folder turns out to be a copy."""
 _FILE: Final = "opened"

@@ -19,7 +19,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.errors import StartupError
 from aeorsync.storage.backup.destination import open_backup
 from aeorsync.storage.backup.inspection import inspect_backup
-from tests.support.backups import back_up, leave_to_other_nodes, write_files
+from tests.support.backups import back_up, leave_to_other_nodes, opened, write_files
 from tests.support.repositories import files
 
 pytestmark = pytest.mark.starts_process
@@ -47,6 +47,14 @@ def read_tree(top: Path) -> dict[str, bytes]:
 def damage(backup: Path, content: bytes) -> None:
     (pack,) = backup.glob("packs/*.pack")
     pack.write_bytes(pack.read_bytes().replace(content, bytes(len(content))))
+
+
+def test_an_export_of_a_node_in_its_first_sync_has_a_warning(usb: Path) -> None:
+    data = usb.with_name("data")
+    assert "may lack files" not in run("export", usb.with_name("first"), "-D", data).stderr
+    with opened(data) as repository:
+        repository.set_record("votes", "joining", b"1")
+    assert "may lack files" in run("export", usb.with_name("all"), "-D", data).stderr
 
 
 def test_reading_a_backup_changes_no_byte_of_it(usb: Path) -> None:
