@@ -111,9 +111,9 @@ LARGE = bytes(2 << 20)
 LARGE_ENTRY = entry(size=len(LARGE), content_hash=content_hash(LARGE).hex(), etag='"large"')
 
 
-@pytest.mark.parametrize("free_mib", [[33], [35, 35, 32]], ids=["at once", "later"])
-def test_a_download_that_would_use_the_reserve_fails_and_leaves_nothing(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free_mib: list[int]
+@pytest.mark.parametrize(("free_mib", "kept"), [([33], []), ([35, 35, 32], [1 << 20])])
+def test_a_download_that_would_use_the_reserve_fails_and_names_the_part_that_it_keeps(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, free_mib: list[int], kept: list[int]
 ) -> None:
     spaces = [Mock(total=1 << 30, free=free << 20) for free in (*free_mib, 0)]
     monkeypatch.setattr(volumes, "space", Mock(side_effect=spaces))
@@ -124,12 +124,16 @@ def test_a_download_that_would_use_the_reserve_fails_and_leaves_nothing(
             part.add([LARGE[: 1 << 20]])
             part.add([LARGE[1 << 20 :]])
 
-    with pytest.raises(OSError, match="downloads leave 32 MiB free"):
+    with pytest.raises(OSError, match="downloads leave 32 MiB free") as failure:
         download()
-    assert list(tmp_path.iterdir()) == []
+    assert [part.stat().st_size for part in tmp_path.iterdir()] == kept
+    assert all(part.name in str(failure.value) for part in tmp_path.iterdir())
 
 
-def test_a_download_deletes_only_abandoned_parts_of_its_other_versions(tmp_path: Path) -> None:
+def test_a_download_deletes_only_abandoned_parts_of_its_other_versions(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("aeorsync.client.calls.downloads.MIN_SIZE_FOR_CLEANUP", len(LARGE))
     for name in ("a", "b"):
         with PartialDownload(tmp_path / name, entry(), overwrite=False) as part:
             part.add([f"old {name}".encode()])

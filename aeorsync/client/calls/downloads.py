@@ -5,10 +5,9 @@
 
 The first half of the hash covers the name and the second half the version, so a partial download
 of another version is never resumed, and can be found and deleted. The downloading process holds a
-lock on the temporary file. A download that does not fit on the disk deletes its temporary file.
+lock on the temporary file.
 """
 
-import errno
 import os
 import stat
 import threading
@@ -44,6 +43,8 @@ from aeorsync.wire.headers import parse_closed
 from aeorsync.wire.limits import MIB
 
 TEMP_PREFIX: Final = ".aeorsync-tmp-"
+MIN_SIZE_FOR_CLEANUP: Final = 64 * MIB
+"""Smaller files download faster than a large directory is searched for their old partial files."""
 _BLOCK_SIZE: Final = MIB
 _GROUP_AND_OTHER_BITS: Final = 0o077
 _RENAME_LOCK: Final = threading.Lock()
@@ -335,8 +336,7 @@ class PartialDownload:
         while piece := os.read(self._file, _BLOCK_SIZE):
             self._hasher.update(piece)
             self.size += len(piece)
-        # For a small file, listing the directory could take longer than the download.
-        if self._entry.size > _BLOCK_SIZE:
+        if self._entry.size >= MIN_SIZE_FOR_CLEANUP:
             with suppress(OSError):
                 self._remove_other_versions()
         self._require_space()
@@ -354,7 +354,10 @@ class PartialDownload:
 
     def _require_space(self) -> None:
         if not fits_beside_reserve(self._file, self._entry.size - self.size):
-            raise no_space_error(self._file)
+            error = no_space_error(self._file)
+            if self.size:
+                error.strerror = f"{error.strerror}; the part in {self._temp} is kept for a retry"
+            raise error
 
     def drop(self) -> None:
         """Discard all downloaded data."""
@@ -458,15 +461,14 @@ class PartialDownload:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
-        is_disk_full = isinstance(error, OSError) and error.errno in {errno.ENOSPC, errno.EDQUOT}
+    def __exit__(self, *_: object) -> None:
         try:
             # On some FUSE disks, a descriptor is stale once its temporary name is gone.
             is_empty = not self._is_published and files.fstat(self._file).st_size == 0
         finally:
             os.close(self._file)
-        if is_empty or is_disk_full:
-            # There is nothing to resume, or no room to finish.
+        if is_empty:
+            # There is nothing to resume.
             self._remove_temp_file()
 
 

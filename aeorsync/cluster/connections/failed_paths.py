@@ -23,7 +23,7 @@ class FailedPaths:
         self._keys: set[bytes] = set()
 
     def record_cycle(self, report: CycleReport, ahead: str | None) -> None:
-        """Record a finished cycle. ``ahead`` is as in `run_cycle`."""
+        """Record a cycle. ``ahead`` is the cursor of the partial cycle that it resumed, if any."""
         if ahead is None:
             self._keys = set()
         elif self.position is None or self.position.cursor != ahead:

@@ -112,9 +112,9 @@ class PeerConnectionStatus:
         is_plain = state is ConnectionState.ACTIVE and not self.is_forced
         self._reason = None if is_plain else reason
 
-    def restore_last_sync(self, synced_at: int | None) -> None:
+    def restore_last_sync(self, synced_at: int) -> None:
         """Restore the time of the last sync from before this process started; None if never."""
-        if self.synced_at is None and synced_at is not None:
+        if self.synced_at is None:
             self.synced_at = synced_at
             self.behind_since = min(self.behind_since or synced_at, synced_at)
 

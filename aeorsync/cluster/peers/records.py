@@ -194,6 +194,7 @@ class CursorRecord(msgspec.Struct, frozen=True, kw_only=True):
     excludes: tuple[str, ...] | None = (
         None  # `PeerConnectionRecord.effective_excludes` during these pulls
     )
+    is_first_pull: bool = False  # whether no pull has reached the end of the peer's changes yet
 
     def can_resume(self, connection: PeerConnectionRecord, database: int) -> bool:
         """Return whether the next pull may resume here: filters and database are unchanged."""

@@ -49,7 +49,7 @@ NON_VOTING_REASON: Final = LocalRecord("votes", "joining", RAW)
 """The local record of why a node does not vote yet: `CRASHED` or any other value."""
 CRASHED: Final = b"crashed"
 CATCHING_UP: Final = b"1"
-"""The reason of a node that has joined a cluster, or has found that it is an older copy."""
+"""The reason of a node that has joined a cluster, or whose peers know changes that it has lost."""
 COPY_MARK: Final = LocalRecord("life", "copy", RAW)
 """The local record of a random value that changes when a data folder turns out to be a copy."""
 _FILE: Final = "opened"

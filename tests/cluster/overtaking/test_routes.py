@@ -318,3 +318,28 @@ def test_quorum_write_that_does_not_fit_is_never_confirmed(route, case) -> None:
             await waiting
 
     run_complete_nodes(0, partial(Pair, route), story)
+
+
+def test_a_node_that_restarts_during_its_first_sync_still_says_that_it_is_joining() -> None:
+    async def story(pair: Pair) -> None:
+        def member():
+            return pair.lives[pair.target.id].member
+
+        await pair.start()
+        for number in range(4300):  # more than one page
+            pair.source.repository.commit(pair.writing(f"/a/{number}", b"x"))
+        await pair.put("/z/video.mp4", VIDEO)
+        pair.network.lines.limit(pair.source.id, 200_000)
+        await member().guarantees.vote.begin_joining()
+        await pair.connect()
+        await asyncio.sleep(25)
+        pair.kill(pair.target)
+        await pair.revive(pair.target)
+        await asyncio.sleep(3)
+        assert (pair.read("/a/0"), pair.read("/z/video.mp4")) == (b"x", None)
+        assert member().is_joining
+        await asyncio.sleep(300)
+        assert pair.read("/z/video.mp4") == VIDEO
+        assert not member().is_joining
+
+    run_complete_nodes(0, partial(Pair, "pull"), story)
