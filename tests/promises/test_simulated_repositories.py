@@ -8,6 +8,9 @@ from tests.tools.simulation.defects import DEFECTS, broken
 from tests.tools.simulation.running import decode, encode, make, play
 from tests.tools.simulation.shrinking import shrink
 
+STALE_DEFECT = ("AttributeError", "NameError", "TypeError")
+"""Failures of a defect that no longer fits the code. Finding these proves nothing."""
+
 SCHEDULES = sorted((Path(__file__).parent / "schedules").glob("*.json"))
 SEEDS = {
     "first": range(100),
@@ -53,6 +56,7 @@ def test_a_seed_gives_the_same_run_again() -> None:
     [
         "drops a loser",
         "hides what a deletion met",
+        "records the cursor before it applies",
         "keeps nothing that is saved over",
         "thins out all but the latest",
     ],
@@ -60,6 +64,7 @@ def test_a_seed_gives_the_same_run_again() -> None:
 def test_injected_defect_is_found_and_its_schedule_is_shrunk(name: str) -> None:
     with broken(name):
         ended = next(one for seed in range(300) if (one := play(make("small", seed))).failure)
+        assert not ended.failure.startswith(STALE_DEFECT), ended.failure
         least = shrink(ended.schedule, lambda other: play(other).kind == ended.kind)
         assert play(least).kind == ended.kind
     assert len(least.steps) <= min(6, len(ended.schedule.steps))
@@ -70,5 +75,6 @@ def test_injected_defect_is_found_and_its_schedule_is_shrunk(name: str) -> None:
 def test_every_defect_of_the_list_can_be_switched_on_and_off() -> None:
     for name in DEFECTS:
         with broken(name):
-            play(make("small", 0))
+            failure = play(make("small", 0)).failure or ""
+        assert not failure.startswith(STALE_DEFECT), (name, failure)
     assert play(make("small", 0)).failure is None

@@ -68,7 +68,7 @@ def _join_all(ours: Entry | None, theirs: Entry) -> Entry:
 async def _record_first(
     context: cycles.PeerContext, ahead: str | None = None
 ) -> cycles.CycleReport:
-    cursor = ahead or await cycles._recorded_cursor(context)
+    cursor = ahead or await cycles.recorded_cursor(context)
     page = await cycles.fetch_diff_page(context, cursor)
     cycles.save_cursor(context, page.end.cursor)
     return await _run_cycle(context, cursor or None)
