@@ -35,7 +35,7 @@ from aeorsync.cluster.connections.peer_connection import (
     PeerConnection,
     active_aeorsync_connections,
 )
-from aeorsync.cluster.connections.session import keep_connected
+from aeorsync.cluster.connections.session import keep_connected, load_last_sync
 from aeorsync.cluster.connections.versionless import VersionlessPeers
 from aeorsync.cluster.members.roster import Roster
 from aeorsync.cluster.peers.records import (
@@ -115,6 +115,8 @@ class PeerConnectionRegistry:
                 if record.id not in self.all:
                     self._create_connection(record)
             for connection in self.all.values():
+                if not connection.record.enabled:  # the others do this when they start
+                    await load_last_sync(connection)
                 self._start_connection(connection)
             supervisor.start("addresses", self._follow_address_changes)
 

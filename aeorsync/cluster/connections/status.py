@@ -113,7 +113,7 @@ class PeerConnectionStatus:
         self._reason = None if is_plain else reason
 
     def restore_last_sync(self, synced_at: int) -> None:
-        """Restore the time of the last sync from before this process started; None if never."""
+        """Restore the time of the last sync from before this process started."""
         if self.synced_at is None:
             self.synced_at = synced_at
             self.behind_since = min(self.behind_since or synced_at, synced_at)
