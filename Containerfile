@@ -1,6 +1,6 @@
 # Builds the image of a node: docker build -f Containerfile -t aeorsync .
 
-FROM python:3.11-slim
+FROM python:3.15-slim
 
 COPY pyproject.toml requirements.lock README.md LICENSE /src/
 COPY build_hooks /src/build_hooks

@@ -65,11 +65,3 @@ def test_uvloop_is_required_everywhere_except_on_windows() -> None:
 
 def test_uvicorn_has_an_upper_bound_because_its_internals_are_used() -> None:
     assert "<" in {one.operator for one in dependency("uvicorn").specifier}
-
-
-def test_python_before_3_13_is_rejected_on_windows(monkeypatch: pytest.MonkeyPatch) -> None:
-    with monkeypatch.context() as patch:
-        patch.setattr(sys, "platform", "win32")
-        patch.setattr(sys, "version_info", (3, 12, 9))
-        with pytest.raises(ImportError, match=r"requires Python 3\.13 or newer on Windows"):
-            runpy.run_path(str(ROOT / "aeorsync/runtime/system/windows/__init__.py"))

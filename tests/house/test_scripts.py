@@ -53,9 +53,9 @@ def test_install_rejects_an_unknown_option(tmp_path: Path) -> None:
 
 
 def copy_of_install(folder: Path) -> Path:
-    generated = [f"tests/generated/{name}" for name in ("requirements.txt", "package-lock.json")]
+    locks = ("generated/requirements.txt", "generated/package-lock.json", "console/package-lock.json")
     sources = ("scripts/install", "aeorsync/__init__.py", "pyproject.toml", "requirements.lock")
-    for name in (*sources, *generated):
+    for name in (*sources, *(f"tests/{lock}" for lock in locks)):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, folder / name)
     return folder / "scripts/install"
@@ -70,7 +70,7 @@ def test_install_refuses_an_old_python_and_says_so(tmp_path: Path) -> None:
         [copy_of_install(tmp_path)], env=environment, capture_output=True, check=False
     )
     assert done.returncode == 1
-    assert b"is not Python 3.11 or newer" in done.stderr
+    assert b"is not Python 3.15 or newer" in done.stderr
     assert not (tmp_path / ".venv").exists()
 
 

@@ -1,4 +1,4 @@
-"""`./scripts/test` installs Node.js, the browser and the proxies only for tests that use them."""
+"""`./scripts/test` installs the generators, browser and proxies only for tests that use them."""
 
 import pytest
 

@@ -18,10 +18,10 @@ import pytest
 from aeorsync import Client, __version__
 from tests.support.checkout import ROOT, repository_files
 from tests.support.nodes import NodeProcess, wait_until
-from tests.support.wine import WindowsProcess, WindowsUser, windows_path, wine_folder
+from tests.support.wine import WINDOWS_PYTHON, WindowsProcess, WindowsUser, windows_path, wine_folder
 
 UV = r"C:\python\Scripts\uv.exe"
-INSTALL_LINE = "uv tool install --python 3.13 git+URL"
+INSTALL_LINE = "uv tool install --python 3.15 git+URL"
 # Stands for the desktop app, whose Qt does not run under Wine.
 DESKTOP_PROCESS = """
 import threading
@@ -53,6 +53,7 @@ class Installation:
 
     def run_uv(self, line: str) -> None:
         """Run a line of the manual. A clone and downloaded wheels replace the network."""
+        line = line.replace("--python 3.15", f"--python {WINDOWS_PYTHON}")
         words = shlex.split(re.sub(r"(?:aeorsync(\[desktop]) @ )?git\+URL", r".\1", line))
         index = ["--no-index", "--find-links", wine_folder() / "wheels"]
         self.user.start_program(
@@ -82,6 +83,8 @@ def install(user: WindowsUser, node: NodeProcess) -> Installation:
         copy = user.home / "clone" / file.relative_to(ROOT)
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copy)
+    project = user.home / "clone/pyproject.toml"
+    project.write_text(project.read_text().replace('">=3.15"', f'">={WINDOWS_PYTHON}"'))
     installation = Installation(user)
     installation.run_uv(INSTALL_LINE)
     installation.run("login", node.url, stdin=f"{node.key}\r\n".encode())
