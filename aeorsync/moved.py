@@ -9,9 +9,7 @@ from collections.abc import Callable
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import Any, Final, TypeVar
-
-_Class = TypeVar("_Class", bound=type)
+from typing import Any, Final
 
 _MOVED: Final = {
     "aeorsync.client.calling": "aeorsync.client.call",
@@ -394,10 +392,10 @@ def add_released_names(module_name: str) -> None:
             names[old] = names[new]
 
 
-def schema_name(name: str) -> Callable[[_Class], _Class]:
+def schema_name[Class: type](name: str) -> Callable[[Class], Class]:
     """Return a decorator that keeps a renamed class's released name in the OpenAPI document."""
 
-    def set_name(cls: _Class) -> _Class:
+    def set_name(cls: Class) -> Class:
         cls.__name__ = name
         return cls
 

@@ -18,7 +18,7 @@ import time
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 from pathlib import Path
-from typing import Any, TypeAlias
+from typing import Any
 
 import typer
 import typer.completion
@@ -42,8 +42,8 @@ SPECIAL = {"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", "^": r"\(ha", "~
 WIDTH = 72
 
 # Typer does not export the classes of its commands and of their contexts.
-Command: TypeAlias = Any
-Context: TypeAlias = Any
+type Command = Any
+type Context = Any
 
 
 class ManualHook(BuildHookInterface[Any]):

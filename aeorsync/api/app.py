@@ -278,7 +278,7 @@ class App:
             return None
         try:
             match = self._router.find("GET", raw_path)
-        except (RouteError, MethodError):
+        except RouteError, MethodError:
             return None
         if match.endpoint.handler is not downloads.get:
             return None
@@ -330,7 +330,7 @@ class App:
     def _find_endpoint(self, scope: Scope) -> Endpoint | None:
         try:
             return self._router.find(scope["method"], scope["raw_path"]).endpoint
-        except (RouteError, MethodError):
+        except RouteError, MethodError:
             return None
 
 

@@ -162,9 +162,9 @@ class _Borrower:
             # The lender decides how long this takes, so it must not hold up other work.
             with threads.waiting_for_remote(), clones.borrow(request.secret, len(pieces)) as lent:
                 if request.dry_run:
-                    results = list(map(self._examine, lent, pieces))
+                    results = list(map(self._examine, lent, pieces, strict=True))
                 else:
-                    results = list(map(self._clone, lent, pieces, range(len(pieces))))
+                    results = list(map(self._clone, lent, pieces, range(len(pieces)), strict=True))
         except ConnectionRefusedError as error:
             text = "the server runs on another machine, or in a container with its own network"
             raise ConflictError(text) from error

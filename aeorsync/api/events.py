@@ -98,7 +98,7 @@ class _EventFilter:
     positions: FeedPositions  # encrypts event ids for the caller, and has its access
 
     @classmethod
-    def read(cls, call: Call) -> "_EventFilter":
+    def read(cls, call: Call) -> _EventFilter:
         """Parse the filter of a request. Reject a filter that can never match."""
         query = call.query
         kinds = query.text("events")
@@ -277,7 +277,7 @@ def _split_event_id(text: str) -> tuple[int, int] | None:
 
 async def _generate_events(
     call: Call, event_filter: _EventFilter, position: int | None, past: int
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener)

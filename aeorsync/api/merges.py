@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -27,7 +27,6 @@ from aeorsync.storage.text_merges import (
 from aeorsync.wire.conflicts import MergeCheck
 from aeorsync.wire.limits import MIB
 
-T = TypeVar("T")
 _MEMORY_PER_BYTE: Final = 64
 _MAX_MEMORY: Final = 64 * MIB
 """The memory of a merge grows with its lines, whose number `text_merge.MAX_STEPS` limits."""
@@ -90,7 +89,7 @@ def _is_author_write_only(node: Node, path: TreePath, version: Version) -> bool:
     return access is not None and not access.may_read(path)
 
 
-async def _compute(work: Callable[[], T], plan: MergePlan, call: Call | None) -> T:
+async def _compute[T](work: Callable[[], T], plan: MergePlan, call: Call | None) -> T:
     if call is None:
         return await blocking.run(work)
     memory = min(_MAX_MEMORY, _MEMORY_PER_BYTE * sum(one.size for one in plan.contents))

@@ -3,7 +3,6 @@
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
-from typing import TypeVar
 
 from aeorsync.api.state.node import Node
 from aeorsync.core.auth.access import Access
@@ -18,11 +17,10 @@ from aeorsync.storage.commit.resolved_conflicts import PastVersion, discarded_ve
 from aeorsync.storage.content.files import LostChunkError
 from aeorsync.wire.conflicts import RetainedVersion
 
-T = TypeVar("T")
 _BATCH_SIZE = 200
 
 
-def with_discarded_versions(
+def with_discarded_versions[T](
     draft: Draft, path: TreePath, operation: Callable[[Draft], T], access: Access
 ) -> tuple[T, list[RetainedVersion]]:
     """Run an operation in the writer thread and return the versions that it discards.

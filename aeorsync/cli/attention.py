@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from aeorsync.wire.attention import AttentionItem, AttentionReply
 
 
-def fetch_attention(node: TargetNode) -> "list[JsonOf[AttentionItem]] | None":
+def fetch_attention(node: TargetNode) -> list[JsonOf[AttentionItem]] | None:
     """Return what needs the caller's attention, or None if the node is too old to tell."""
     try:
         reply: JsonOf[AttentionReply] = send_request(node, "GET", "/attention")
@@ -29,7 +29,7 @@ def fetch_attention(node: TargetNode) -> "list[JsonOf[AttentionItem]] | None":
 
 
 def render_attention(
-    items: "list[JsonOf[AttentionItem]]", node: TargetNode, *, has_answer: bool, indent: str = "  "
+    items: list[JsonOf[AttentionItem]], node: TargetNode, *, has_answer: bool, indent: str = "  "
 ) -> Iterator[Text]:
     """Render the entries with their commands.
 

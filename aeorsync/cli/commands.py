@@ -21,7 +21,7 @@ import inspect
 from collections.abc import Callable
 from dataclasses import is_dataclass
 from enum import StrEnum
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import typer
 
@@ -29,7 +29,6 @@ from aeorsync.cli.loading import loading_modules
 from aeorsync.cli.output.help_text import Command, Group
 from aeorsync.config.values import CommandError, Exit
 
-F = TypeVar("F", bound=Callable[..., Any])
 _TARGET_OPTIONS: Final = {"--folder", "--held", "--path", "--person", "--pick", "--with-key"}
 """Options that name what a command changes. Dropping a value would leave work undone."""
 
@@ -102,7 +101,11 @@ class Commands(typer.Typer):
     def __init__(self, **options: Any) -> None:  # noqa: ANN401  # typer's
         super().__init__(cls=Group, **options)
 
-    def command(self, name: str | None = None, **options: Any) -> Callable[[F], F]:  # noqa: ANN401
+    def command[F: Callable[..., Any]](
+        self,
+        name: str | None = None,
+        **options: Any,  # noqa: ANN401
+    ) -> Callable[[F], F]:
         """Declare a command. Keyword arguments are passed to typer."""
         declare = super().command(name, cls=_RepeatCheckingCommand, **options)
 
@@ -114,7 +117,7 @@ class Commands(typer.Typer):
 
     def group(
         self, name: str, epilog: str | None = None
-    ) -> "Callable[[Callable[[], None]], Commands]":
+    ) -> Callable[[Callable[[], None]], Commands]:
         """Declare a group of commands, whose help is the docstring of a function."""
 
         def declared(function: Callable[[], None]) -> Commands:

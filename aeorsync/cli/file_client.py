@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final
 
 from aeorsync.cli.amounts import parse_moment
 from aeorsync.cli.commands import UsageError, option
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
     from aeorsync.remote.connection import Connection
 
-T = TypeVar("T")
 
 _INTERRUPT_GRACE_S: Final = 2.0
 """The time allowed for cleanup after Ctrl-C."""
@@ -63,7 +62,7 @@ AtOption = Annotated[
 class InProcessNode(TargetNode):
     """A node whose requests are answered in this process, without a network."""
 
-    open_connection: "Callable[[str], AbstractAsyncContextManager[Connection]]" = field(
+    open_connection: Callable[[str], AbstractAsyncContextManager[Connection]] = field(
         compare=False
     )
 
@@ -117,7 +116,7 @@ def validate_path_argument(text: str, server: ServerOptions | None = None) -> st
 
 
 def _list_root_names(server: ServerOptions) -> set[str]:
-    async def names(client: "AsyncClient") -> set[str]:
+    async def names(client: AsyncClient) -> set[str]:
         return {one.path.removeprefix("/") async for one in client.list("/")}
 
     return run_with_client(server.node, names)
@@ -205,7 +204,7 @@ def parse_at_option(at: str | None, **others: object) -> int | None:
     return parse_moment(at, "--at", use_end=True)
 
 
-async def is_folder(client: "BaseClient", path: str) -> bool:
+async def is_folder(client: BaseClient, path: str) -> bool:
     """Whether a folder is at a path of a server."""
     try:
         return (await client.stat(path)).is_folder
@@ -213,9 +212,9 @@ async def is_folder(client: "BaseClient", path: str) -> bool:
         return False
 
 
-def run_with_client(
+def run_with_client[T](
     node: TargetNode,
-    work: "Callable[[AsyncClient], Awaitable[T]]",
+    work: Callable[[AsyncClient], Awaitable[T]],
     consistency: str | None = None,
 ) -> T:
     """Run ``work`` with a client for a server and return its result.
@@ -272,7 +271,7 @@ def run_with_client(
 def _translate_errors(node: TargetNode) -> Iterator[None]:
     try:
         yield
-    except (StartupError, CommandError, BrokenPipeError):
+    except StartupError, CommandError, BrokenPipeError:
         raise
     except AeorError as error:
         raise to_command_error(node, error) from error

@@ -67,7 +67,7 @@ def find_living_node(node: TargetNode) -> LivingNode:
     return living
 
 
-async def _locate(connection: "Connection") -> LivingNode:
+async def _locate(connection: Connection) -> LivingNode:
     from aeorsync.remote.messages import CALL_TIMEOUT_S  # noqa: PLC0415  # loaded by now
 
     try:

@@ -157,21 +157,21 @@ def _has_other_servers_key(node: TargetNode, status: StatusRecord, server: Serve
 def _server_has_path(node: TargetNode, names: tuple[str, ...], *, is_secret: bool) -> bool:
     """Whether a server has a path. A secret path is one name, and is looked up in a listing."""
 
-    async def has(client: "BaseClient") -> bool:
+    async def has(client: BaseClient) -> bool:
         try:
             if is_secret:
                 return names[0] in {one.name async for one in client.list("/")}
             # Name by name, so that another server does not learn the names of this machine.
             for count in range(len(names)):
                 await client.stat("/" + "/".join(names[: count + 1]))
-        except (NotFoundError, DeniedError, BadRequestError):
+        except NotFoundError, DeniedError, BadRequestError:
             return False
         return True
 
     return run_with_client(node, has)
 
 
-async def _exists_or_is_in_trash(client: "BaseClient", path: str) -> bool:
+async def _exists_or_is_in_trash(client: BaseClient, path: str) -> bool:
     """Whether a path exists on the server or is in its trash."""
     try:
         return await client.exists(path) or bool(await client.trash(path, 1))

@@ -6,7 +6,7 @@
 
 import json
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from aeorsync.cli.commands import flag, option
 from aeorsync.cli.loading import loading_modules
@@ -37,15 +37,6 @@ if TYPE_CHECKING:
 
 JsonResponse = Mapping[str, object]
 """A node's JSON response whose fields are not declared."""
-Reply = TypeVar("Reply", bound=JsonResponse)
-"""The result of a request, whose type the caller declares: ``reply: JsonOf[StatusReply] = ...``.
-
-mypy requires the annotation, and then checks the field names (see `remote.admin.JsonOf`). Assign
-each result to a new variable: after a reassignment, its fields are unchecked in that branch.
-"""
-Shown = TypeVar("Shown", bound=JsonResponse)
-"""The type of the JSON object that a command prints."""
-_Json = TypeVar("_Json")
 
 UrlOption = Annotated[
     str | None,
@@ -130,7 +121,7 @@ def error_text(error: AeorError | OSError) -> str:
     return error.remote_message or error.message
 
 
-def send_request(
+def send_request[Reply: JsonResponse](  # type: ignore[type-var]  # the caller declares it
     node: TargetNode,
     method: str,
     path: str,
@@ -138,8 +129,12 @@ def send_request(
     *,
     deadline_s: float = REQUEST_TIMEOUT_S,
     limits_access: bool = False,
-) -> Reply:  # type: ignore[type-var]  # the caller declares it
+) -> Reply:
     """Send one request to a node.
+
+    The caller declares the type of the result: ``reply: JsonOf[StatusReply] = ...``. mypy requires
+    the annotation, and then checks the field names (see `remote.admin.JsonOf`). Assign each result
+    to a new variable: after a reassignment, its fields are unchecked in that branch.
 
     ``limits_access`` marks a request that may take access away; see
     `cli.admin.unconfirmed_nodes`.
@@ -180,9 +175,9 @@ def _is_cluster_wide(method: str, path: str) -> bool:
     return path.startswith(_CLUSTER_WIDE_ROUTES) or (method, path) == ("GET", "/addresses")
 
 
-def print_response(
+def print_response[Shown: JsonResponse](
     response: Shown,
-    render: "Callable[[Shown], Iterable[RenderableType]]",
+    render: Callable[[Shown], Iterable[RenderableType]],
     *,
     as_json: bool,
 ) -> None:
@@ -197,10 +192,10 @@ def print_response(
     print_lines(*render(escape_json(response)))
 
 
-def escape_json(value: _Json) -> _Json:
+def escape_json[Value](value: Value) -> Value:
     """Return a JSON value with all texts escaped for a terminal."""
     if isinstance(value, str):
-        return cast("_Json", escape_unprintable(value))
+        return cast("Value", escape_unprintable(value))
     if isinstance(value, dict):
-        return cast("_Json", {name: escape_json(inner) for name, inner in value.items()})
-    return cast("_Json", list(map(escape_json, value))) if isinstance(value, list) else value
+        return cast("Value", {name: escape_json(inner) for name, inner in value.items()})
+    return cast("Value", list(map(escape_json, value))) if isinstance(value, list) else value

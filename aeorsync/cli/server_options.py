@@ -12,8 +12,6 @@ from aeorsync.cli.node_requests import (
     JsonResponse,
     KeyOption,
     ProfileOption,
-    Reply,
-    Shown,
     UrlOption,
     print_response,
     send_request,
@@ -53,17 +51,21 @@ class RequestOptions(ServerOptions):
 
     as_json: JsonOption = False
 
-    def request(
+    def request[Reply: JsonResponse](  # type: ignore[type-var]  # the caller declares it
         self, method: str, path: str, body: object = None, *, deadline_s: float = REQUEST_TIMEOUT_S
-    ) -> Reply:  # type: ignore[type-var]  # the caller declares it
+    ) -> Reply:
         """Send one request to the server."""
         return send_request(self.node, method, path, body, deadline_s=deadline_s)
 
-    def limit_access(self, method: str, path: str, body: object = None) -> Reply:  # type: ignore[type-var]  # the caller declares it
+    def limit_access[Reply: JsonResponse](  # type: ignore[type-var]  # the caller declares it
+        self, method: str, path: str, body: object = None
+    ) -> Reply:
         """Send a request that may take access away; see `cli.admin.unconfirmed_nodes`."""
         return send_request(self.node, method, path, body, limits_access=True)
 
-    def show(self, response: Shown, render: "Callable[[Shown], Iterable[RenderableType]]") -> None:
+    def show[Shown: JsonResponse](
+        self, response: Shown, render: Callable[[Shown], Iterable[RenderableType]]
+    ) -> None:
         """Print a response as text or as JSON."""
         print_response(response, render, as_json=self.as_json)
 

@@ -1,12 +1,13 @@
 """Builds command options from the table of node settings."""
 
+from collections.abc import Callable
 from inspect import Parameter, Signature, signature
 from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
 
-from aeorsync.cli.commands import F, option
+from aeorsync.cli.commands import option
 from aeorsync.config.settings import SETTINGS
 
 DataFolderOption = Annotated[Path, option("-D --database FOLDER", "The data folder.")]
@@ -26,7 +27,7 @@ def setting_option(name: str) -> Any:  # noqa: ANN401  # typer.Option also retur
     )
 
 
-def with_setting_options(command: F) -> F:
+def with_setting_options[F: Callable[..., Any]](command: F) -> F:
     """Give a command an option for each setting with a flag, unless it declares that itself.
 
     The command's last parameter, ``**flags``, receives them by the names of the settings.

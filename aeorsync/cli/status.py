@@ -139,9 +139,7 @@ def _check_storage(caller: RequestOptions, node: TargetNode) -> tuple[list[objec
     return msgspec.to_builtins(measured), lines
 
 
-def _require_no_attention(
-    attention: "list[JsonOf[AttentionItem]] | None", node: TargetNode
-) -> None:
+def _require_no_attention(attention: list[JsonOf[AttentionItem]] | None, node: TargetNode) -> None:
     """End the command with a code other than 0, unless the attention list is known to be empty."""
     if attention is None:
         raise _cannot_check(node)
@@ -157,7 +155,7 @@ def _cannot_check(node: TargetNode) -> CommandError:
 
 
 def _render_cluster(
-    reply: "JsonOf[StatusReply]", safety: "JsonOf[SafetyReply] | None", node: TargetNode
+    reply: JsonOf[StatusReply], safety: JsonOf[SafetyReply] | None, node: TargetNode
 ) -> list[RenderableType]:
     """Render the answer and the nodes. An older node knows only its own peer connections."""
     lines = [*render_answer(safety, node), Text()]
@@ -192,7 +190,7 @@ def _render_trash_size(node: TargetNode) -> list[RenderableType]:
 
 
 def _render_older_warnings(
-    reply: "JsonOf[StatusReply]", suspensions: "list[JsonOf[SuspensionItem]]", node: TargetNode
+    reply: JsonOf[StatusReply], suspensions: list[JsonOf[SuspensionItem]], node: TargetNode
 ) -> list[RenderableType]:
     """Render the warnings of a node without an attention list, as it has worded them."""
     backup = reply.get("backup")
@@ -231,8 +229,8 @@ def _show_folders_instead(caller: RequestOptions, node: TargetNode, *, check: bo
 
 
 def _render_status(
-    reply: "JsonOf[StatusReply]",
-    conflicts: "JsonOf[ConflictsReply]",
+    reply: JsonOf[StatusReply],
+    conflicts: JsonOf[ConflictsReply],
     warnings: list[RenderableType],
     expiring: list[Expiry],
     node: TargetNode,
@@ -262,7 +260,7 @@ def _render_status(
 
 
 def _render_long_absence_notice(
-    absence: "JsonOf[Return] | None", node: TargetNode
+    absence: JsonOf[Return] | None, node: TargetNode
 ) -> list[RenderableType]:
     """Render the decision that a node needs after a long absence before it exchanges files."""
     if absence is None:
@@ -285,7 +283,7 @@ def _render_long_absence_notice(
     ]
 
 
-def _render_backup(backup: "JsonOf[BackupStatus] | None") -> Iterator[Text]:
+def _render_backup(backup: JsonOf[BackupStatus] | None) -> Iterator[Text]:
     if backup:
         no_time = "unknown" if (backup["warning"] or "").startswith(UNKNOWN_BACKUP) else "none"
         yield Text(f"  last backup: {format_time(backup['last_success_at'] or 0) or no_time}")
@@ -295,7 +293,7 @@ def _render_backup(backup: "JsonOf[BackupStatus] | None") -> Iterator[Text]:
             yield Text(f"  {NO_BACKUP_ADVICE}", "yellow")
 
 
-def _render_search_problem(search: "JsonOf[SearchState] | None") -> list[RenderableType]:
+def _render_search_problem(search: JsonOf[SearchState] | None) -> list[RenderableType]:
     """Render the reason why search is unavailable, if it is."""
     problem = search.get("problem") if search else None
     return (
@@ -306,7 +304,7 @@ def _render_search_problem(search: "JsonOf[SearchState] | None") -> list[Rendera
 
 
 def _render_exposed_keys(
-    keys: "Sequence[JsonOf[ExposedKey]]", node: TargetNode
+    keys: Sequence[JsonOf[ExposedKey]], node: TargetNode
 ) -> list[RenderableType]:
     """Render the paths of keys found among the synced files, and the steps to take."""
     if not keys:
@@ -335,7 +333,7 @@ def _render_exposed_keys(
     ]
 
 
-def _render_conflict_count(conflicts: "JsonOf[ConflictsReply]", node: TargetNode) -> Text:
+def _render_conflict_count(conflicts: JsonOf[ConflictsReply], node: TargetNode) -> Text:
     count = len(conflicts["items"])
     if not count:
         return Text("  no conflicts", "green")

@@ -7,18 +7,16 @@ can therefore poll with ``await asyncio.wait_for(anext(events), 1)`` without mis
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from aeorsync.moved import add_released_names
 from aeorsync.runtime.concurrency.task_group import cancel_and_wait
 
-T = TypeVar("T")
 
-
-class BatchedIterator(AsyncGenerator[T, None]):
+class BatchedIterator[T](AsyncGenerator[T]):
     """An iterator over the items of all batches, bound to one event loop."""
 
-    def __init__(self, batches: AsyncGenerator[Sequence[T], None]) -> None:
+    def __init__(self, batches: AsyncGenerator[Sequence[T]]) -> None:
         self._batches = batches
         self._items: Iterator[T] = iter(())
         self._pending: asyncio.Task[Sequence[T] | None] | None = None
@@ -82,7 +80,7 @@ def _retrieve_exception(task: asyncio.Task[Any]) -> None:
         task.exception()
 
 
-async def _next_batch(batches: AsyncGenerator[Sequence[T], None]) -> Sequence[T] | None:
+async def _next_batch[T](batches: AsyncGenerator[Sequence[T]]) -> Sequence[T] | None:
     return await anext(batches, None)
 
 

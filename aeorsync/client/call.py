@@ -23,7 +23,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, Generic, Self, TypeAlias, TypeVar
+from typing import Any, Final, Self
 from urllib.parse import quote, urlencode
 
 import msgspec
@@ -56,9 +56,6 @@ from aeorsync.runtime import randomness
 from aeorsync.wire.headers import CONSISTENCY_HEADER, READ_CONSISTENCY_HEADER
 from aeorsync.wire.limits import MIB
 
-T = TypeVar("T")
-C = TypeVar("C", bound="BaseCalls")
-
 LONG_TIMEOUT_S: Final = 600.0
 """Timeout in seconds for a request that processes a whole tree."""
 MAX_RESPONSE_SIZE: Final = 128 * MIB
@@ -69,7 +66,7 @@ _READ_METHODS: Final = frozenset({"GET", "HEAD"})
 IDEMPOTENT_METHODS: Final = frozenset({"GET", "HEAD", "PUT", "DELETE"})
 
 Query = Mapping[str, str | int | bool | None]
-Consistency: TypeAlias = str | int
+Consistency = str | int
 """The number of nodes that must store a change before a call returns.
 
 The value is ``eventual``, ``quorum``, ``strong`` or a number of other nodes. With any value except
@@ -208,7 +205,7 @@ class BaseCalls:
         """Base URL of the server."""
         return self._connection.address
 
-    def with_same_connection(self, kind: type[C]) -> C:
+    def with_same_connection[C: BaseCalls](self, kind: type[C]) -> C:
         """Return another group of calls that shares this connection. Close only one of them."""
         other = kind(self._connection, self._retry_timeout_s)
         other._has_responded = self._has_responded  # noqa: SLF001  # an object of the same base class
@@ -241,14 +238,14 @@ class BaseCalls:
         call = Call(method, path, query=query, body=body, headers=headers, deadline_s=deadline_s)
         return await self._request_json(call, Any)
 
-    async def _request_json(
+    async def _request_json[T](
         self, call: Call, response_type: type[T], consistency: Consistency | None = None
     ) -> T:
         """Make a call and decode its response as the given type."""
         return self._response_as(await self._request_bytes(call, consistency), response_type)
 
-    async def _request_all_items(
-        self, call: Call, page_type: "type[ItemsPage[T]]", consistency: Consistency | None
+    async def _request_all_items[T](
+        self, call: Call, page_type: type[ItemsPage[T]], consistency: Consistency | None
     ) -> list[T]:
         """Return the items of a call's page, and of all pages after it."""
         items: list[T] = []
@@ -259,7 +256,7 @@ class BaseCalls:
                 return items
             call = replace(call, query={**(call.query or {}), "after": page.next})
 
-    def _response_as(self, response: bytes, response_type: type[T]) -> T:
+    def _response_as[T](self, response: bytes, response_type: type[T]) -> T:
         try:
             return msgspec.json.decode(response, type=response_type)
         except DECODE_ERRORS as error:
@@ -309,7 +306,7 @@ class BaseCalls:
 
         return await self._with_retries(once, is_repeatable=True)
 
-    async def _with_retries(
+    async def _with_retries[T](
         self, attempt: Callable[[], Awaitable[T]], *, is_repeatable: bool
     ) -> T:
         """Retry an attempt according to the rules in the module docstring."""
@@ -330,7 +327,7 @@ class BaseCalls:
                 self._has_responded = True
                 return result
 
-    async def sleep_backoff(self, pauses: "Backoff") -> None:
+    async def sleep_backoff(self, pauses: Backoff) -> None:
         """Sleep for the next backoff delay before resuming an interrupted operation."""
         await asyncio.sleep(pauses.next())
 
@@ -351,7 +348,7 @@ class BaseCalls:
         return self._deduplicates
 
 
-class ItemsPage(msgspec.Struct, Generic[T], frozen=True):
+class ItemsPage[T](msgspec.Struct, frozen=True):
     """A list or one page of a list. ``next`` is the cursor for the following page."""
 
     items: list[T]

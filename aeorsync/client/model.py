@@ -206,7 +206,7 @@ class Change(msgspec.Struct, frozen=True):
     id: str
     kind: Literal["enter", "update", "leave", "ready", "reset"]
     entry: Entry | None = None
-    match: "Match | None" = None
+    match: Match | None = None
 
 
 class Key(msgspec.Struct, frozen=True, kw_only=True):

@@ -352,8 +352,8 @@ async def _request_chunks(
 
 
 async def _wait_for_result_or_stall(
-    requests: "set[asyncio.Task[None]]", waiting: Sized
-) -> "set[asyncio.Task[None]]":
+    requests: set[asyncio.Task[None]], waiting: Sized
+) -> set[asyncio.Task[None]]:
     """Wait until a task has ended, or nothing has arrived for `STALL_S`; return the others."""
     while requests:
         before = len(waiting)

@@ -78,7 +78,7 @@ def store_inline(
         )
         stored = [StoredChunk(*chunk) for chunk in received.values()]
         plain = dict(zip(received, repository.receive_chunks(stored), strict=True))
-    except (CorruptError, DiskFullError):
+    except CorruptError, DiskFullError:
         return NO_INLINE
     is_all = (
         may_be_all

@@ -54,7 +54,7 @@ class Profile(msgspec.Struct, frozen=True):
     def __repr__(self) -> str:
         return f"Profile({self.name!r}, {self.url!r})"
 
-    def renamed(self, name: str) -> "Profile":
+    def renamed(self, name: str) -> Profile:
         """Return a copy with another name."""
         return replace(self, name=name)
 
@@ -86,7 +86,7 @@ class Profiles:
         self.file = file
 
     @classmethod
-    def for_current_user(cls, environment: Mapping[str, str] = os.environ) -> "Profiles":
+    def for_current_user(cls, environment: Mapping[str, str] = os.environ) -> Profiles:
         """Return the logins of the user to whom the environment belongs."""
         home = environment.get(HOME_VARIABLE, "")
         if Path(home).is_absolute():  # the standard says to ignore a relative one

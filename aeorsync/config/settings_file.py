@@ -198,7 +198,7 @@ def _edit_text(text: str, change: Callable[[Document], None], file: Path) -> str
         edited = document.as_string()
         if tomllib.loads(edited) == expected:
             return edited.replace("\n", "\r\n") if has_only_crlf else edited
-    except (TOMLKitError, ValueError):
+    except TOMLKitError, ValueError:
         pass
     raise config_error(
         f"{file} is formatted in a way that cannot be edited automatically; nothing was changed. "

@@ -44,11 +44,11 @@ class TargetNode:
         """The URL to send requests to. `url` still identifies the login and its folders."""
         return self.substitute_url or self.url
 
-    def at_named_node(self) -> "TargetNode":
+    def at_named_node(self) -> TargetNode:
         """Return this target for a command that concerns one particular node."""
         return replace(self, is_node_bound=True)
 
-    def at_exact_url(self) -> "TargetNode":
+    def at_exact_url(self) -> TargetNode:
         """Return this target for a command that must not use another address."""
         return replace(self, is_explicit=True)
 

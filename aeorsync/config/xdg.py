@@ -12,7 +12,7 @@ from aeorsync.runtime.system import user
 if TYPE_CHECKING:
     from aeorsync.runtime.system.interface.user import DirectoryKind
 
-_KINDS: Final[Mapping[str, "DirectoryKind"]] = {
+_KINDS: Final[Mapping[str, DirectoryKind]] = {
     "XDG_CONFIG_HOME": "config",
     "XDG_DATA_HOME": "data",
     "XDG_STATE_HOME": "state",

@@ -1,13 +1,10 @@
 """Groups items into batches for reading or writing."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TypeVar, cast
-
-T = TypeVar("T")
-S = TypeVar("S", bound=Sequence[object])
+from typing import cast
 
 
-def batch_by_size(
+def batch_by_size[T](
     items: Iterable[T],
     size_of: Callable[[T], int],
     target_bytes: int,
@@ -29,7 +26,7 @@ def batch_by_size(
         yield batch
 
 
-def split_into_batches(
+def split_into_batches[T](
     sized: Iterable[tuple[T, int]], max_bytes: int, max_items: int | None = None
 ) -> Iterator[list[T]]:
     """Yield items in order, in batches that stay within ``max_bytes`` and ``max_items``.
@@ -48,6 +45,6 @@ def split_into_batches(
         yield batch
 
 
-def batched(items: S, count: int) -> Iterator[S]:
+def batched[S: Sequence[object]](items: S, count: int) -> Iterator[S]:
     """Yield consecutive slices of ``count`` items. The last one may be shorter."""
     return (cast("S", items[start : start + count]) for start in range(0, len(items), count))

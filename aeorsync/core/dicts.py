@@ -2,13 +2,9 @@
 
 from collections import OrderedDict
 from collections.abc import Container, Iterable, Mapping
-from typing import TypeVar
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
-class BoundedDict(OrderedDict[K, V]):
+class BoundedDict[K, V](OrderedDict[K, V]):
     """A dictionary of at most ``limit`` items, which evicts the one that was assigned longest ago.
 
     Reading does not change the order, and costs no more than in a `dict`. To evict the least
@@ -33,17 +29,17 @@ class BoundedDict(OrderedDict[K, V]):
             pass  # another thread has removed items; the next assignment evicts any excess
 
 
-def without_none(items: Mapping[K, V | None]) -> dict[K, V]:
+def without_none[K, V](items: Mapping[K, V | None]) -> dict[K, V]:
     """Return the items whose value is not None."""
     return {key: value for key, value in items.items() if value is not None}
 
 
-def without_keys(items: Mapping[K, V], keys: Container[K]) -> dict[K, V]:
+def without_keys[K, V](items: Mapping[K, V], keys: Container[K]) -> dict[K, V]:
     """Return the items whose key is not among ``keys``."""
     return {key: value for key, value in items.items() if key not in keys}
 
 
-def group_pairs(pairs: Iterable[tuple[K, V]]) -> dict[K, list[V]]:
+def group_pairs[K, V](pairs: Iterable[tuple[K, V]]) -> dict[K, list[V]]:
     """Return the values of each key. Keys and values keep their order."""
     groups: dict[K, list[V]] = {}
     for key, value in pairs:

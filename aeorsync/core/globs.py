@@ -86,7 +86,7 @@ class Glob:
 
     @classmethod
     @lru_cache(MAX_GLOBS)  # a request's globs are parsed to validate them, and again to use them
-    def parse(cls, text: str) -> "Glob":
+    def parse(cls, text: str) -> Glob:
         """Parse ``text`` as a glob."""
         try:
             raw = text.encode()
@@ -207,7 +207,7 @@ class Globs:
     _subtrees: tuple[str, ...] = field(repr=False, compare=False)
 
     @classmethod
-    def parse(cls, texts: Iterable[str]) -> "Globs":
+    def parse(cls, texts: Iterable[str]) -> Globs:
         """Parse ``texts`` as a set of globs."""
         globs: list[Glob] = []
         for text in texts:
@@ -235,7 +235,7 @@ class Globs:
 
 @dataclass(frozen=True, slots=True)
 class _BraceGroup:
-    alternatives: "list[_Sequence]"
+    alternatives: list[_Sequence]
 
 
 # A symbol is `_SLASH`, `_STAR`, `_STARS`, or an expression for exactly one byte.
@@ -429,7 +429,7 @@ class Filter(msgspec.Struct, frozen=True):
     @classmethod
     def parse(
         cls, included: Sequence[str] | None = None, excluded: Sequence[str] | None = None
-    ) -> "Filter":
+    ) -> Filter:
         """Return the filter of two lists of globs; None and an empty list mean the same."""
         return cls(
             Globs.parse(included) if included else None,

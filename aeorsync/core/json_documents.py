@@ -25,7 +25,6 @@ import re
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
-from typing import TypeAlias
 
 import msgspec
 
@@ -41,7 +40,7 @@ _PIECE_SIZE = 1 << 17
 """Bytes that are parsed at a time, and members that are written at a time."""
 _MAX_SEPARATOR_TRIES = 8
 _OBJECT = re.compile(rb"[ \t\r\n]*\{")
-_Object: TypeAlias = dict[str, msgspec.Raw]
+type _Object = dict[str, msgspec.Raw]
 _decode_object = msgspec.json.Decoder(_Object).decode
 _validate_json = msgspec.json.Decoder(msgspec.Raw).decode
 

@@ -254,7 +254,7 @@ def resolve_link(link_path: TreePath, target: str) -> TreePath | None:
             base.append(component)
     try:
         return parse("/" + "/".join(base))
-    except (BadRequestError, NotFoundError):
+    except BadRequestError, NotFoundError:
         return None
 
 

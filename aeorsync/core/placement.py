@@ -156,7 +156,7 @@ def add_stand_ins(
 
 
 @lru_cache(32)
-def _replay_history(sites: tuple[ContentNode, ...], copies: int) -> "_Layout":
+def _replay_history(sites: tuple[ContentNode, ...], copies: int) -> _Layout:
     """Replay the membership history. The result is cached and must not be modified."""
     layout = _Layout(copies, {site.node_id: site.zone for site in sites})
     events = []

@@ -7,7 +7,7 @@ import re
 from typing import AnyStr, cast
 
 
-def lazy_regex(pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
+def lazy_regex[AnyStr: (bytes, str)](pattern: AnyStr, flags: int = 0) -> re.Pattern[AnyStr]:
     """Return an object with the methods of the compiled pattern. `re`'s functions reject it."""
     return cast("re.Pattern[AnyStr]", _LazyRegex(pattern, flags))
 

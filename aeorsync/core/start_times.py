@@ -55,5 +55,5 @@ def _iso_time_to_ms(text: str) -> int | None:
     try:
         at = datetime.fromisoformat(text)
         return None if at.tzinfo is None else round(at.timestamp() * 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

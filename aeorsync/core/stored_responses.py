@@ -53,7 +53,7 @@ class ResponseKey:
     key: bytes
 
     @classmethod
-    def derive(cls, owner: bytes, text: str) -> "ResponseKey":
+    def derive(cls, owner: bytes, text: str) -> ResponseKey:
         """Derive the name and key from an id.
 
         ``owner`` is the 16-byte identifier of the sender.

@@ -21,7 +21,6 @@ An entry has exactly one encoding in bytes (`encode_entry`), because trees are c
 
 from collections.abc import Iterable, Iterator
 from enum import IntEnum
-from typing import TypeAlias
 
 import msgspec
 
@@ -30,10 +29,10 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.hlc import MAX_STAMP, TICK_BITS
 from aeorsync.errors import DECODE_ERRORS, BadRequestError
 
-Dot: TypeAlias = tuple[int, int]
+type Dot = tuple[int, int]
 """(incarnation u64, n >= 1): the permanent identifier of a version."""
 
-Vector: TypeAlias = tuple[tuple[int, int], ...]
+type Vector = tuple[tuple[int, int], ...]
 """(incarnation, highest n seen), strictly sorted by incarnation."""
 
 HASH_SIZE = 32

@@ -18,7 +18,7 @@ policies.
 
 from collections.abc import Callable, Iterable
 from itertools import chain
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.core.equivalent_paths import unicode_forms
 from aeorsync.core.globs import Filter
@@ -26,7 +26,7 @@ from aeorsync.core.paths import ROOT, TreePath, is_inside
 from aeorsync.core.policies import PolicyTable
 from aeorsync.errors import BadRequestError
 
-Filters: TypeAlias = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
+type Filters = tuple[tuple[str, ...] | None, tuple[str, ...] | None]
 """Globs of the paths that pass, None for all; and globs of exceptions, None for no exception."""
 
 EVERYTHING: Final[Filters] = (None, None)

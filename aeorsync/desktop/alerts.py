@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from enum import StrEnum
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -35,7 +35,7 @@ _MAX_LINE_LENGTH: Final = 200
 _HISTORY_FILE: Final = "notified.json"
 _STATES_AFTER_A_PASS: Final = {FolderState.SYNCED, FolderState.CONFLICTS, FolderState.PROBLEMS}
 
-_AlertKey: TypeAlias = tuple[str, str, str]
+type _AlertKey = tuple[str, str, str]
 
 
 class AlertKind(StrEnum):

@@ -75,7 +75,7 @@ def run(on_started: Callable[[], None]) -> None:
             monitoring.result()
 
 
-def _create_tray(monitor: Monitor) -> "Tray":
+def _create_tray(monitor: Monitor) -> Tray:
     try:
         from aeorsync.desktop.tray import Tray  # noqa: PLC0415  # needs libraries of the system
     except ImportError as error:

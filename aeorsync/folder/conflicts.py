@@ -130,9 +130,9 @@ async def _resolve_identical_versions(
     pick = next((one.version for one in versions if one.executable), remote_state.version)
     try:
         await context.server.resolve(context.scope.absolute(path), pick, remote_state.etag or None)
-    except (NotFoundError, PreconditionError):
+    except NotFoundError, PreconditionError:
         pass  # another client resolved it first, or has written since
-    except (BadRequestError, DeniedError):
+    except BadRequestError, DeniedError:
         return False
     context.remaining.has_remote_changes = True
     return True

@@ -140,7 +140,7 @@ class PassStats(msgspec.Struct):
         """Whether any path was synced."""
         return bool(self.synced_paths) or self.has_forgotten_paths
 
-    def add_transfer(self, transfer: "PassStats") -> None:
+    def add_transfer(self, transfer: PassStats) -> None:
         """Count a finished background transfer, which may have begun in an earlier pass."""
         self.bytes_sent += transfer.bytes_sent
         self.bytes_received += transfer.bytes_received
@@ -232,14 +232,14 @@ class PassContext(msgspec.Struct):
     missing_directories: frozenset[str] | None = None
     refilled_paths: set[str] = set()
     unsent_renames: dict[str, str] = {}
-    lender: "Lender | None" = None
+    lender: Lender | None = None
 
     @property
     def request_sizer(self) -> RequestSizer:
         """The estimator that chooses how many bytes one request carries."""
         return self.transfers.request_sizer
 
-    def for_background_transfer(self) -> "PassContext":
+    def for_background_transfer(self) -> PassContext:
         """Return a context with its own statistics, for a transfer that outlives the pass."""
         return PassContext(
             self.root,
@@ -255,7 +255,7 @@ class PassContext(msgspec.Struct):
             lender=self.lender,
         )
 
-    def without_progress(self) -> "PassContext":
+    def without_progress(self) -> PassContext:
         """Return a context with the same statistics, for steps whose caller counts them."""
 
         def report(event: Event) -> None:

@@ -27,14 +27,14 @@ _UNUSED_TEMP_FILE_TAG: Final = "0" * 8
 
 
 async def fetch_closed_bits(
-    client: "ReadCalls", path: str, *, snapshot: str | None = None, fork: str | None = None
+    client: ReadCalls, path: str, *, snapshot: str | None = None, fork: str | None = None
 ) -> int:
     """Return the closed bits of a directory on the server; 0 if this key finds none there."""
     from aeorsync.folder.model.entry_state import to_remote_state  # noqa: PLC0415  # slow to load
 
     try:
         entry = await client.stat(path, snapshot=snapshot, fork=fork)
-    except (NotFoundError, DeniedError):
+    except NotFoundError, DeniedError:
         return 0
     return to_remote_state(entry).closed
 

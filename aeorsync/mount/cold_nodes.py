@@ -7,9 +7,9 @@ every file. Asking it to forget them could deadlock a process that is being kill
 import sqlite3
 from collections.abc import Iterable
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
-ColdNode: TypeAlias = tuple[int, int, str, int, int, int]
+type ColdNode = tuple[int, int, str, int, int, int]
 """A node's number, its parent's number, and its name, inode, identity and lookup count."""
 
 _SETUP: Final = """

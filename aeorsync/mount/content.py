@@ -48,7 +48,7 @@ class ContentReader:
         self._shared = _Shared(Fetcher(connect), cache)
         self._copy_slots = asyncio.Semaphore(_COPY_CONNECTIONS)
 
-    def open(self, file: RemoteFile) -> "FileReader":
+    def open(self, file: RemoteFile) -> FileReader:
         """Return a reader for a file, without any I/O. The caller must close it."""
         shared, key = self._shared, (file.content, file.size)
         content = shared.contents.get(key)
@@ -113,7 +113,7 @@ class FileReader:
         file: Where to fetch from. It may be replaced by a file with the same content.
     """
 
-    def __init__(self, shared: "_Shared", content: "_Content", file: RemoteFile) -> None:
+    def __init__(self, shared: _Shared, content: _Content, file: RemoteFile) -> None:
         self.file = file
         self._shared = shared
         self._content = content
@@ -278,7 +278,7 @@ class _Content:
 
     def request(
         self, file: RemoteFile, numbers: list[int], slots: asyncio.Semaphore
-    ) -> "set[_Transfer]":
+    ) -> set[_Transfer]:
         """Return the transfers that bring some blocks, starting those that are needed."""
         for run in _runs([number for number in numbers if number not in self.pending]):
             transfer = _Transfer(self._shared, self, file, run, slots)

@@ -322,7 +322,7 @@ class Namespace:
     ) -> None:
         try:
             await commit_rewrites(self._on_demand, rewrites, directories)
-        except (AeorError, TimeoutError):
+        except AeorError, TimeoutError:
             # A full pass finds out what was committed, and creates the new directories.
             self._on_demand.report_changes([(FileChange.EVERYTHING, "")])
             raise

@@ -41,7 +41,7 @@ class Node(msgspec.Struct, eq=False, gc=False):
     """
 
     number: int
-    parent: "Node | None"
+    parent: Node | None
     name: str
     inode: int
     identity: int

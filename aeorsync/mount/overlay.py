@@ -12,7 +12,7 @@ import stat
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, closing, nullcontext, suppress
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.core import modes
 from aeorsync.folder.disk import names, temp_names
@@ -27,7 +27,7 @@ from aeorsync.runtime.system import files, volumes
 from aeorsync.runtime.system.interface.files import FileDescriptor, posix_error
 from aeorsync.runtime.system.interface.volumes import Space
 
-Entry: TypeAlias = os.stat_result | FileRow
+type Entry = os.stat_result | FileRow
 """A local entry, or an online-only file. Both are tuples, so test for `os.stat_result`."""
 
 _FIRST_RETRY_S: Final = 0.001

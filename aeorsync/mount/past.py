@@ -104,7 +104,7 @@ def _forged_text(reason: str) -> str:
 
 async def _list_snapshot(
     client: BaseClient, scope: RemoteScope, snapshot: str, on_problem: Callable[[str, str], None]
-) -> AsyncGenerator[list[PastEntry], None]:
+) -> AsyncGenerator[list[PastEntry]]:
     top = scope.absolute("")
     try:
         is_folder = (await client.stat(top, snapshot=snapshot)).is_folder
@@ -172,7 +172,7 @@ def _key(path: str) -> bytes:
 
 async def _list_at_time(
     client: BaseClient, scope: RemoteScope, at: int, on_problem: Callable[[str, str], None]
-) -> AsyncGenerator[list[PastEntry], None]:
+) -> AsyncGenerator[list[PastEntry]]:
     top = scope.absolute("")
     # The names in a private folder must not reach the system's temporary directory.
     with closing(_Table(may_use_disk=not client.is_private)) as table:

@@ -78,6 +78,6 @@ async def is_server_reachable(on_demand: MountBridge) -> bool:
     try:
         async with asyncio.timeout(_PROBE_TIMEOUT_S):
             await require_server(on_demand)
-    except (AeorError, TimeoutError):
+    except AeorError, TimeoutError:
         return False
     return True

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from datetime import datetime, timedelta
 from email.utils import parsedate_to_datetime
-from typing import Final, TypeVar
+from typing import Final
 
 import requests
 from acme import challenges, client, crypto_util, errors, messages
@@ -24,8 +24,6 @@ from aeorsync.errors import ConflictError, UnavailableError
 from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.wire.public_address import TXT_PLACEHOLDER
-
-T = TypeVar("T")
 
 _DNS_DELAY_S: Final = 10.0
 """Seconds for a provider's name servers to learn a new TXT record."""
@@ -194,7 +192,7 @@ class Authority:
                 f"The certificate authority could not verify the name: {'; '.join(details)}."
             )
 
-    async def _call(self, request: Callable[[], T]) -> T:
+    async def _call[T](self, request: Callable[[], T]) -> T:
         try:
             return await blocking.run(request)
         except messages.Error as error:

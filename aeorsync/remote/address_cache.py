@@ -12,7 +12,7 @@ import os
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 from urllib.parse import urlsplit
 
 import msgspec
@@ -27,8 +27,6 @@ from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import locks
 from aeorsync.wire.addresses import AddressList
 from aeorsync.wire.limits import MIB
-
-T = TypeVar("T")
 
 MAX_LIST_SIZE: Final = MIB
 """Maximum size of an address list in bytes."""
@@ -114,7 +112,7 @@ class KnownAddresses(msgspec.Struct, frozen=True):
         """All known URLs."""
         return list(self.nodes_by_url | self.routes)
 
-    def with_route(self, url: str, route: Route) -> "KnownAddresses":
+    def with_route(self, url: str, route: Route) -> KnownAddresses:
         """Return a copy with the route for a URL."""
         return replace(self, routes=_with_newest(self.routes, url, route))
 
@@ -215,7 +213,7 @@ def _is_https_origin(url: str) -> bool:
     return found is not None and 0 < int(found["port"] or 1) <= _MAX_PORT
 
 
-def _with_newest(items: Mapping[str, T], url: str, value: T) -> dict[str, T]:
+def _with_newest[T](items: Mapping[str, T], url: str, value: T) -> dict[str, T]:
     """Return the items with a new last one, dropping the oldest if there are too many."""
     others = [(key, one) for key, one in items.items() if key != url]
     return dict([*others, (url, value)][-_MAX_REMEMBERED:])

@@ -106,7 +106,7 @@ class AddressRace:
             self._has_searched, self._search_at = True, now + _RETRY_S
 
 
-def close_late_connection(task: "asyncio.Task[Http1Connection]") -> None:
+def close_late_connection(task: asyncio.Task[Http1Connection]) -> None:
     """Close a connection that was made too late."""
     if not task.cancelled() and task.exception() is None:
         task.result().abort()

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -15,10 +15,8 @@ from aeorsync.remote.messages import CALL_TIMEOUT_S, request_id_header
 from aeorsync.wire.headers import ACK_REPORT, UNCONFIRMED
 from aeorsync.wire.unconfirmed import Unconfirmed
 
-_Struct = TypeVar("_Struct")
 
-
-class JsonOf(dict[str, Any], Generic[_Struct]):
+class JsonOf[Struct](dict[str, Any]):
     """The type of one of the server's structs as decoded JSON. For annotations only.
 
     mypy checks field names and types against the struct (``tests/tools/json_types.py``). The value

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterator, Callable, Coroutine
 from http import HTTPStatus
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import httpx
 
@@ -11,8 +11,8 @@ from aeorsync.errors import CorruptError
 
 NO_CONTENT: Final = "it is damaged or unreadable in the backup, or only other nodes store it"
 """The reason that is reported for a file whose content the backup cannot supply."""
-_Message: TypeAlias = dict[str, Any]
-_Application: TypeAlias = Callable[..., Coroutine[Any, Any, None]]
+type _Message = dict[str, Any]
+type _Application = Callable[..., Coroutine[Any, Any, None]]
 
 
 class BackupTransport(httpx.AsyncBaseTransport):

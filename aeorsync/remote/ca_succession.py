@@ -116,7 +116,7 @@ async def _fetch_successions(connect: OpenUnverified) -> Sequence[Succession]:
             status, body = await _request_rotations(await connect())
         if status == HTTPStatus.OK:
             return parse_successions(body)
-    except (OSError, httpx.TransportError, httpx.InvalidURL, BadRequestError):
+    except OSError, httpx.TransportError, httpx.InvalidURL, BadRequestError:
         return ()
     if status in _BUSY_STATUSES:
         raise ConnectionError(

@@ -86,7 +86,7 @@ def _list_query_addresses() -> list[str]:
 
 
 async def _collect_urls(
-    queriers: Sequence["AsyncZeroconf"],
+    queriers: Sequence[AsyncZeroconf],
     fingerprint: str,
     cluster_name: str | None,
     timeout_s: float,
@@ -99,10 +99,10 @@ async def _collect_urls(
     lookups: dict[str, asyncio.Task[None]] = {}
     has_result = asyncio.Event()
 
-    def question_type(zeroconf: "Zeroconf") -> DNSQuestionType:
+    def question_type(zeroconf: Zeroconf) -> DNSQuestionType:
         return DNSQuestionType.QU if zeroconf.unicast else DNSQuestionType.QM
 
-    async def resolve(zeroconf: "Zeroconf", name: str) -> None:
+    async def resolve(zeroconf: Zeroconf, name: str) -> None:
         try:
             info = AsyncServiceInfo(SERVICE_TYPE, name)
             if await info.async_request(zeroconf, timeout_s * 1000, question_type(zeroconf)):
@@ -117,7 +117,7 @@ async def _collect_urls(
         if urls:
             has_result.set()
 
-    def on_service(zeroconf: "Zeroconf", name: str, **_: object) -> None:
+    def on_service(zeroconf: Zeroconf, name: str, **_: object) -> None:
         if name not in lookups and len(lookups) < _MAX_SERVICES:
             lookups[name] = asyncio.create_task(resolve(zeroconf, name))
 

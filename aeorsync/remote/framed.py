@@ -22,7 +22,7 @@ NO_BASES: Final[DeltaBases] = {}
 
 async def stream_frames(
     connection: Connection, request: Request, pace: Pacer | None = None
-) -> AsyncGenerator[list[Frame], None]:
+) -> AsyncGenerator[list[Frame]]:
     """Send a request and yield the frames of its response as they arrive.
 
     Raises BadRequestError if the response violates the protocol or has no end frame, and
@@ -48,7 +48,7 @@ async def fetch_chunks(  # chunk IDs and transfer options
     manner: ChunkFetchMode | None = None,
     encoding: Encoding = Encoding.ZSTD,
     pace: Pacer | None = None,
-) -> AsyncGenerator[list[Chunk | Delta], None]:
+) -> AsyncGenerator[list[Chunk | Delta]]:
     """Fetch chunks and yield each once as it arrives. Close the iterator to stop.
 
     Chunks that the node lacks or does not allow us to read are omitted. The data has not yet been

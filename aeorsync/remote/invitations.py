@@ -10,7 +10,7 @@ already has are sent only over connections that their cluster's CA has verified.
 
 import asyncio
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import urlsplit
 
 import msgspec
@@ -39,8 +39,6 @@ from aeorsync.wire.invitations import (
     RedeemReply,
     RedeemRequest,
 )
-
-T = TypeVar("T")
 
 CODE_INVALID_TEXT: Final = "This code has expired, was already used, or was mistyped too often."
 _MAX_ATTEMPTS: Final = 5
@@ -126,14 +124,14 @@ async def _post_with_retries(
     return await _post(connection, path, request, RedeemReply)
 
 
-async def _post(connection: Connection, path: str, body: object, shape: type[T]) -> T:
+async def _post[T](connection: Connection, path: str, body: object, shape: type[T]) -> T:
     data = msgspec.json.encode(body)
     return _read_json(
         connection, await connection.call("POST", path, data, deadline_s=_DEADLINE_S), shape
     )
 
 
-def _read_json(connection: Connection, data: bytes, shape: type[T]) -> T:
+def _read_json[T](connection: Connection, data: bytes, shape: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=shape)
     except DECODE_ERRORS as error:

@@ -345,7 +345,7 @@ class NodeSelector:
                         break
             if line.status == HTTPStatus.OK:
                 self._lists[line] = parse_address_list(bytes(body))
-        except (TimeoutError, httpx.TransportError):
+        except TimeoutError, httpx.TransportError:
             line.abort()
             return None
         except BadRequestError as error:

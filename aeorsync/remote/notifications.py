@@ -72,7 +72,7 @@ def _send(url: str, title: str, body: str) -> str:
     return str(service.service_name)
 
 
-def _explain_failure(service_name: str, result: "AppriseResult") -> str:
+def _explain_failure(service_name: str, result: AppriseResult) -> str:
     for entry in result.logs():
         if status := _HTTP_STATUS.search(entry.message):
             return f"the service ({service_name}) responded with HTTP status {status[1]}"

@@ -8,7 +8,7 @@ import asyncio
 from base64 import b64encode
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any, Final, NamedTuple, TypeVar
+from typing import Annotated, Any, Final, NamedTuple
 from urllib.parse import quote, urlsplit
 
 import httpx
@@ -45,8 +45,6 @@ _HEADERS: Final = {
     "Accept-Encoding": "identity",
     "User-Agent": "aeorsync",
 }
-
-T = TypeVar("T")
 
 
 class ProviderError(UnavailableError):
@@ -233,7 +231,7 @@ def _require_encrypted(url: str) -> None:
     raise ProviderError(f"the provider's address {url!r:.200} is not an https:// URL")
 
 
-async def _request(
+async def _request[T](
     url: str,
     kind: type[T],
     headers: dict[str, str] | None = None,

@@ -13,14 +13,11 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError, Future
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial
-from typing import Any, Generic, ParamSpec, TypeVar
+from typing import Any
 
 from aeorsync.errors import UnavailableError
 from aeorsync.runtime import clock
 from aeorsync.runtime.concurrency import threads
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class ProcessorMeter:
@@ -30,7 +27,7 @@ class ProcessorMeter:
         self.seconds = 0.0
 
 
-class ThreadCall(Generic[T]):
+class ThreadCall[T]:
     """A call for another thread, in a copy of the caller's context."""
 
     __slots__ = ("_context", "_function", "is_cancelled")
@@ -120,7 +117,7 @@ def raise_if_cancelled() -> None:
         raise asyncio.CancelledError
 
 
-async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call blocking code in a thread and return its result.
 
     If the caller is cancelled, a call that has not started is skipped, and a running call is
@@ -136,13 +133,13 @@ async def run(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     return await _await_future(future, on_cancel=cancel_call)
 
 
-def submit(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+def submit[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> Future[T]:
     """Start a call of blocking code in a thread; `await_result` waits for it."""
     call = partial(_call_wrapping_stop_iteration, partial(function, *args, **kwargs))
     return threads.worker_pool().submit(call)
 
 
-async def run_shielded(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_shielded[**P, T](function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Like `run`, but make the call even if the caller is cancelled before it starts.
 
     Use this function to close resources: a file left open for writing would appear to be in use.
@@ -150,7 +147,7 @@ async def run_shielded(function: Callable[P, T], *args: P.args, **kwargs: P.kwar
     return await await_result(submit(function, *args, **kwargs))
 
 
-async def await_result(future: Future[T]) -> T:
+async def await_result[T](future: Future[T]) -> T:
     """Return the result of a future that a thread completes.
 
     When the caller is cancelled, this still waits for the thread, and then raises the cancellation
@@ -169,7 +166,7 @@ def _shield_from_anyio() -> AbstractContextManager[object]:
     return anyio.CancelScope(shield=True)
 
 
-def _call_wrapping_stop_iteration(function: Callable[[], T]) -> T:
+def _call_wrapping_stop_iteration[T](function: Callable[[], T]) -> T:
     try:
         return function()
     except StopIteration as error:
@@ -178,7 +175,7 @@ def _call_wrapping_stop_iteration(function: Callable[[], T]) -> T:
         raise RuntimeError(message) from error
 
 
-async def _await_future(future: Future[T], on_cancel: Callable[[], object] | None) -> T:
+async def _await_future[T](future: Future[T], on_cancel: Callable[[], object] | None) -> T:
     if not future.done():
         completion = Completion()
         future.add_done_callback(partial(_set_from_thread, asyncio.get_running_loop(), completion))

@@ -11,14 +11,13 @@ as reading and hashing, and less when the base does not help.
 
 from collections.abc import Callable
 from functools import partial
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 import zstandard
 
 from aeorsync.errors import CorruptError
 from aeorsync.wire.limits import MAX_CHUNK
 
-T = TypeVar("T")
 _LEVEL = 1
 SAMPLE_SIZE = 4096
 _SAMPLING_THRESHOLD = 64 * 1024
@@ -40,7 +39,7 @@ def _delta_parameters(base_size: int) -> zstandard.ZstdCompressionParameters:
     )
 
 
-class _ObjectPool(Generic[T]):
+class _ObjectPool[T]:
     """A pool of objects, each used by one thread at a time.
 
     The pool grows to the peak number in concurrent use. A compressor per thread would take a MiB

@@ -21,7 +21,7 @@ def verify_password(password: str, stored: str) -> bool:
     """Whether a password matches a stored hash."""
     try:
         return argon2id.verify(stored.encode(), _encode_password(password))
-    except (InvalidkeyError, ValueError):
+    except InvalidkeyError, ValueError:
         return False
 
 

@@ -1,9 +1,8 @@
 """Defines how long-running work reports its progress."""
 
 from collections.abc import Callable
-from typing import TypeAlias
 
-Progress: TypeAlias = Callable[[str, int, int], None]
+type Progress = Callable[[str, int, int], None]
 """A callback that receives the activity, the amount completed and the total (0 if unknown)."""
 
 

@@ -93,7 +93,7 @@ class _LogLines(io.RawIOBase):
     def fileno(self) -> int:
         return self._descriptor
 
-    def write(self, data: "ReadableBuffer") -> int:
+    def write(self, data: ReadableBuffer) -> int:
         written = bytes(data)
         for line in filter(None, written.splitlines()):
             self._log.write(line[:_MAX_LINE_BYTES])

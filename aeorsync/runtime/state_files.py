@@ -13,15 +13,12 @@ the caller decides what follows:
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, CorruptError
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import files
-
-T = TypeVar("T")
 
 
 class StateFileError(CorruptError):
@@ -37,7 +34,7 @@ class StateFileError(CorruptError):
         _warn_once(f"{self.message}. {consequence}")
 
 
-def read(file: Path, parse: Callable[[bytes], T], *, max_bytes: int = -1) -> T | None:
+def read[T](file: Path, parse: Callable[[bytes], T], *, max_bytes: int = -1) -> T | None:
     """Return what ``parse`` makes of a file, or None if the file does not exist.
 
     ``parse`` rejects damaged content with `BadRequestError` or one of `DECODE_ERRORS`.
@@ -45,7 +42,7 @@ def read(file: Path, parse: Callable[[bytes], T], *, max_bytes: int = -1) -> T |
     try:
         with files.open_reader(file) as reader:
             return parse(reader.read(max_bytes))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise StateFileError(file, error) from error
@@ -53,7 +50,7 @@ def read(file: Path, parse: Callable[[bytes], T], *, max_bytes: int = -1) -> T |
         raise StateFileError(file) from error
 
 
-def read_json(file: Path, shape: type[T]) -> T | None:
+def read_json[T](file: Path, shape: type[T]) -> T | None:
     """Like `read`, for JSON of a given shape."""
     return read(file, lambda data: msgspec.json.decode(data, type=shape))
 

@@ -28,7 +28,7 @@ class IndexChanges:
             self.texts = set()
             self.needs_full_search = True
 
-    def merge(self, other: "IndexChanges") -> None:
+    def merge(self, other: IndexChanges) -> None:
         """Add all changes of another collection."""
         self.add(other.keys, other.texts)
         self.needs_full_search |= other.needs_full_search

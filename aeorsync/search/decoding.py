@@ -122,7 +122,7 @@ def _declared_codec(declared: str | None) -> str | None:
     """Return the codec for a declared encoding, or None if it is not a text encoding."""
     try:
         name = None if declared is None else codecs.lookup(declared).name
-    except (LookupError, ValueError):
+    except LookupError, ValueError:
         return None
     return (
         _SUPERSETS.get(name, name) if name is not None and _DECLARABLE_CODECS.match(name) else None

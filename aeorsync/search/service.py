@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 import msgspec
 
@@ -29,8 +29,6 @@ from aeorsync.search.index_updater import RETRY_DELAY_MS, IndexUpdater
 from aeorsync.search.worker import IndexerProcess
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.repository import Repository
-
-T = TypeVar("T")
 
 CATCH_UP_TIMEOUT_S: Final = 0.3
 """Seconds that a search waits for the latest changes to be indexed."""
@@ -170,7 +168,7 @@ class SearchService:
         finally:
             self._watchers.remove(on_change)
 
-    def read(self, work: Callable[[sqlite3.Connection], T]) -> T | None:
+    def read[T](self, work: Callable[[sqlite3.Connection], T]) -> T | None:
         """Read from the index, or return None if it is still being created. Blocking.
 
         Raises `UnavailableError` if the index is unreadable. A damaged index is deleted.

@@ -103,7 +103,7 @@ class ConflictMerger:
             else:
                 _log.info("conflict was merged", path=path, version=version.id)
 
-    async def _submit_merge(self, path: TreePath) -> "Future[Version]":
+    async def _submit_merge(self, path: TreePath) -> Future[Version]:
         node = self._node
         operation = await prepare_merge(node, path, by_policy=True)
         intent = Intent(write_check=node.member.write_rejection_reason_at)

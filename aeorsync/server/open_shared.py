@@ -54,7 +54,7 @@ def require_shared_store_support() -> None:
         raise config_error(text)
 
 
-def open_shared_store(location: SharedStoreLocation, folder: Path | None = None) -> "SharedStore":
+def open_shared_store(location: SharedStoreLocation, folder: Path | None = None) -> SharedStore:
     """Open or create the store in the database and the bucket. Blocking.
 
     ``folder`` is the data folder of this process, or None if it needs none.

@@ -15,7 +15,7 @@ import dataclasses
 import socket
 from collections.abc import Awaitable, Callable
 from ipaddress import IPv4Address
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -47,8 +47,6 @@ from aeorsync.runtime.system import network
 from aeorsync.storage.store.local_records import LocalRecord, LocalRecordStore, as_json
 from aeorsync.wire.port_mapping import MappingProtocol, MappingState, PortMappingStatus
 from aeorsync.wire.router_messages import NONCE_SIZE
-
-T = TypeVar("T")
 
 RENEWAL_INTERVAL_S: Final = 60.0
 _MIN_RENEWAL_INTERVAL_S: Final = 5.0
@@ -406,7 +404,7 @@ class PortMapper:
             self._record = record
 
 
-async def _call(
+async def _call[T](
     function: Callable[[Gateway, MappingRequest], Awaitable[T]],
     gateway: Gateway,
     request: MappingRequest,

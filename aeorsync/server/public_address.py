@@ -321,7 +321,7 @@ class PublicAddress:
         self._context = context
         log.info("trusted certificate issued", name=public.name)
 
-    def _open_authority(self, public: PublicName) -> "Authority":
+    def _open_authority(self, public: PublicName) -> Authority:
         from aeorsync.remote import acme  # noqa: PLC0415  # slow to load
 
         key = _ACCOUNT_RECORD.read(self._store)

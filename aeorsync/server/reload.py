@@ -13,7 +13,7 @@ import asyncio
 import ssl
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -23,7 +23,7 @@ from aeorsync.remote.trust import load_trust
 from aeorsync.runtime import blocking
 from aeorsync.runtime.log import get_logger
 
-SettingsReader: TypeAlias = Callable[[], Settings]
+type SettingsReader = Callable[[], Settings]
 _RESTART_ONLY_SETTINGS: Final = ("data", "host", "port")
 
 log = get_logger(__name__)

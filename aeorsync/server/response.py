@@ -56,7 +56,7 @@ class _CasePreservingName(bytes):
 
     __slots__ = ()
 
-    def lower(self) -> "_CasePreservingName":
+    def lower(self) -> _CasePreservingName:
         return self
 
 

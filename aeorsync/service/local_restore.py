@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 from urllib.parse import quote
 
 from msgspec.structs import asdict, replace
@@ -63,8 +63,6 @@ from aeorsync.service.overlaps import refuse_other_users_overlaps, refuse_overla
 from aeorsync.service.status_writer import StatusWriter
 from aeorsync.service.user_records import user_registry
 
-T = TypeVar("T")
-
 CLOSE_TIMEOUT_S: Final = 60.0
 """How long another process may take to close the folder."""
 LEFT_OUT_REASON: Final = "it is deselected or ignored, so it is not synced on this computer"
@@ -99,7 +97,7 @@ class DiskComparison:
 class ClientRunner(Protocol):
     """Runs work with a client for the folder's server. Blocking."""
 
-    def __call__(self, work: Callable[[BaseClient], Awaitable[T]], /) -> T:
+    def __call__[T](self, work: Callable[[BaseClient], Awaitable[T]], /) -> T:
         """Return the result of ``work``, or raise `CommandError`."""
 
 

@@ -86,7 +86,7 @@ class _BackingRunner(FolderRunner):
         root: Path,
         ledger: Path,
         client: FolderClient,
-        private: "PrivateServer | None",
+        private: PrivateServer | None,
         options: Options,
     ) -> FolderSync:
         path, on_demand = self._folder.remote.path, self._mount.on_demand

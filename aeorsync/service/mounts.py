@@ -168,7 +168,7 @@ class MountPoint:
         self.scratch = folder / "past"
 
     @classmethod
-    def at(cls, home: Path, directory: Path) -> "MountPoint":
+    def at(cls, home: Path, directory: Path) -> MountPoint:
         """Return the mount point for a path without symlinks. ``home`` is the state directory."""
         return cls(home / _MOUNTS / _derive_id(str(directory)))
 

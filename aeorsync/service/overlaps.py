@@ -150,7 +150,7 @@ class SyncMarker(msgspec.Struct, frozen=True):
     include: tuple[str, ...] = ()
     exclude: tuple[str, ...] = ()
 
-    def overlaps_with(self, other: "SyncMarker") -> bool:
+    def overlaps_with(self, other: SyncMarker) -> bool:
         """Whether one folder's uploads can reach the other folder."""
         is_inside = self.places[-1] in other.places or other.places[-1] in self.places
         return is_inside and not self.direction == other.direction != "both"

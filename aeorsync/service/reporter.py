@@ -216,7 +216,7 @@ class Reporter:
         except NotFoundError:
             self._paused_until_s = now_s + _UNSUPPORTED_PAUSE_S
             await self._disconnect()
-        except (AeorError, OSError, TimeoutError):
+        except AeorError, OSError, TimeoutError:
             await self._disconnect()  # the next report uses the login and address of its time
         else:
             if condition == _FORGOTTEN:

@@ -383,8 +383,8 @@ class FolderRunner:
         root: Path,
         ledger: Path,
         client: FolderClient,
-        private: "PrivateServer | None",
-        options: "Options",
+        private: PrivateServer | None,
+        options: Options,
     ) -> FolderSync:
         return FolderSync(
             root,
@@ -431,7 +431,7 @@ class FolderRunner:
 
     async def _open_private(
         self, client: FolderClient, *, is_known_plain: bool
-    ) -> "PrivateServer | None":
+    ) -> PrivateServer | None:
         """Return the private folder that is synced; None for a plain one."""
         folder = self._folder.at_path(self._current_path)
         record = self._record
@@ -486,7 +486,7 @@ class FolderRunner:
             await self._update_settings()
             return exit_code_for_outcome(outcome, sync.status())
 
-    async def _check_after_each_pass(self, watcher: "Watcher") -> None:
+    async def _check_after_each_pass(self, watcher: Watcher) -> None:
         while True:
             await self._pass_ended.wait()
             self._pass_ended.clear()

@@ -208,7 +208,7 @@ class Watcher:
     def _explain_failure(self, error: Exception) -> str:
         try:
             return explain_failure(error, self._folder, self._node)
-        except (AeorError, OSError):  # the advice depends on the logins, which cannot be read
+        except AeorError, OSError:  # the advice depends on the logins, which cannot be read
             return explain_failure(error, self._folder, None)
 
     # After ``sync forget``

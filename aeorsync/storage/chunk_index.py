@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import cache
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from aeorsync.core.auth.access import EVERYTHING, Access, Op
 from aeorsync.core.chunks.manifest import manifest_piece_ids
@@ -28,8 +28,6 @@ from aeorsync.runtime.system import files
 from aeorsync.storage.repository import Repository
 from aeorsync.storage.store.database import insert_rows
 from aeorsync.storage.tree.views import View, is_system_key
-
-T = TypeVar("T")
 
 RETRY_MS: Final = 60_000
 """Time after which a lookup rereads a file that lacked a manifest piece."""
@@ -161,7 +159,7 @@ class ChunkIndex:
                     with suppress(FileNotFoundError):
                         files.remove(Path(f"{self._path}{suffix}"))
 
-    def _transact(self, work: Callable[[sqlite3.Connection], T]) -> T:
+    def _transact[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
         """Run ``work`` in a transaction. If the database fails, retry with an empty database."""
         with self._lock:
             with suppress(sqlite3.DatabaseError), self._open(self._path) as db:

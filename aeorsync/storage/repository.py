@@ -5,7 +5,6 @@ To read, open a `view`; to write, pass an operation to `commit`: see `storage.pl
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 from concurrent.futures import Future
-from typing import TypeVar
 
 import msgspec
 
@@ -36,8 +35,6 @@ from aeorsync.storage.store.rate_limited_clock import RateLimitedClock
 from aeorsync.storage.tree.nodes import TreeNodeStore
 from aeorsync.storage.tree.snapshot_records import FORKS, SNAPSHOTS
 from aeorsync.storage.tree.views import is_system_key
-
-T = TypeVar("T")
 
 
 class MergeCounts(msgspec.Struct, frozen=True):
@@ -116,7 +113,7 @@ class Repository(PlainRepository):
         """Replaced tree nodes that a commit will remove once no open view needs them."""
         return frozenset(self.store.pins.dropped_nodes())
 
-    def run_sweep(self, work: Callable[[], T]) -> "Future[T]":
+    def run_sweep[T](self, work: Callable[[], T]) -> Future[T]:
         """Run ``work``, which removes chunks or tree nodes, in the writer thread between commits.
 
         From then on, each commit checks that the chunks of its new files are still held; see
@@ -159,7 +156,7 @@ class Repository(PlainRepository):
 
     # Trees of snapshots and forks
 
-    def recheck_trees(self) -> "Future[None]":
+    def recheck_trees(self) -> Future[None]:
         """Recompute which tree nodes snapshots and forks need. See `TreeRetention`."""
         return self._writer.submit(lambda draft: self._retention.update(draft.view), alone=True)
 
@@ -256,7 +253,7 @@ class Repository(PlainRepository):
 
     def merge_peer_entries(
         self, items: Sequence[tuple[bytes, Entry]], via: int
-    ) -> "Future[MergeCounts]":
+    ) -> Future[MergeCounts]:
         """Merge a peer's entries into the local trees, in one commit.
 
         The caller has validated the entries and stored their chunks, except where a folder limits
@@ -285,7 +282,7 @@ class Repository(PlainRepository):
         )
         return MergeCounts(len(changed), conflicts, files)
 
-    def remove_tombstones(self, tombstones: Sequence[tuple[bytes, Entry]]) -> "Future[int]":
+    def remove_tombstones(self, tombstones: Sequence[tuple[bytes, Entry]]) -> Future[int]:
         """Remove tombstones from the trees. `core.replication.knowledge` defines when.
 
         Tombstones that have changed meanwhile are kept. The future returns the number removed.

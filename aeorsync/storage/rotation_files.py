@@ -10,7 +10,7 @@ not replicated, and backups omit them.
 """
 
 from pathlib import Path
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 from uuid import UUID
 
 import msgspec
@@ -27,7 +27,6 @@ _PENDING_FILE: Final = "rotation.json"
 _NODE_KEY_FILE: Final = "node.key"
 _KNOWN_NODES_FILE: Final = "node-keys.json"
 FILE_NAMES: Final = (_PENDING_FILE, _NODE_KEY_FILE, _KNOWN_NODES_FILE)
-T = TypeVar("T")
 
 
 class KnownMember(msgspec.Struct, frozen=True):
@@ -195,7 +194,7 @@ class RotationFiles:
         files.restore_ownership(self._folder, [path])  # root may run the command for a service
 
 
-def _read(path: Path, shape: type[T], remedy: str) -> T | None:
+def _read[T](path: Path, shape: type[T], remedy: str) -> T | None:
     try:
         return state_files.read_json(path, shape)
     except StateFileError as error:

@@ -25,7 +25,7 @@ def parse_date(text: str) -> int | None:
         if parts is None or parts[9]:  # no date, or one that is not in GMT
             return None
         return int(datetime(*parts[:6], tzinfo=UTC).timestamp())
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -31,7 +31,7 @@ class MarkdownElement(msgspec.Struct, omit_defaults=True):
     """
 
     tag: str
-    children: "list[MarkdownElement | str]" = []
+    children: list[MarkdownElement | str] = []
     target: str | None = None
     is_wiki_link: bool = False
     number: int | None = None

@@ -62,7 +62,7 @@ class Tree:
     folders: set[str] = field(default_factory=set)
 
     @classmethod
-    def from_repository(cls, repository: Repository, *, system: bool) -> "Tree":
+    def from_repository(cls, repository: Repository, *, system: bool) -> Tree:
         """Build the tree of all live entries."""
         tree = cls()
         with repository.view() as view:
@@ -77,7 +77,7 @@ class Tree:
                     tree.folders.add(path)
         return tree
 
-    def copy(self) -> "Tree":
+    def copy(self) -> Tree:
         return Tree(dict(self.files), dict(self.links), set(self.folders))
 
     def apply(self, reply: DiffReply) -> None:
@@ -122,7 +122,7 @@ class JsonReader:
         while self.read_next_page().more:
             pass
 
-    def copy(self) -> "JsonReader":
+    def copy(self) -> JsonReader:
         return JsonReader(self.repository, self.sieve, self.is_peer, self.token, self.tree.copy())
 
 

@@ -87,7 +87,7 @@ async def _blocks(response: httpx.Response) -> AsyncIterator[str]:
 class ServedNode:
     """A node that listens on a socket."""
 
-    here: "RunningNode"
+    here: RunningNode
     url: str
     server: uvicorn.Server
 
@@ -121,7 +121,7 @@ class ServedNode:
 
 
 @asynccontextmanager
-async def serve_node(here: "RunningNode", **settings: Any) -> AsyncIterator[ServedNode]:
+async def serve_node(here: RunningNode, **settings: Any) -> AsyncIterator[ServedNode]:
     """Serve a node on the loopback; ``settings`` are uvicorn's."""
     config = uvicorn.Config(
         here.app, lifespan="off", log_config=None, proxy_headers=False, **settings

@@ -464,7 +464,7 @@ async def test_stream_ends_when_its_token_expires_even_while_busy(
 
 
 async def test_event_generator_is_closed_when_the_connection_breaks() -> None:
-    async def endless() -> AsyncGenerator[bytes, None]:
+    async def endless() -> AsyncGenerator[bytes]:
         while True:
             yield b"x"
 
@@ -483,7 +483,7 @@ def pulse(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def open_stream(
     app: App, token: str, send: Send, path: str = "/events/me", *, asks: bool = True
-) -> "asyncio.Task[None]":
+) -> asyncio.Task[None]:
     """Open a stream whose client never disconnects."""
     fields = {"Authorization": f"Bearer {token}", **(EVENT_STREAM_HEADERS if asks else {})}
     headers = [(name.lower().encode(), text.encode()) for name, text in fields.items()]

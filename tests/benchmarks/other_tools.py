@@ -228,7 +228,7 @@ class SyncthingDaemon:
         connections = self.ask("GET", "/rest/system/connections")["connections"]
         return sum(connection["connected"] for connection in connections.values())
 
-    def meet(self, *others: "SyncthingDaemon") -> None:
+    def meet(self, *others: SyncthingDaemon) -> None:
         """Add other devices, and share the folder with them."""
         for other in others:
             device = {

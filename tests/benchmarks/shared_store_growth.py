@@ -39,7 +39,7 @@ SHAPE = "wide"
 ROUNDS = 3
 
 
-def move(folder: Path, flags: Sequence[str], note: "Note") -> str:
+def move(folder: Path, flags: Sequence[str], note: Note) -> str:
     """Bring a data folder into the shared store; returns the new root key."""
     command = [sys.executable, "-m", "aeorsync", "move", "-D", str(folder), "--to", "shared"]
     began = time.perf_counter()
@@ -67,7 +67,7 @@ def stored(conninfo: str) -> int:
     return int(rows[0][0])
 
 
-def read(node: NodeProcess, size: int, note: "Note") -> None:
+def read(node: NodeProcess, size: int, note: Note) -> None:
     """One file after the other, and the first pages of the folder that has them all."""
     line, source = Line(node), random.Random(size)
     for name, query in (
@@ -91,7 +91,7 @@ def read(node: NodeProcess, size: int, note: "Note") -> None:
     note("a read, p99", percentile(took, 0.99), "ms")
 
 
-def write(site: Site, note: "Note") -> None:
+def write(site: Site, note: Note) -> None:
     """Small files through one process and through more, in turns."""
     rates = defaultdict[int, list[float]](list)
     work = defaultdict[int, list[float]](list)

@@ -18,7 +18,7 @@ class Source:
         self.coming: asyncio.Queue[list[int]] = asyncio.Queue()
         self.is_closed = False
 
-    async def batches(self) -> AsyncGenerator[list[int], None]:
+    async def batches(self) -> AsyncGenerator[list[int]]:
         try:
             while batch := await self.coming.get():
                 yield batch
@@ -68,7 +68,7 @@ def test_an_abandoned_iterator_is_closed() -> None:
 
 
 def test_error_is_raised_once_after_the_preceding_items() -> None:
-    async def batches() -> AsyncGenerator[list[int], None]:
+    async def batches() -> AsyncGenerator[list[int]]:
         yield [1]
         raise ZeroDivisionError
 

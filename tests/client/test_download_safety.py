@@ -49,31 +49,31 @@ def staged_name(to: Path) -> Path:
 
 
 @pytest.fixture
-def sentinel(tmp_path: Path) -> Path:
+def bystander(tmp_path: Path) -> Path:
     (tmp_path / "outside").mkdir()
     made = tmp_path / "outside/secret"
-    made.write_text("sentinel")
+    made.write_text("bystander")
     return made
 
 
 def test_a_temporary_file_of_another_user_is_not_written_to(
-    tmp_path: Path, sentinel: Path
+    tmp_path: Path, bystander: Path
 ) -> None:
     """Class A: a hard link or symlink is planted at the download's temporary path."""
     to = tmp_path / "a"
     staged = staged_name(to)
-    os.link(sentinel, staged)
+    os.link(bystander, staged)
     fetch(to, entry())
     assert to.read_bytes() == BODY
     to.unlink()
-    staged.symlink_to(sentinel)
+    staged.symlink_to(bystander)
     with pytest.raises(OSError, match="symbolic links"):
         fetch(to, entry())
     staged.unlink()
     os.mkfifo(staged)
     with pytest.raises(ConflictError):
         fetch(to, entry())
-    assert sentinel.read_text() == "sentinel"
+    assert bystander.read_text() == "bystander"
     assert not to.exists()
 
 
@@ -95,16 +95,16 @@ def test_download_works_on_a_file_system_without_permission_bits(
 
 
 def test_symlink_at_the_destination_is_replaced_and_not_followed(
-    tmp_path: Path, sentinel: Path
+    tmp_path: Path, bystander: Path
 ) -> None:
     """Class A: rsync CVE-2024-12747."""
     to = tmp_path / "a"
-    to.symlink_to(sentinel)
+    to.symlink_to(bystander)
     with pytest.raises(ConflictError):
         fetch(to, entry(), overwrite=False)
     fetch(to, entry())
     assert to.read_bytes() == BODY
-    assert sentinel.read_text() == "sentinel"
+    assert bystander.read_text() == "bystander"
 
 
 LARGE = bytes(2 << 20)
@@ -195,7 +195,7 @@ def test_an_invalid_symlink_target_is_reported(tmp_path: Path, target: str) -> N
 
 
 def test_no_name_from_the_server_escapes_the_destination_folder(
-    tmp_path: Path, sentinel: Path
+    tmp_path: Path, bystander: Path
 ) -> None:
     """Class B: tarfile CVE-2007-4559, Actual Sync CVE-2026-3089."""
     bad = {one.text for one in NAMES if one.verdict is not Verdict.KEPT and one.text.isprintable()}
@@ -206,28 +206,28 @@ def test_no_name_from_the_server_escapes_the_destination_folder(
         # Files below an invalid folder are not reported separately.
         assert any(f"/{text}".startswith(path) for path in problems), text
     assert [one.name for one in (tmp_path / "in").rglob("*") if one.is_file()] == ["honest"]
-    assert sentinel.read_text() == "sentinel"
-    assert [one.name for one in sentinel.parent.iterdir()] == ["secret"]
+    assert bystander.read_text() == "bystander"
+    assert [one.name for one in bystander.parent.iterdir()] == ["secret"]
 
 
-def test_nothing_is_written_through_a_symlink(tmp_path: Path, sentinel: Path) -> None:
+def test_nothing_is_written_through_a_symlink(tmp_path: Path, bystander: Path) -> None:
     """Class A: git CVE-2024-32002: an existing symlink, and one sent along with its contents."""
     (tmp_path / "in").mkdir()
-    (tmp_path / "in/here").symlink_to(sentinel.parent)
+    (tmp_path / "in/here").symlink_to(bystander.parent)
     names = [f"/{folder}/{name}" for folder in ("here", "told") for name in ("secret", "new")]
     problems = get(
         tmp_path / "in",
         force=True,
-        symlinks_added=[link_entry("/told", str(sentinel.parent))],
+        symlinks_added=[link_entry("/told", str(bystander.parent))],
         files_added=[file_entry(name) for name in names],
     )
     assert "/here" in problems
-    assert sentinel.read_text() == "sentinel"
-    assert [one.name for one in sentinel.parent.iterdir()] == ["secret"]
+    assert bystander.read_text() == "bystander"
+    assert [one.name for one in bystander.parent.iterdir()] == ["secret"]
 
 
 def test_nothing_is_written_through_a_symlink_swapped_in_concurrently(
-    tmp_path: Path, sentinel: Path
+    tmp_path: Path, bystander: Path
 ) -> None:
     """Class A: rsync CVE-2026-53795: a parent directory changes between check and use."""
     root, away = tmp_path / "in", tmp_path / "away"
@@ -239,7 +239,7 @@ def test_nothing_is_written_through_a_symlink_swapped_in_concurrently(
         while not done.is_set():
             try:
                 place.rename(away)
-                place.symlink_to(sentinel.parent)
+                place.symlink_to(bystander.parent)
                 time.sleep(0.0002)
                 place.unlink()
                 away.rename(place)
@@ -256,5 +256,5 @@ def test_nothing_is_written_through_a_symlink_swapped_in_concurrently(
     finally:
         done.set()
         thread.join()
-    assert sentinel.read_text() == "sentinel"
-    assert [one.name for one in sentinel.parent.iterdir()] == ["secret"]
+    assert bystander.read_text() == "bystander"
+    assert [one.name for one in bystander.parent.iterdir()] == ["secret"]

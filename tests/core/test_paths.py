@@ -139,7 +139,7 @@ def test_a_key_in_the_system_namespace_is_for_peers_only() -> None:
 def test_any_bytes_are_a_key_or_refused(key: bytes) -> None:
     try:
         path = paths.parse_key(key, allow_system=False)
-    except (BadRequestError, NotFoundError):
+    except BadRequestError, NotFoundError:
         return
     assert paths.to_key(path) == key
 

@@ -61,7 +61,7 @@ class GatedClient(AsyncClient):
 
     async def chunks(
         self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
-    ) -> AsyncGenerator[Chunk | Delta, None]:
+    ) -> AsyncGenerator[Chunk | Delta]:
         number = self.asked - self.passes
         self.asked += 1
         if 0 <= number < len(self.gates):
@@ -96,7 +96,7 @@ class DamagingClient(AsyncClient):
 
     async def chunks(
         self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
-    ) -> AsyncGenerator[Chunk | Delta, None]:
+    ) -> AsyncGenerator[Chunk | Delta]:
         async for chunk in super().chunks(ids, bases, checked=checked):
             wrong = bytes([chunk.stored[0] ^ 1]) + bytes(chunk.stored[1:])
             yield chunk if checked else chunk._replace(stored=wrong)
@@ -273,7 +273,7 @@ class InterruptedClient(AsyncClient):
 
     async def chunks(
         self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
-    ) -> AsyncGenerator[Chunk | Delta, None]:
+    ) -> AsyncGenerator[Chunk | Delta]:
         if self.is_down:
             raise UnavailableError("no server is listening")
         async for chunk in super().chunks(ids, bases, checked=checked):

@@ -104,7 +104,7 @@ def test_each_edited_chunk_gets_its_old_version_as_a_base_although_sizes_differ(
     sizes = [70 * KIB] * 3 + [250 * KIB] * 3
     old, new = ([chunk_id(b"%s %d" % (age, at)) for at in range(6)] for age in (b"old", b"new"))
     download = Mock()
-    download.synced.chunks = b"".join(map(CHUNK_REFERENCE.pack, old, sizes))
+    download.synced.chunks = b"".join(map(CHUNK_REFERENCE.pack, old, sizes, strict=True))
     download.remote.chunks, download.remote.size = b"".join(new), sum(sizes)
     bases = find_delta_bases(download, old)
     assert [old[at] in bases[new[at]] for at in range(6)] == [True] * 6
@@ -138,7 +138,7 @@ def test_a_corrupt_delta_falls_back_to_whole_chunks_in_both_directions(
 
     async def fetch_spoiled(
         self: SyncCalls, *given: object, **more: bool
-    ) -> AsyncGenerator[Chunk | Delta, None]:
+    ) -> AsyncGenerator[Chunk | Delta]:
         async for one in fetch(self, *given, **more):
             yield spoiled(one)
 

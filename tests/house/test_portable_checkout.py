@@ -1,14 +1,11 @@
 """Windows and macOS can check out this repository and install the package from it."""
 
 import re
-import runpy
 import subprocess
-import sys
 import tomllib
 import unicodedata
 from collections import Counter
 
-import pytest
 from packaging.requirements import Requirement
 
 from tests.support.checkout import ROOT, repository_files

@@ -34,7 +34,7 @@ def exists(method: str, path: str) -> bool:
     """Whether the server knows a path, as a page or an example writes it."""
     try:
         ROUTER.find(method, path.partition("?")[0].encode())
-    except (RouteError, MethodError):
+    except RouteError, MethodError:
         return False
     return True
 

@@ -53,7 +53,11 @@ def test_install_rejects_an_unknown_option(tmp_path: Path) -> None:
 
 
 def copy_of_install(folder: Path) -> Path:
-    locks = ("generated/requirements.txt", "generated/package-lock.json", "console/package-lock.json")
+    locks = (
+        "generated/requirements.txt",
+        "generated/package-lock.json",
+        "console/package-lock.json",
+    )
     sources = ("scripts/install", "aeorsync/__init__.py", "pyproject.toml", "requirements.lock")
     for name in (*sources, *(f"tests/{lock}" for lock in locks)):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)

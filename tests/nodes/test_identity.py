@@ -105,7 +105,7 @@ def test_node_with_an_imported_key_does_not_fetch_the_old_key_by_joining(tmp_pat
 # A lost root key
 
 
-def reset(folder: Path, *flags: str, code: int = 0) -> "subprocess.CompletedProcess[str]":
+def reset(folder: Path, *flags: str, code: int = 0) -> subprocess.CompletedProcess[str]:
     return aeorsync("emergency-reset", "-D", folder, *flags, code=code)
 
 

@@ -97,7 +97,7 @@ def is_as_it_was(folder: Path, sound: Path) -> bool:
     rows, records = said_by_the_sound(sound)
     try:
         return rows_of(folder) == rows and records_of(folder) == records
-    except (sqlite3.Error, OSError):
+    except sqlite3.Error, OSError:
         return False
 
 

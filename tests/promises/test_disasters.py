@@ -46,7 +46,7 @@ class Laptop:
         return inherited | own
 
     @contextmanager
-    def running(self, *words: str) -> Iterator["subprocess.Popen[str]"]:
+    def running(self, *words: str) -> Iterator[subprocess.Popen[str]]:
         """Start a command, and end it afterwards if it still runs."""
         module = probed_client.MODULE if "--watch" in words else "aeorsync"
         with subprocess.Popen(

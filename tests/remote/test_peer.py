@@ -167,7 +167,10 @@ async def test_events_are_yielded_in_order_and_unknown_events_are_skipped() -> N
     told = {"hello": HelloEvent(5, 6, "00", 7, "1"), "root": RootChangedEvent("01", 8)}
     told["heartbeat"] = Heartbeat(ClockReadings(1, 2, 5))
     peer, due = (
-        Peer(encode_event("weather", {"sun": True}), *map(encode_event, told, told.values())),
+        Peer(
+            encode_event("weather", {"sun": True}),
+            *map(encode_event, told, told.values(), strict=True),
+        ),
         [],
     )
     events = peer.remote.stream_events(9, 1, due.append)

@@ -63,7 +63,7 @@ async def _cancel_by_anyio(work: Callable[[], None], started: threading.Event) -
 @pytest.mark.parametrize("cancel", [_cancel_by_asyncio, _cancel_by_anyio])
 @pytest.mark.parametrize("fails", [False, True])
 async def test_cancelled_caller_waits_for_the_thread_to_finish(
-    cancel: Callable[[Callable[[], None], threading.Event], "asyncio.Future[None]"], *, fails: bool
+    cancel: Callable[[Callable[[], None], threading.Event], asyncio.Future[None]], *, fails: bool
 ) -> None:
     started, done = threading.Event(), threading.Event()
 

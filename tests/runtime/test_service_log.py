@@ -36,7 +36,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @contextmanager
-def unattended(*words: str, **variables: str) -> Iterator["subprocess.Popen[bytes]"]:
+def unattended(*words: str, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
     """Run a command as cron and launchd do."""
     discarded = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.DEVNULL)
     command = [sys.executable, "-m", "aeorsync", *words]
@@ -89,7 +89,7 @@ def test_the_log_of_a_node_has_no_root_key(home: Path) -> None:
     assert key_file.read_text().strip()[-32:] not in read_log(home, "node")
 
 
-def crash(process: "subprocess.Popen[bytes]") -> None:
+def crash(process: subprocess.Popen[bytes]) -> None:
     resource.prlimit(process.pid, resource.RLIMIT_CORE, (0, 0))
     process.send_signal(signal.SIGSEGV)
     assert process.wait(60) == -signal.SIGSEGV

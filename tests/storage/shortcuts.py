@@ -13,7 +13,7 @@ from aeorsync.storage.snapshots import snapshots
 from aeorsync.storage.store.base import StoredChunk
 from tests.storage.stores import lose_chunks
 from tests.support.cycles import put_large
-from tests.support.repositories import T, commit_operation, entry_at, put
+from tests.support.repositories import commit_operation, entry_at, put
 
 
 def winner(node: Repository, path: str) -> Version:
@@ -83,7 +83,7 @@ def lose_record(node: Repository, folder: str) -> list[StoredChunk]:
     return lost
 
 
-def commit_alone(node: Repository, operation: Callable[..., T], *values: object) -> T:
+def commit_alone[T](node: Repository, operation: Callable[..., T], *values: object) -> T:
     """Commit an operation on snapshots or forks and wait until it is durable."""
     return snapshots.commit(node, lambda draft: operation(node, draft, *values)).result(30)
 

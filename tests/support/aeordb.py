@@ -172,7 +172,8 @@ class AeorDB:
     def create_sync_token(self) -> str:
         now = int(time.time())
         claims = {"sub": ROOT_USER, "iss": "aeordb", "iat": now, "exp": now + 300, "scope": "sync"}
-        return jwt.encode(claims, Ed25519PrivateKey.from_private_bytes(self.seed), "EdDSA")
+        key = Ed25519PrivateKey.from_private_bytes(self.seed)
+        return jwt.encode(claims, jwt.Key.load(key, "EdDSA"))
 
     def join(self, url: str, token: str, advertise: str) -> None:
         """``--join URL --join-token TOKEN``, as its command line does at start."""
@@ -316,7 +317,7 @@ class AeorDB:
         try:
             claims: dict[str, Any] = jwt.decode(
                 token,
-                key,
+                jwt.Key.load(key, "EdDSA"),
                 ["EdDSA"],
                 issuer="aeordb",
                 leeway=60,
@@ -370,7 +371,8 @@ class AeorDB:
         now = int(time.time())
         claims = {"sub": ROOT_USER, "iss": "aeordb", "iat": now, "exp": now + 604_800}
         key = Ed25519PrivateKey.from_private_bytes(self.seed)
-        return JSONResponse({"token": jwt.encode(claims, key, "EdDSA"), "expires_in": 604_800})
+        token = jwt.encode(claims, jwt.Key.load(key, "EdDSA"))
+        return JSONResponse({"token": token, "expires_in": 604_800})
 
     async def _serve_join(self, request: Request) -> Response:
         claims = self._claims(request)

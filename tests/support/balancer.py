@@ -75,7 +75,7 @@ class Balancer:
             response = connection.getresponse()
             response_body = response.read()
             connection.close()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             request.send_response(502)
             request.send_header("Content-Length", "0")
             request.end_headers()

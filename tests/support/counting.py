@@ -69,7 +69,7 @@ class Counts:
     calls: Counter[str] = field(default_factory=Counter)
     system_calls: Counter[str] = field(default_factory=Counter)
 
-    def __add__(self, other: "Counts") -> "Counts":
+    def __add__(self, other: Counts) -> Counts:
         return Counts(self.calls + other.calls, self.system_calls + other.system_calls)
 
 

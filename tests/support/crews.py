@@ -12,12 +12,9 @@ from concurrent.futures import Future
 from functools import cached_property, partial
 from random import Random
 from threading import Condition
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.support.virtual_loop import Loop
-
-T = TypeVar("T")
-
 
 _ENDED = frozenset({"FINISHED", "CANCELLED", "CANCELLED_AND_NOTIFIED"})
 
@@ -61,7 +58,7 @@ class Light(Future[Any]):
         return super().result(timeout)
 
 
-def _made(future: "Future[T]", call: Callable[[], T]) -> "Future[T]":
+def _made[T](future: Future[T], call: Callable[[], T]) -> Future[T]:
     if future.set_running_or_notify_cancel():
         try:
             future.set_result(call())
@@ -78,7 +75,7 @@ class InlineAttendant:
         self._is_waited_for = is_waited_for
         self._is_busy = False
 
-    def create_future(self) -> "Future[Any]":
+    def create_future(self) -> Future[Any]:
         return Light()
 
     def notify(self) -> None:
@@ -97,7 +94,7 @@ class InlineAttendant:
 class InlineCrew:
     """See `runtime.concurrency.threads.WorkerPool`."""
 
-    def submit(self, call: Callable[[], T]) -> "Future[T]":
+    def submit[T](self, call: Callable[[], T]) -> Future[T]:
         future = Light()
         try:
             future.set_result(call())
@@ -129,12 +126,12 @@ class DelayedAttendant(InlineAttendant):
     """Processes work after a short delay."""
 
     def __init__(
-        self, crew: "DelayedCrew", serve: Callable[[], bool], is_waited_for: Callable[[], bool]
+        self, crew: DelayedCrew, serve: Callable[[], bool], is_waited_for: Callable[[], bool]
     ) -> None:
         super().__init__(serve, is_waited_for)
         self._crew = crew
 
-    def create_future(self) -> "Future[Any]":
+    def create_future(self) -> Future[Any]:
         return _Promise(self)
 
     def call_later(self) -> None:
@@ -168,7 +165,7 @@ class DelayedCrew:
         delay = self._chance.random() * (0.002 if slow < 0.95 else 0.2)
         self._loop.call_later(delay, call)
 
-    def submit(self, call: Callable[[], T]) -> "Future[T]":
+    def submit[T](self, call: Callable[[], T]) -> Future[T]:
         future: Future[T] = Future()
         self.later(partial(_made, future, call))
         return future

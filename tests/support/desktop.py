@@ -91,7 +91,7 @@ class DesktopClient:
             try:
                 reply = self._http.post("/auth/token", json={"api_key": self.key})
                 self._bearer = str(reply.json()["token"])
-            except (httpx.HTTPError, KeyError, ValueError):
+            except httpx.HTTPError, KeyError, ValueError:
                 self._bearer = self.key
         return self._bearer
 

@@ -131,7 +131,7 @@ class DesktopSession:
     def __exit__(self, *_: object) -> None:
         self._processes.close()
 
-    def start_program(self, *command: object, **options: Any) -> "subprocess.Popen[str]":
+    def start_program(self, *command: object, **options: Any) -> subprocess.Popen[str]:
         """Start a program that ends with the session. Its output goes to ``NAME.log``."""
         words = list(map(str, command))
         with (self.directory / f"{Path(words[0]).name}.log").open("a") as log:
@@ -143,9 +143,7 @@ class DesktopSession:
         self._processes.callback(_stop, process)
         return process
 
-    def run_program(
-        self, *command: object, **variables: str
-    ) -> "subprocess.CompletedProcess[str]":
+    def run_program(self, *command: object, **variables: str) -> subprocess.CompletedProcess[str]:
         """Run a program to completion in the home directory."""
         return subprocess.run(
             list(map(str, command)),
@@ -158,19 +156,19 @@ class DesktopSession:
             check=False,
         )
 
-    def start(self, *arguments: object, **options: Any) -> "subprocess.Popen[str]":
+    def start(self, *arguments: object, **options: Any) -> subprocess.Popen[str]:
         """Start an aeorsync command in the background."""
         return self.start_program(sys.executable, "-m", "aeorsync", *arguments, **options)
 
     def run(
         self, *arguments: object, code: int | None = 0, **variables: str
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         """Run an aeorsync command, and check its exit code."""
         done = self.run_program(sys.executable, "-m", "aeorsync", *arguments, **variables)
         assert code in {None, done.returncode}, done.stdout + done.stderr
         return done
 
-    def start_app(self) -> "subprocess.Popen[str]":
+    def start_app(self) -> subprocess.Popen[str]:
         """Start ``aeorsync desktop``, and wait until it is running."""
         app = self.start("desktop", stdout=subprocess.PIPE)
         assert app.stdout is not None
@@ -298,7 +296,7 @@ def _variant(signature: str, value: object) -> object:
     return Variant(signature, value)
 
 
-def _stop(process: "subprocess.Popen[str]") -> None:
+def _stop(process: subprocess.Popen[str]) -> None:
     process.terminate()
     try:
         process.wait(30)

@@ -37,7 +37,7 @@ class KilledError(BaseException):
 class HookedTransport(httpx.AsyncBaseTransport):
     """Connects one client to one host without a socket."""
 
-    def __init__(self, host: "Host") -> None:
+    def __init__(self, host: Host) -> None:
         self.host = host
         self.hook: Hook | None = None
 

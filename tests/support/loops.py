@@ -4,15 +4,13 @@ import asyncio
 import inspect
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 loop_factory: Callable[[], asyncio.AbstractEventLoop] | None = None
 """Replaced by the fixture ``virtual_time``."""
 
 
-def run(coroutine: Coroutine[Any, Any, T], seconds: float = 30) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T], seconds: float = 30) -> T:
     """Run a coroutine in a new event loop, with a timeout."""
 
     async def bounded() -> T:

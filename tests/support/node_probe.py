@@ -173,7 +173,7 @@ def _is_primitive(frame: FrameType) -> bool:
     return f"{frame.f_globals.get('__name__')}:{frame.f_code.co_qualname}".startswith(_PRIMITIVES)
 
 
-def _describe_work(task: "asyncio.Task[Any]") -> str | None:
+def _describe_work(task: asyncio.Task[Any]) -> str | None:
     """Return what a task is doing, or None if it only waits for something to do."""
     frames = [frame for frame in _suspended_frames(task.get_coro()) if not _is_primitive(frame)]
     names = [frame.f_code.co_qualname for frame in frames]
@@ -219,9 +219,7 @@ class _Probe:
             self._gate, self._loop = gate, asyncio.get_running_loop()
             open_gate(gate, node)
 
-        async def count_sent(
-            call: Any, peer_id: int, **options: bool
-        ) -> AsyncGenerator[bytes, None]:
+        async def count_sent(call: Any, peer_id: int, **options: bool) -> AsyncGenerator[bytes]:
             async with aclosing(send(call, peer_id, **options)) as events:
                 position = self._outgoing[events] = _StreamPosition(peer_id)
                 try:
@@ -232,7 +230,7 @@ class _Probe:
                 finally:
                     del self._outgoing[events]
 
-        async def count_received(*arguments: Any) -> AsyncGenerator[object, None]:
+        async def count_received(*arguments: Any) -> AsyncGenerator[object]:
             async with aclosing(receive(*arguments)) as events:
                 position = self._incoming[events] = _StreamPosition()
                 try:

@@ -152,7 +152,7 @@ class NodeProcess:
 
     def start_peer(
         self, data: Path, *flags: str, port: int = 0, **environment: str
-    ) -> "NodeProcess":
+    ) -> NodeProcess:
         """Start a node that joins this node and uses the same root key."""
         other = NodeProcess(data, *self.join_flags, *flags, port=port, **environment)
         other.key = self.key
@@ -223,11 +223,11 @@ class NodeProcess:
         """Return the node's peer connections."""
         return list(self.get("/sync/peers")["items"])
 
-    def link(self, peer: "NodeProcess") -> dict[str, Any]:
+    def link(self, peer: NodeProcess) -> dict[str, Any]:
         """Return the peer connection to another node."""
         return next(one for one in self.peers() if one["node_id"] == peer.node_id)
 
-    def change(self, peer: "NodeProcess", **settings: object) -> None:
+    def change(self, peer: NodeProcess, **settings: object) -> None:
         """Change the settings of the peer connection to another node."""
         self.request_json("PATCH", f"/sync/peers/{peer.node_id}", json=settings)
 

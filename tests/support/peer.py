@@ -109,7 +109,7 @@ class FakePeer(httpx.AsyncBaseTransport):
     offers: PushReceiver = field(default_factory=PushReceiver)
     referrals: Referrals | None = None
     requests: list[Request] = field(default_factory=list)
-    listeners: list["asyncio.Queue[bytes]"] = field(default_factory=list)
+    listeners: list[asyncio.Queue[bytes]] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.node_id = self.node_id or self.repository.head.node

@@ -50,7 +50,7 @@ class Server:
     tree: Tree = field(default_factory=dict)
     versions: dict[str, str] = field(default_factory=dict)
     conflicts: dict[str, set[bytes]] = field(default_factory=dict)
-    _numbers: "count[int]" = field(default_factory=lambda: count(1))
+    _numbers: count[int] = field(default_factory=lambda: count(1))
 
     def put(self, path: str, state: State, base: str) -> bool:
         """Store a file, symlink or folder. Return False if another entry is in the way."""

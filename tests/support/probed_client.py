@@ -31,7 +31,7 @@ def read_activity(process: subprocess.Popen[bytes] | None) -> Activity:
             probe.connect(_address(process.pid))
             with probe.makefile("rb") as stream:
                 response = json.loads(stream.read() or "null")
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             response = None
     assert not isinstance(response, str), response
     return Activity(*response) if response else Activity(["the process does not respond"])

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar, cast
+from typing import cast
 
 import msgspec
 
@@ -21,8 +21,6 @@ from aeorsync.storage.store.base import Head, Store
 from aeorsync.storage.store.embedded import EmbeddedStore
 from tests.support.clock import FakeClock
 from tests.support.memory_store import MemoryStore
-
-T = TypeVar("T")
 
 make_store: Callable[[Path, Head, WallClock], Store] = EmbeddedStore
 """The store factory of `open_repository`. ``tests/api`` can replace it to use shared stores."""
@@ -127,7 +125,7 @@ def entry_at(repository: Repository, path: str) -> Entry | None:
         return view.entry(to_key(parse(path)))
 
 
-def commit_operation(
+def commit_operation[T](
     tree: Revision, operation: Callable[..., T], *values: object, **named: object
 ) -> T:
     """Commit ``operation(draft, ...)`` and wait until it is durable."""

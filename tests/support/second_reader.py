@@ -52,7 +52,7 @@ class File:
 class Folder:
     """The decrypted contents of a private folder, by plaintext path."""
 
-    key: "Key"
+    key: Key
     files: dict[str, File] = field(default_factory=dict)
     folders: set[str] = field(default_factory=set)
     notes: dict[bytes, History] = field(default_factory=dict)
@@ -69,7 +69,7 @@ def read(store: Path, passphrase: str) -> Folder:
     return read_with_key(store, unlock(store / RECORDS / "keys", passphrase))
 
 
-def read_with_key(store: Path, key: "Key") -> Folder:
+def read_with_key(store: Path, key: Key) -> Folder:
     """Decrypt such a directory with the folder key."""
     folder = Folder(key)
     for note in (store / RECORDS / "gone").glob("*"):
@@ -141,7 +141,7 @@ def unlock(keys: Path, passphrase: str) -> Key:
         try:
             slot = json.loads(stored_path.read_bytes())
             its_check, nonce, box = (b64decode(slot[name]) for name in ("check", "nonce", "box"))
-        except (ValueError, KeyError, TypeError):
+        except ValueError, KeyError, TypeError:
             continue
         if its_check == check:
             key = Key(decrypt_box(box, CONTEXT.encode(), nonce, wrap))
@@ -180,7 +180,7 @@ def decrypt_name(key: Key, above: str, stored: str) -> str:
         sealed = urlsafe_b64decode(stored.replace("+/", "") + "==")
         padded = AESSIV(key.derive_subkey("names", 64)).decrypt(sealed, [above.encode()])
         name = padded.rstrip(b"\0").decode()
-    except (ValueError, InvalidTag):
+    except ValueError, InvalidTag:
         raise RefusedError(f"{stored} is no name of this folder") from None
     if name in {"", ".", ".."} or "/" in name or "\0" in name:
         raise RefusedError(f"{name!r} is no name for a file")

@@ -16,7 +16,7 @@ from aeorsync.runtime.system.interface.processes import Signal
 """
 
 
-def start(source: str, *arguments: object) -> "subprocess.Popen[str]":
+def start(source: str, *arguments: object) -> subprocess.Popen[str]:
     command = [sys.executable, "-c", PRELUDE + source, *map(str, arguments)]
     return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 

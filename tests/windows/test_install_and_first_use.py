@@ -18,7 +18,13 @@ import pytest
 from aeorsync import Client, __version__
 from tests.support.checkout import ROOT, repository_files
 from tests.support.nodes import NodeProcess, wait_until
-from tests.support.wine import WINDOWS_PYTHON, WindowsProcess, WindowsUser, windows_path, wine_folder
+from tests.support.wine import (
+    WINDOWS_PYTHON,
+    WindowsProcess,
+    WindowsUser,
+    windows_path,
+    wine_folder,
+)
 
 UV = r"C:\python\Scripts\uv.exe"
 INSTALL_LINE = "uv tool install --python 3.15 git+URL"

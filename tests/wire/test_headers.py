@@ -204,7 +204,7 @@ def test_a_path_in_a_header_is_percent_encoded(path: str, text: str) -> None:
 def test_path_header_round_trips(text: str) -> None:
     try:
         path = paths.parse(text)
-    except (BadRequestError, NotFoundError):
+    except BadRequestError, NotFoundError:
         return
     printed = headers.format_path(path)
     assert all("\x21" <= char <= "\x7e" for char in printed)

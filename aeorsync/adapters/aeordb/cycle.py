@@ -123,7 +123,7 @@ class AeordbBatch:
         default_factory=list
     )  # changes that clients made on the peer
     # The chunks of the files in `new_changes`, by key.
-    ids: dict[bytes, "_FileChunks"] = field(default_factory=dict)
+    ids: dict[bytes, _FileChunks] = field(default_factory=dict)
     problems: list[Problem] = field(default_factory=list)  # changes that cannot be applied
     changed: int = 0  # number of versions made here
     conflicts: int = 0  # number of paths that are now in conflict

@@ -37,7 +37,7 @@ async def listen(call: Call) -> Response:
     return EventStream(_iter_stream_events(call), keepalive_interval(call))
 
 
-async def _iter_stream_events(call: Call) -> AsyncGenerator[bytes, None]:
+async def _iter_stream_events(call: Call) -> AsyncGenerator[bytes]:
     with call.node.bus.listen(limit=1) as listener:
         watch = StreamWatcher(call, listener)
         yield _PING

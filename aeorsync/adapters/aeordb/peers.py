@@ -418,7 +418,7 @@ async def _pull_first(connection: PeerConnection) -> bool:
     try:
         async with asyncio.timeout(PULL_FIRST_TIMEOUT_S):
             await connection.wait_for_pull()
-    except (TimeoutError, AeorError):
+    except TimeoutError, AeorError:
         return False
     return True
 

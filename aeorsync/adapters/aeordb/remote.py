@@ -218,5 +218,5 @@ async def identify_peer(remote: PeerClient) -> AeordbPeer:
 def _http_date_to_ms(date: str) -> int | None:
     try:
         return int(parsedate_to_datetime(date).timestamp() * 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None

@@ -174,6 +174,6 @@ def parse_token(text: str) -> PullToken | None:
         connection_id, turn = _TOKEN_NUMBERS.unpack(
             bytes.fromhex(text[head : head + 2 * _TOKEN_NUMBERS.size])
         )
-    except (ValueError, struct.error):  # `fromhex` skips whitespace
+    except ValueError, struct.error:  # `fromhex` skips whitespace
         return None
     return PullToken(connection_id, min(turn, (1 << 63) - 1), rest, given)

@@ -16,7 +16,7 @@ Unknown fields are ignored, and null is equivalent to an absent field.
 """
 
 import struct
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 
@@ -29,8 +29,8 @@ MAX_VALUES: Final = 1_000_000
 """The maximum number of values in a message. Each value uses memory beyond its text."""
 HEAD_SIZE: Final = 4
 _HEAD: Final = struct.Struct(">I")
-_Count: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
-_Seconds: TypeAlias = Annotated[int, msgspec.Meta(le=((1 << 63) - 1) // 10**9)]
+type _Count = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
+type _Seconds = Annotated[int, msgspec.Meta(le=((1 << 63) - 1) // 10**9)]
 
 
 class _Message(msgspec.Struct, frozen=True, tag_field="type"):
@@ -109,9 +109,9 @@ class AdminFail(_Message, frozen=True, tag="admin_config_fail"):
     message: str
 
 
-ClientMessage: TypeAlias = Auth | Ping | Pull | Snapshot | AdminChange
+type ClientMessage = Auth | Ping | Pull | Snapshot | AdminChange
 """The messages that a client may send."""
-ServerMessage: TypeAlias = AuthOk | AuthFail | Problem | Pong | Snapshot | AdminOk | AdminFail
+type ServerMessage = AuthOk | AuthFail | Problem | Pong | Snapshot | AdminOk | AdminFail
 
 
 class _MessageTypeField(msgspec.Struct):

@@ -166,7 +166,7 @@ class Session:
             if await self._authenticate(secret):
                 while True:
                     await self._serve_one(handle)
-        except (asyncio.IncompleteReadError, TimeoutError, OSError):
+        except asyncio.IncompleteReadError, TimeoutError, OSError:
             return  # the client disconnected or timed out
         except AeorError as error:
             _log.warning(

@@ -8,7 +8,7 @@ as a route: a URL (``wss://host:port``), or a host and port if it uses this node
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from urllib.parse import urlsplit
 
 import msgspec
@@ -60,7 +60,7 @@ from aeorsync.wire.dates import format_date
 from aeorsync.wire.peers import JoiningRequest, PeerSettings
 
 OperationHandler = Callable[[Call, Any], Awaitable[object]]
-AnyRoute: TypeAlias = str | Route
+type AnyRoute = str | Route
 
 _MAX_BODY: Final = 1 << 20
 _RECENT_CHANGES: Final = 1000

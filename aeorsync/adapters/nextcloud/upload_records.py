@@ -45,7 +45,7 @@ class RunningChecksum:
     They save reading the parts again, and are kept in memory only.
     """
 
-    def __init__(self, earlier: "RunningChecksum | None" = None) -> None:
+    def __init__(self, earlier: RunningChecksum | None = None) -> None:
         self.sha1: hashlib._Hash = (
             hashlib.sha1(usedforsecurity=False) if earlier is None else earlier.sha1.copy()
         )

@@ -39,7 +39,7 @@ class Machine(msgspec.Struct, frozen=True):
         return f"Machine({self.name!r})"
 
     @classmethod
-    def browser(cls, call: Call, name: str) -> "Machine":
+    def browser(cls, call: Call, name: str) -> Machine:
         """Return the browser that has sent a request."""
         return cls(name, is_browser=True, browser_key_id=call.caller.key_id)
 

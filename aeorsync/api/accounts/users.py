@@ -202,8 +202,10 @@ def _user_reply(user: UserRecord, others: list[UserRecord]) -> UserReply:
 
 def _describe_user(user: UserRecord, duplicate_ids: Container[UUID]) -> UserReply:
     rules, *bounds = map(without_items, user.rule_lists)
+    fields = msgspec.structs.asdict(user)
+    fields.update(rules=rules, bounds=tuple(bounds))
     return UserReply(
-        **msgspec.structs.asdict(user) | {"rules": rules, "bounds": tuple(bounds)},
+        **fields,
         is_duplicate=user.user_id in duplicate_ids,
         follow=followed_paths(user.rules) or UNSET,
     )

@@ -33,7 +33,7 @@ class DamagedOrdinaryFiles:
         if self._lock.acquire(blocking=False):
             try:
                 self._walk_if_due(node, chunks)
-            except (CorruptError, UnavailableError, OSError):
+            except CorruptError, UnavailableError, OSError:
                 pass  # keep what is known
             finally:
                 self._lock.release()

@@ -10,7 +10,7 @@ node still counts, because `node_entries` lists it.
 """
 
 from collections.abc import Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.api.state.node import Node
 from aeorsync.core.hashing import short_hash
@@ -22,7 +22,7 @@ from aeorsync.wire.attention import AttentionItem
 
 _PATH_HASH_DIGITS: Final = 12
 
-_ZonesByNode: TypeAlias = Mapping[int, str | None]
+type _ZonesByNode = Mapping[int, str | None]
 """The zone of each member that stays in the cluster, by node id."""
 
 

@@ -24,7 +24,7 @@ from collections.abc import (
 )
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, Final, ParamSpec, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -48,8 +48,6 @@ BATCHES_IN_MEMORY = 6
 
 ReadFromOffset = Callable[[int], Iterator[bytes | memoryview]]
 """Yields the bytes of a file from an offset on."""
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _FETCH_TIMEOUT_S: Final = 120
 _MAX_BORROW_ATTEMPTS: Final = 5
@@ -74,7 +72,7 @@ class BodySource(Protocol):
             CorruptError: The rest cannot be read.
         """
 
-    def new_batch(self) -> "BatchSink":
+    def new_batch(self) -> BatchSink:
         """Return an empty sink that is full after one batch."""
 
 
@@ -116,7 +114,7 @@ class ResumableReader:
         else:
             self.is_ended = True
 
-    def new_batch(self) -> "BatchSink":
+    def new_batch(self) -> BatchSink:
         """See `BodySource`."""
         return BatchSink(self._batch)
 
@@ -187,7 +185,7 @@ class FileResponse(Response):
         self,
         node: Node,
         pieces: BodySource,
-        disconnect: "asyncio.Task[None]",
+        disconnect: asyncio.Task[None],
         send: Send,
         socket_writers: SocketWriterProvider,
     ) -> None:
@@ -267,9 +265,9 @@ class BlockingFileReader:
 
 
 async def stream_in_threads(
-    generator: Generator[bytes, None, None],
+    generator: Generator[bytes],
     run: Callable[[Callable[[], bytes]], Awaitable[bytes]] = blocking.run,
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Run a blocking generator in threads, and yield pieces of about `BATCH_BYTES`."""
     try:
         while batch := await run(partial(next_batch, generator)):
@@ -287,7 +285,9 @@ def next_batch(generator: Iterator[bytes | memoryview]) -> bytes:
 # Lost chunks
 
 
-async def with_recovery(node: Node, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def with_recovery[**P, T](
+    node: Node, read: Callable[P, T], *args: P.args, **kwargs: P.kwargs
+) -> T:
     """Call blocking code that reads chunks; if a chunk is lost, fetch it and call again.
 
     Raises:
@@ -296,7 +296,7 @@ async def with_recovery(node: Node, read: Callable[P, T], *args: P.args, **kwarg
     return await with_async_recovery(node, partial(blocking.run, read, *args, **kwargs))
 
 
-async def with_async_recovery(node: Node, read: Callable[[], Awaitable[T]]) -> T:
+async def with_async_recovery[T](node: Node, read: Callable[[], Awaitable[T]]) -> T:
     """Like `with_recovery`, for an async function that schedules its own thread."""
     tried: dict[bytes, int] = {}
     while True:

@@ -16,7 +16,6 @@ are large (`MIN_ANNOUNCED_BYTES`). The same events carry this node's report
 """
 
 from collections.abc import AsyncGenerator, Iterator
-from typing import TypeVar
 
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
@@ -50,7 +49,6 @@ MIN_ANNOUNCED_BYTES = 256 * KIB
 """Size from which relayed changes are announced to quiet peers, too. Their line to the source may
 be slow, and the announcements cost little in comparison."""
 _MAX_QUEUED_COMMITS = 16
-_Event = TypeVar("_Event", HelloEvent, Heartbeat)
 
 routes = Routes()
 
@@ -84,7 +82,7 @@ async def stream_peer_events(call: Call) -> Response:
 
 async def _generate_peer_events(
     call: Call, peer_id: int, *, is_brief: bool
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     node = call.node
     # Listen first, then read the head, so that no commit between the two is missed. A short queue
     # is enough: a listener that lags knows that there is something to pull.
@@ -190,7 +188,7 @@ class _PeerEvents:
         event = RootChangedEvent(head.root.hex(), head.seq, is_awaited, via, tombstones_hash)
         return format_event("root", encode_json(event), str(head.seq))
 
-    def _with_changed_reports(self, event: _Event) -> _Event:
+    def _with_changed_reports[Event: (HelloEvent, Heartbeat)](self, event: Event) -> Event:
         """Add the report and the digest of the relayed reports, unless they were sent last."""
         if not self._is_quiet:
             return event

@@ -6,7 +6,6 @@ filters, and may run an older version.
 """
 
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -17,10 +16,8 @@ from aeorsync.storage.tree.private_folders import has_private_store
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.peers import PeerSettings
 
-T = TypeVar("T", bound=PeerSettings)
 
-
-def with_stored_paths(repository: Repository, settings: T) -> T:
+def with_stored_paths[T: PeerSettings](repository: Repository, settings: T) -> T:
     """Return the settings of a peer connection with extended filters. Blocking."""
     stated = {"sync_paths": settings.sync_paths, "excludes": settings.excludes}
     with repository.view() as view:

@@ -232,7 +232,7 @@ def _caller_address(call: Call) -> str | None:
         if not is_whole and (host.is_unspecified or host.is_link_local):
             return None
         return parse_address(advertised if is_whole else replace_host(advertised, str(host)))
-    except (ValueError, BadRequestError):
+    except ValueError, BadRequestError:
         return None
 
 

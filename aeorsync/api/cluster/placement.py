@@ -278,5 +278,5 @@ async def _query_peer_progress(connection: PeerConnection) -> list[NodeWork]:
             "GET", "/sync/placement/nodes?own=true", deadline_s=_PEER_TIMEOUT_S
         )
         return msgspec.json.decode(reported, type=WorkReply).items
-    except (AeorError, msgspec.MsgspecError):
+    except AeorError, msgspec.MsgspecError:
         return []

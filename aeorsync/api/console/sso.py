@@ -252,7 +252,7 @@ async def _prepare_flow(call: Call) -> SsoSettings:
     return settings
 
 
-def _flow_secrets(call: Call, ticket: str) -> "FlowSecrets":
+def _flow_secrets(call: Call, ticket: str) -> FlowSecrets:
     from aeorsync.remote.oidc import FlowSecrets  # noqa: PLC0415  # see `_prepare_flow`
 
     key = blake3(call.node.seal_secret, derive_key_context=_SECRETS_CONTEXT).digest()

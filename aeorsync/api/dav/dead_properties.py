@@ -23,7 +23,7 @@ no quotas.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.api.state.node import Caller, Node
 from aeorsync.api.state.path_index import IndexEntry
@@ -38,9 +38,9 @@ from aeorsync.storage.tree.directory_moves import rebase
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB, MIB
 
-Properties: TypeAlias = dict[str, str]
+Properties = dict[str, str]
 """Properties by name (`xml_documents`), each serialized as XML."""
-PropertyRecord: TypeAlias = IndexEntry[int]
+type PropertyRecord = IndexEntry[int]
 """A record in the index; its value is the creation time of its path."""
 
 MAX_LENGTH_PER_PATH: Final = 64 * KIB

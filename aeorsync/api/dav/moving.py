@@ -167,7 +167,7 @@ class _MoveOrCopy:
     is_move: bool
 
     @classmethod
-    def from_request(cls, call: Call, *, is_move: bool) -> "_MoveOrCopy":
+    def from_request(cls, call: Call, *, is_move: bool) -> _MoveOrCopy:
         """Return the requested transfer, if it is allowed. Blocking."""
         access, destination = call.caller.access, _read_destination(call)
         with call.node.tree.view() as view:

@@ -12,7 +12,7 @@ case, its tokens show which locks the client holds.
 
 import re
 from collections.abc import Callable, Iterator
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from aeorsync.api.dav import resources
 from aeorsync.api.dav.conflict_copies import find_conflict_copy
@@ -39,8 +39,6 @@ _MAX_INLINE_IF_LENGTH: Final = 256
 """Maximum length of an If header that is checked without a walk slot."""
 _MAX_INLINE_DEPTH: Final = 64
 """Maximum number of path components that are looked up without a walk slot."""
-
-T = TypeVar("T")
 
 
 # The If header
@@ -115,7 +113,7 @@ def _if_header_tokens(text: str) -> Iterator[re.Match[str]]:
 # Write checks
 
 
-async def run_path_lookups(call: Call, work: Callable[[], T]) -> T:
+async def run_path_lookups[T](call: Call, work: Callable[[], T]) -> T:
     """Run blocking work that looks up a request's paths, such as creating `WritePreconditions`.
 
     A request with a long If header or very deep paths queues for one of its caller's walk slots.

@@ -67,14 +67,14 @@ class PropfindRequest:
     wants_values: bool = True  # whether it wants values, not only names
 
     @classmethod
-    def of_names(cls, names: Sequence[str]) -> "PropfindRequest":
+    def of_names(cls, names: Sequence[str]) -> PropfindRequest:
         """Return the request for some properties, or for the default ones if there are none."""
         if sum(map(len, names)) > _MAX_NAMES_LENGTH:
             raise BadRequestError("the body requests too many properties")
         return cls(tuple(dict.fromkeys(names)), is_allprop=not names)
 
     @classmethod
-    def parse(cls, body: bytes) -> "PropfindRequest":
+    def parse(cls, body: bytes) -> PropfindRequest:
         """Read the body of a PROPFIND."""
         if not body.strip():
             return cls()

@@ -155,7 +155,7 @@ class _StreamedListing(Response):
             response = StreamingResponse(pages, 207, media_type=self._listing.media_type)
             await response(scope, receive, send)
 
-    async def _pages(self) -> AsyncGenerator[bytes, None]:
+    async def _pages(self) -> AsyncGenerator[bytes]:
         yield self._start
         walks, memory = self._call.node.limits.walks, self._call.memory
         reserved = _STREAM_MEMORY

@@ -116,7 +116,7 @@ def _follow_to_folder(view: View, path: TreePath, access: Access) -> TreePath:
         return path
     try:
         return resolve.resolve_entry(view, path, folder=True, access=access).path
-    except (NotFoundError, BadRequestError):
+    except NotFoundError, BadRequestError:
         return path
 
 
@@ -249,7 +249,7 @@ def _visible_resource(
         return Resource(row.path, row.path, version, kind == Kind.DIRECTORY, row.is_conflict)
     try:
         found = resolve.resolve_entry(view, row.path, access=access)
-    except (NotFoundError, BadRequestError):
+    except NotFoundError, BadRequestError:
         return None
     target = None if found.visible is None else found.visible.winner
     return Resource(row.path, found.path, target, found.kind == Kind.DIRECTORY)

@@ -24,7 +24,7 @@ separate records. A program without a record of a path uses the latest record of
 
 from collections.abc import Awaitable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -57,8 +57,6 @@ from aeorsync.storage.records.dav_reads import (
     digest,
 )
 from aeorsync.storage.tree.move_records import EntryReader
-
-T = TypeVar("T")
 
 SAVE_WINDOW_MS: Final = 15 * 60_000
 """Longest time between the removal of a file and the write that completes its save."""
@@ -407,7 +405,7 @@ def _load_displaced_versions(
             yield kept
 
 
-async def commit_or_warn_once(call: Call, request: Awaitable[T]) -> T:
+async def commit_or_warn_once[T](call: Call, request: Awaitable[T]) -> T:
     """Await a commit. If it raises `UnreadEditError`, record that, so that a retry succeeds."""
     try:
         return await request

@@ -7,7 +7,7 @@ tree is built, because ElementTree's parser continues to the end of a document a
 """
 
 from collections.abc import Callable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 from xml.etree.ElementTree import Element, ParseError, fromstring, tostring
 from xml.parsers import expat
 from xml.sax.saxutils import quoteattr
@@ -30,10 +30,8 @@ _MAX_INLINE_BODY: Final = 4 * KIB
 _MEMORY_PER_XML_NODE: Final = KIB
 """Estimated memory of a parsed element or attribute with its namespace, in bytes."""
 
-T = TypeVar("T")
 
-
-async def read_body(call: Call, limit: int, interpret: Callable[[bytes], T]) -> T:
+async def read_body[T](call: Call, limit: int, interpret: Callable[[bytes], T]) -> T:
     """Read an XML body of at most ``limit`` bytes, and return the result of ``interpret``.
 
     The parsed tree counts toward the request's memory, and a large body queues for a walk slot.

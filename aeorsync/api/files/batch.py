@@ -8,7 +8,7 @@ that many can share one commit.
 import asyncio
 from collections.abc import Callable
 from concurrent.futures import Future
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 from msgspec import UNSET, UnsetType
@@ -32,7 +32,7 @@ from aeorsync.wire import limits
 from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.conflicts import RetainedVersion
 
-_PreparedChange: TypeAlias = Callable[[Draft], list[RetainedVersion]] | AeorError
+type _PreparedChange = Callable[[Draft], list[RetainedVersion]] | AeorError
 _CONCURRENCY: Final = 4
 """Number of changes that are prepared concurrently, each in a thread."""
 
@@ -157,7 +157,7 @@ async def _prepare_changes(
 
 def _submit_change(
     steps: IdempotentSteps[list[RetainedVersion]], label: str, prepared: _PreparedChange | None
-) -> "Future[list[RetainedVersion]] | AeorError":
+) -> Future[list[RetainedVersion]] | AeorError:
     """Submit a change to the writer thread. None means an earlier attempt committed it."""
     if prepared is None:
         return steps.replay(label)
@@ -187,7 +187,7 @@ async def _prepare_operation(
 
 
 async def _await_batch_result(
-    submitted: "Future[list[RetainedVersion]] | AeorError",
+    submitted: Future[list[RetainedVersion]] | AeorError,
 ) -> BatchResult:
     result = await result_or_error(submitted)
     if isinstance(result, AeorError):

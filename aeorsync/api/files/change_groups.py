@@ -14,7 +14,7 @@ requests.
 from collections.abc import Awaitable, Callable, Mapping
 from concurrent.futures import Future
 from itertools import islice
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -27,8 +27,6 @@ from aeorsync.runtime import blocking
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import KIB
-
-T = TypeVar("T")
 
 MAX_GROUP_ENTRIES: Final = 1000
 """Maximum number of entries that the writer thread processes for one request at a time."""
@@ -62,7 +60,7 @@ async def commit_in_groups(
         del labels[:count], extents[:count]
 
 
-async def result_or_error(change: "Future[T] | AeorError") -> T | AeorError:
+async def result_or_error[T](change: Future[T] | AeorError) -> T | AeorError:
     """Wait for one change of a group, and return its result or error.
 
     Raises:
@@ -78,7 +76,7 @@ async def result_or_error(change: "Future[T] | AeorError") -> T | AeorError:
         return error
 
 
-async def prepare_if_large(
+async def prepare_if_large[T](
     call: Call, path: TreePath, operation: Callable[[Draft], T]
 ) -> Callable[[Draft], T]:
     """Prepare a large change outside the writer thread. Return the operation to commit."""

@@ -306,7 +306,7 @@ async def _copy_to_exact_path(call: Call, request: CopyRequest) -> Json[CopiedRe
 
 async def _submit_copy(
     call: Call, steps: IdempotentSteps[list[TreePath]], label: str, text: str, folder: TreePath
-) -> "Future[list[TreePath]] | AeorError":
+) -> Future[list[TreePath]] | AeorError:
     """Submit one copy to the writer thread. Return any error, so other copies continue."""
     try:
         path = paths.parse(text)

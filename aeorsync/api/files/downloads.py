@@ -140,7 +140,7 @@ class ReadRequest(msgspec.Struct, frozen=True):
     transfer_paths: list[TreePath] = []  # see `Call`
 
     @classmethod
-    def read(cls, call: Call, raw_path: str) -> "ReadRequest":
+    def read(cls, call: Call, raw_path: str) -> ReadRequest:
         """Read the parameters from a request."""
         scope = call.request.scope
         query = Query(scope["query_string"]) if scope["query_string"] else None
@@ -245,7 +245,7 @@ def _path_for_placement(node: Node, request: ReadRequest) -> TreePath | None:
     try:
         with node.tree.view() as view:
             resolved = _find_entry(view, request)
-    except (NotFoundError, BadRequestError):
+    except NotFoundError, BadRequestError:
         return request.path  # another node may have the file
     return None if resolved.kind == Kind.DIRECTORY else resolved.path
 
@@ -414,7 +414,7 @@ def _find_entry(view: View, request: ReadRequest) -> ResolvedEntry:
         return resolve.resolve_entry(
             view, path, follow=request.follow, folder=request.is_folder, access=access
         )
-    except (NotFoundError, BadRequestError):
+    except NotFoundError, BadRequestError:
         if request.is_head and not request.is_folder:
             return resolve.resolve_entry(view, path, follow=False, access=access)
         raise

@@ -452,7 +452,7 @@ def _json_pointer_value(
 
 def _stream_paths_response(
     node: Node, reader: BlockingFileReader, plan: _Plan
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Yield the response to ``paths``: an object with one field per path."""
     before = b"{"
     for planned in plan:
@@ -479,7 +479,7 @@ def _stream_paths_response(
 
 def _stream_items_response(
     node: Node, reader: BlockingFileReader, plan: _Plan
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Yield the response to ``items``: an object with a list."""
     yield b'{"items":['
     for at, planned in enumerate(plan):
@@ -528,7 +528,7 @@ def _to_fetched_item(node: Node, planned: _PlannedItem) -> FetchedItem:
 
 def _stream_with_content(
     reader: BlockingFileReader, planned: _PlannedItem, metadata: bytes
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Yield an encoded object, with ``content`` and ``lossy`` added as its last fields."""
     yield metadata[:-1] + b',"content":"'
     if planned.item.encoding == "base64":

@@ -227,7 +227,7 @@ class ListingOptions:
         return content_hash(repr(choice).encode())
 
     @classmethod
-    def read(cls, query: Query) -> "ListingOptions":
+    def read(cls, query: Query) -> ListingOptions:
         """Read the parameters."""
         glob, name = query.text("glob"), query.text("name")
         words = query.text("words")
@@ -519,7 +519,7 @@ class LargeFolderListing(Response):
     async def _run_queued(self, serialize_batch: Callable[[], bytes]) -> bytes:
         return await self._node.limits.walks.run_continuation(serialize_batch, self._memory.owner)
 
-    def _collect_page_keys(self, held: "_HeldView") -> tuple[list[bytes], int]:
+    def _collect_page_keys(self, held: _HeldView) -> tuple[list[bytes], int]:
         view = held.open()
         cache_key = self._cache_key(view)
         keys = self._node.files.sorted_folders.get(cache_key)
@@ -542,9 +542,7 @@ class LargeFolderListing(Response):
             self._node.files.sorted_folders.put(cache_key, found, folders.size + others.size)
         return found, total
 
-    def _serialize(
-        self, held: "_HeldView", page: list[bytes], total: int
-    ) -> Generator[bytes, None, None]:
+    def _serialize(self, held: _HeldView, page: list[bytes], total: int) -> Generator[bytes]:
         order, skip = self._order, 0 if self._order.sort == "name" else 9
         yield b'{"items":['
         before = b""

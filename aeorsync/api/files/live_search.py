@@ -12,7 +12,7 @@ from collections.abc import AsyncGenerator, Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 from blake3 import blake3
@@ -56,7 +56,7 @@ _PEER_MATCH_BYTES: Final = 2000
 _PRIVATE_STORE_MARK: Final = f"{SUFFIX}\0{KDF_FILE}".encode()
 """The end of the key of the file that makes a folder the store of a private folder."""
 
-Results: TypeAlias = dict[bytes, Match | None]
+type Results = dict[bytes, Match | None]
 """The current match of some paths, by key. None means that the path does not match."""
 
 
@@ -121,7 +121,7 @@ class LiveSearch:
         self._changes.merge(changes)
         self._wake()
 
-    async def _generate_events(self) -> AsyncGenerator[bytes, None]:
+    async def _generate_events(self) -> AsyncGenerator[bytes]:
         # After a temporary failure the stream ends, and the client subscribes again.
         with (
             suppress(UnavailableError, OverloadedError),

@@ -301,9 +301,7 @@ class _OutputBuffer:
         """Do nothing; `zipfile` leaves it open."""
 
 
-def _generate_zip(
-    members: list[_ArchiveMember], reader: BlockingFileReader
-) -> Generator[bytes, None, None]:
+def _generate_zip(members: list[_ArchiveMember], reader: BlockingFileReader) -> Generator[bytes]:
     unsent = _OutputBuffer()
     with ZipFile(unsent, "w") as archive:
         for member in members:

@@ -155,7 +155,7 @@ class MendReply(msgspec.Struct, frozen=True):
     duration_ms: int
 
 
-_cached_stats: "WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[StatsReply]]]" = (
+_cached_stats: WeakKeyDictionary[Bus[Committed], tuple[float, asyncio.Task[StatsReply]]] = (
     WeakKeyDictionary()
 )
 

@@ -216,7 +216,7 @@ def _is_hidden(view: View, visit: LinkVisit, path: TreePath, version: Version | 
 
 
 def _visible_item(
-    view: View, visit: LinkVisit, child: Child, get_totals: Callable[[], "_FolderTotals"]
+    view: View, visit: LinkVisit, child: Child, get_totals: Callable[[], _FolderTotals]
 ) -> SharedItem | None:
     """Return a listing item, or None if the link hides the entry."""
     if child.version is not None and child.kind == Kind.FILE:
@@ -259,7 +259,7 @@ class _FolderTotals:
     is_complete: bool = True  # whether all were counted
 
     @classmethod
-    def count(cls, view: View, visit: LinkVisit, folder: TreePath) -> "_FolderTotals":
+    def count(cls, view: View, visit: LinkVisit, folder: TreePath) -> _FolderTotals:
         totals, access = cls(), visit.call.caller.access
         cut = len(to_key(folder)) + 1 if to_key(folder) else 0
         walk = view.walk(folder)

@@ -29,7 +29,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
 from itertools import islice, takewhile
-from typing import Final, TypeAlias
+from typing import Final
 from weakref import WeakKeyDictionary
 
 from blake3 import blake3
@@ -68,7 +68,7 @@ CHANGES_PER_READ: Final = 500
 MIN_STEP_INTERVAL_S: Final = 0.1
 _MAX_CACHED_STEPS: Final = 8
 
-EntryChange: TypeAlias = tuple[bytes, bytes | None, bytes | None]
+type EntryChange = tuple[bytes, bytes | None, bytes | None]
 """The key of an entry, and its data before and after. None means no entry."""
 
 
@@ -84,7 +84,7 @@ def open_live_query(call: Call, query: FileQuery, last: str | None) -> Response:
 
 async def _generate_events(
     call: Call, query: FileQuery, last: str | None
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     # Listen first, then read the head, so that no commit between the two is missed.
     with call.node.bus.listen(limit=1) as listener, call.node.counters.subscription("query"):
         watch = StreamWatcher(call, listener, follows_rules=True)

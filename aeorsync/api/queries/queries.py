@@ -136,7 +136,7 @@ class _QueryPaging:
     after: bytes
 
     @classmethod
-    def read(cls, request: QueryRequest) -> "_QueryPaging":
+    def read(cls, request: QueryRequest) -> _QueryPaging:
         """Parse the sort and pagination fields of a request."""
         limit = DEFAULT_PAGE_SIZE if request.limit is None else request.limit
         if limit < 1:

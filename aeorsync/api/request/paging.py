@@ -10,7 +10,7 @@ throughout the pagination is therefore listed exactly once, regardless of concur
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from msgspec.structs import replace
 from starlette.responses import Response
@@ -30,9 +30,6 @@ from aeorsync.api.web.replies import ListReply
 from aeorsync.core.auth.access import Access
 from aeorsync.storage.tree.views import View
 from aeorsync.wire.limits import MAX_PAGE
-
-T = TypeVar("T")
-L = TypeVar("L", bound="ListReply | list[Any]")
 
 DEFAULT_PAGE_SIZE: Final = 1000
 """The page size if the client sets no limit."""
@@ -68,13 +65,17 @@ class Paging:
         """The tree key after which the page starts, for listings whose names are paths."""
         return tree_key_of(self.after)
 
-    def take_page(self, rows: Iterator[T], name: Callable[[T], str]) -> tuple[list[T], str | None]:
+    def take_page[T](
+        self, rows: Iterator[T], name: Callable[[T], str]
+    ) -> tuple[list[T], str | None]:
         """Return the rows of the page and the cursor for the next page, if there is one."""
         page = list(islice(rows, self.limit))
         return page, name(page[-1]) if next(rows, None) is not None else None
 
 
-def list_response(call: Call, reply: L, name: Callable[[Any], object]) -> Json[L]:
+def list_response[L: "ListReply | list[Any]"](
+    call: Call, reply: L, name: Callable[[Any], object]
+) -> Json[L]:
     """Respond with a whole list, or with a page sorted by name if the client requests one.
 
     ``reply`` is the list, in any order, or an object with the list in ``items``. The ``name`` of
@@ -99,7 +100,7 @@ class _LongWalkError(Exception):
     """A page needs more rows than may be read without queuing for a walk slot."""
 
 
-def limit_rows(rows: Iterator[T], max_rows: int) -> Iterator[T]:
+def limit_rows[T](rows: Iterator[T], max_rows: int) -> Iterator[T]:
     """Yield up to ``max_rows`` rows. Reading more makes `page_response` defer the page."""
     yield from islice(rows, max_rows)
     if next(rows, None) is not None:

@@ -17,7 +17,6 @@ uses `cryptography`. For cursors, see `core.replication.cursors`.
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
-from typing import TypeVar
 
 import msgspec
 from blake3 import blake3
@@ -30,8 +29,6 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.paths import ROOT, TreePath, ancestors
 from aeorsync.core.replication.cursors import Cursor
 from aeorsync.storage.store.base import Head
-
-T = TypeVar("T")
 
 _KEY_CONTEXT = "aeorsync 2026 places of readers whom rules bind v1"
 _KEY_SIZE = 64
@@ -64,7 +61,7 @@ class FeedPositions:
     access: Access
     folders: tuple[str, ...] = ()  # those that the caller reads; empty for the whole tree
 
-    def continuing(self, text: str, path: TreePath) -> "FeedPositions":
+    def continuing(self, text: str, path: TreePath) -> FeedPositions:
         """Return the positions of the folder above ``path`` for which ``text`` was issued."""
         if len(self.access.alternatives) > 1:
             for folder in [path, *ancestors(path), ROOT][-_MAX_FOLDERS_TRIED:]:
@@ -118,7 +115,7 @@ class FeedPositions:
         """Encrypt a position of another kind; returns hex digits."""
         return self._encrypt(purpose, encode_msgpack(position), _PADDING)
 
-    def decrypt_value(self, purpose: bytes, text: str, shape: type[T]) -> T | None:
+    def decrypt_value[T](self, purpose: bytes, text: str, shape: type[T]) -> T | None:
         """Decrypt a result of `encrypt_value` for this purpose. Return None if it is invalid."""
         return _decode(self._decrypt(purpose, text), shape)
 
@@ -140,5 +137,5 @@ class FeedPositions:
         return blake3(self.secret, derive_key_context=_KEY_CONTEXT).digest(_KEY_SIZE)
 
 
-def _decode(data: bytes | None, shape: type[T]) -> T | None:
+def _decode[T](data: bytes | None, shape: type[T]) -> T | None:
     return None if data is None else msgspec.msgpack.decode(data, type=shape)

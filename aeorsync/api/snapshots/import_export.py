@@ -190,7 +190,7 @@ def _require_holders_reachable(node: Node) -> None:
                 )
 
 
-def _prepend(first: bytes, rest: Generator[bytes, None, None]) -> Generator[bytes, None, None]:
+def _prepend(first: bytes, rest: Generator[bytes]) -> Generator[bytes]:
     try:
         yield first
         yield from rest

@@ -1,7 +1,5 @@
 """`/system/lifecycle`: the settings for creating and retaining snapshots."""
 
-from typing import TypeVar
-
 import msgspec
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
@@ -11,8 +9,6 @@ from aeorsync.api.web.json_body import supplied_fields
 from aeorsync.runtime import blocking
 from aeorsync.storage.snapshots.retention import Lifecycle, Months, read_lifecycle, write_lifecycle
 from aeorsync.wire.bodies import RequestBody
-
-T = TypeVar("T", bound=msgspec.Struct)
 
 routes = Routes()
 
@@ -52,5 +48,5 @@ async def update_lifecycle(call: Call) -> Json[Lifecycle]:
     )
 
 
-def _apply_set_fields(old: T, request: msgspec.Struct, **fields: object) -> T:
+def _apply_set_fields[T: msgspec.Struct](old: T, request: msgspec.Struct, **fields: object) -> T:
     return replace(old, **(supplied_fields(request) | fields))

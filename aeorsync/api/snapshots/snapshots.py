@@ -8,10 +8,11 @@ later. As an exception, a caller that may write to a path may restore a discarde
 
 from collections.abc import Callable
 from functools import partial
-from typing import Annotated, Final, TypeVar
+from typing import Annotated, Final
 
 import msgspec
 from msgspec import UNSET, UnsetType
+from starlette.responses import Response
 
 from aeorsync.api.past_versions import require_contents, retained_versions
 from aeorsync.api.request import permissions, revision
@@ -30,7 +31,6 @@ from aeorsync.api.web.endpoint import (
     Audience,
     Call,
     Json,
-    Reply,
     Revisions,
     Routes,
     json_response,
@@ -55,8 +55,6 @@ from aeorsync.wire.bodies import RequestBody
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
 
 _IF_MATCH: Final = text_header("If-Match", "Restore only if the path still has this ETag.")
-
-T = TypeVar("T")
 
 
 routes = Routes()
@@ -179,7 +177,7 @@ class RestoredTreeReply(msgspec.Struct, frozen=True):
     private: list[str] | UnsetType = UNSET
 
 
-async def commit_snapshot_operation(
+async def commit_snapshot_operation[Reply: Response, T](
     call: Call, operation: Callable[[Repository, Draft], T], reply: Callable[[T], Reply]
 ) -> Reply:
     """Commit an operation that may create snapshots or forks; see `Call.commit`."""

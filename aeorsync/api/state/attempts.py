@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from ipaddress import IPv6Address, IPv6Network
-from typing import Final, TypeVar
+from typing import Final
 from uuid import UUID
 
 from blake3 import blake3
@@ -17,8 +17,6 @@ from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.times import DAY_S
 from aeorsync.errors import OverloadedError, RateLimitedError
 from aeorsync.runtime import blocking, passwords, randomness
-
-T = TypeVar("T")
 
 MAX_RATE_LIMITED_NAMES = 10_000
 MAX_WAITING_HASHES: Final = 50
@@ -84,7 +82,7 @@ class PasswordHasher:
         if self._waiting >= MAX_WAITING_HASHES:
             raise OverloadedError("this node is checking too many passwords; try again")
 
-    async def run(self, work: Callable[[], T]) -> T:
+    async def run[T](self, work: Callable[[], T]) -> T:
         """Wait for the turn of a function that hashes, and call it in a thread."""
         self.require_capacity()
         self._waiting += 1

@@ -17,7 +17,7 @@ import threading
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from starlette.requests import ClientDisconnect
 from starlette.types import Receive
@@ -37,8 +37,6 @@ MAX_PARSED_BYTES: Final = 192 * MIB
 _QUOTE_COST, _COMMA_COST, _LIST_COST, _OBJECT_COST = 30, 40, 64, 232
 """Maximum overhead in bytes of each quote, comma, bracket and brace once JSON is parsed."""
 
-
-T = TypeVar("T")
 
 MAX_CONCURRENT_WALKS: Final = 2
 MAX_WALKING_CALLERS: Final = 6
@@ -99,7 +97,7 @@ class MemoryBudget:
         self._held: dict[bytes, int] = {}
         self._lock = threading.Lock()
 
-    def new_reservation(self, owner: bytes = b"") -> "MemoryReservation":
+    def new_reservation(self, owner: bytes = b"") -> MemoryReservation:
         """Return an empty reservation for one request. Use it in a ``with`` block."""
         return MemoryReservation(self, owner)
 
@@ -219,7 +217,7 @@ class WalkLimit:
             with self._short_lock:
                 self._short_walks -= one
 
-    async def run(
+    async def run[T](
         self, walk: Callable[[], T], owner: bytes = b"", receive: Receive | None = None
     ) -> T:
         """Wait for a slot, then run a walk in a thread.
@@ -243,7 +241,7 @@ class WalkLimit:
             if not self._walk_counts[owner]:
                 del self._walk_counts[owner]
 
-    async def run_continuation(self, walk: Callable[[], T], owner: bytes) -> T:
+    async def run_continuation[T](self, walk: Callable[[], T], owner: bytes) -> T:
         """Wait for a slot, then run a further step of a response. This is never rejected."""
         await self._acquire_slot(owner)
         try:
@@ -282,7 +280,7 @@ class WalkLimit:
                 self._running[owner] += 1
 
 
-async def _cancel_on_disconnect(receive: Receive, work: Awaitable[T]) -> T:
+async def _cancel_on_disconnect[T](receive: Receive, work: Awaitable[T]) -> T:
     """Return the result of ``work``, or cancel it if the client disconnects first."""
     working, disconnect = (
         asyncio.ensure_future(work),

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from itertools import accumulate
-from typing import Final, Literal, TypeAlias, get_args
+from typing import Final, Literal, get_args
 
 from aeorsync.api.state.backups import BackupStatus
 from aeorsync.cluster.acknowledgements.guarantees import PeerLag
@@ -40,7 +40,7 @@ _STATUS_CLASSES: Final = (2, 3, 4, 5)
 _COMMIT_BUCKETS_S: Final = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10)
 _REQUEST_BUCKETS_S: Final = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 10, 60)
 
-SubscriptionType: TypeAlias = Literal["query", "search"]
+SubscriptionType = Literal["query", "search"]
 
 
 class Histogram:

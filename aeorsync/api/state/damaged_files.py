@@ -64,7 +64,7 @@ class DamagedFiles:
                 self._paths = self._find_paths(repository, now_s)
             except CorruptError:
                 self.is_database_damaged = True
-            except (UnavailableError, OSError):
+            except UnavailableError, OSError:
                 pass  # keep what is known
             finally:
                 self._lock.release()

@@ -16,7 +16,7 @@ import math
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
-from typing import Final, TypeAlias
+from typing import Final
 from uuid import UUID
 
 import msgspec
@@ -47,7 +47,7 @@ _MAX_AGE_MS: Final = 2**42
 _SAVED: Final = LocalRecord("device-reports", "all", RAW)
 _log = get_logger(__name__)
 
-_FolderKey: TypeAlias = tuple[UUID | None, UUID, str, str]
+type _FolderKey = tuple[UUID | None, UUID, str, str]
 """The ids of a key, its user, a client and a folder."""
 
 
@@ -59,7 +59,7 @@ class Now:
     monotonic_ms: int
 
     @classmethod
-    def read(cls, clock: WallClock) -> "Now":
+    def read(cls, clock: WallClock) -> Now:
         """Return the current time."""
         return cls(clock.now_ms(), int(clock.monotonic() * 1000))
 

@@ -11,15 +11,12 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from aeorsync.core.paths import ROOT, TreePath, is_inside
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
-class IndexEntry(Generic[T]):
+class IndexEntry[T]:
     """One record in a `PathIndex`."""
 
     name: str  # its name in the store
@@ -29,7 +26,7 @@ class IndexEntry(Generic[T]):
     value: T
 
 
-class PathIndex(Generic[T]):
+class PathIndex[T]:
     """The records of one kind. Safe from any thread; lookups never wait for the disk."""
 
     def __init__(self) -> None:

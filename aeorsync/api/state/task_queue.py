@@ -11,7 +11,7 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -20,8 +20,6 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.records.tasks import ScheduleStore, Task, TaskStore
-
-T = TypeVar("T")
 
 _INTERNAL_ERROR_MESSAGE: Final = "something went wrong on this node; see its log for details"
 _log = get_logger(__name__)
@@ -118,7 +116,7 @@ class TaskQueue:
             )
         return self._schedule_store
 
-    async def update_schedule(self, change: Callable[[ScheduleStore], T]) -> T:
+    async def update_schedule[T](self, change: Callable[[ScheduleStore], T]) -> T:
         """Update the schedule. The change is durable on return."""
         schedule = self.schedule
         async with self._lock:

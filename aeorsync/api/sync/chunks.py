@@ -16,7 +16,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from starlette.requests import Request
@@ -77,8 +77,6 @@ from aeorsync.wire.sync import (
     ChunksRequest,
     pack,
 )
-
-T = TypeVar("T")
 
 _BATCH_BYTES = 2 * limits.MIB
 _BATCH_MIN, _BATCH_MAX = 8, 64
@@ -417,7 +415,7 @@ def _recoverable_chunks(repository: Repository, names: Sequence[bytes]) -> list[
     return [name for name in names if repository.lost_chunks.is_lost(name)][:_MAX_RECOVERED_CHUNKS]
 
 
-async def _read_in_batches(
+async def _read_in_batches[T](
     items: Sequence[T], read: Callable[[Sequence[T]], Sequence[Buffer]]
 ) -> AsyncIterator[Sequence[Buffer]]:
     """Read ``items`` in threads, about `_BATCH_BYTES` at a time."""

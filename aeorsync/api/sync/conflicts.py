@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable, Sized
 from concurrent.futures import Future
 from functools import partial
 from itertools import islice
-from typing import TypeAlias, TypeVar
 from urllib.parse import quote
 
 import msgspec
@@ -96,8 +95,7 @@ _PICK_KEYWORDS = frozenset({"winner", "loser"})
 
 _IF_MATCH = text_header("If-Match", "Proceed only if the conflict still has this ETag.")
 _CHECK_MERGE = flag_parameter("check_merge", "Also report whether the versions can be merged.")
-T = TypeVar("T")
-_SubmittedDecisions: TypeAlias = "list[tuple[TreePath, Future[BulkResolveResult] | AeorError]]"
+type _SubmittedDecisions = list[tuple[TreePath, Future[BulkResolveResult] | AeorError]]
 """Paths with their submitted commits, or the errors that prevented them."""
 _SELECTION_STEP = "paths"
 
@@ -277,7 +275,7 @@ class DecisionResult(msgspec.Struct, frozen=True):
     resolved: bool = True  # whether the path is no longer in conflict
 
 
-Decision: TypeAlias = Callable[[Draft], DecisionResult]
+type Decision = Callable[[Draft], DecisionResult]
 
 
 def pick_decision(
@@ -504,7 +502,7 @@ async def _respond_with_decision(
     return await _commit_decision(call, decision, reply)
 
 
-async def _commit_decision(
+async def _commit_decision[T](
     call: Call, decision: Decision, reply: Callable[[DecisionResult], T]
 ) -> Json[T]:
     path = call.path
@@ -606,7 +604,7 @@ def _apply_decision(
 
 
 async def _await_decision(
-    path: TreePath, submitted: "Future[BulkResolveResult] | AeorError"
+    path: TreePath, submitted: Future[BulkResolveResult] | AeorError
 ) -> BulkResolveResult:
     """Wait for a decision and return its result for the response."""
     result = await result_or_error(submitted)

@@ -20,7 +20,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from enum import Enum
 from inspect import get_annotations, getdoc
-from typing import Any, Final, Generic, TypedDict, TypeVar, Unpack, get_args, get_origin
+from typing import Any, Final, TypedDict, Unpack, get_args, get_origin
 
 import msgspec
 from msgspec.structs import replace
@@ -57,9 +57,6 @@ from aeorsync.wire.headers import (
     UNCONFIRMED,
 )
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-Reply = TypeVar("Reply", bound=Response)
 _MAX_INLINE_JSON: Final = 256 * limits.KIB
 """JSON bodies larger than this are parsed in a thread, to keep the event loop responsive."""
 
@@ -184,7 +181,7 @@ class Call(msgspec.Struct, frozen=True):
         if self.idempotency is not None:
             await self.idempotency.stop_if_retry()
 
-    async def body(self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
+    async def body[T](self, shape: type[T], limit: int = limits.MAX_JSON) -> T:
         """Read a JSON body of at most ``limit`` bytes and decode it as ``shape``."""
         data = await self.bytes(limit)
         self.memory.reserve_for_json(data)
@@ -192,11 +189,11 @@ class Call(msgspec.Struct, frozen=True):
             return await blocking.run(self.parse, data, shape)
         return self.parse(data, shape)
 
-    async def run_queued(self, work: Callable[[], T]) -> T:
+    async def run_queued[T](self, work: Callable[[], T]) -> T:
         """Queue slow work for a thread, until the client disconnects. Read the body first."""
         return await self.node.limits.walks.run(work, self.memory.owner, self.request.receive)
 
-    def parse(self, data: bytes, shape: type[T]) -> T:
+    def parse[T](self, data: bytes, shape: type[T]) -> T:
         """Decode JSON that came with the request; see `json_body.parse_body`."""
         return parse_body(data, shape, is_lenient=self.is_from_node)
 
@@ -223,9 +220,9 @@ class Call(msgspec.Struct, frozen=True):
         await self.stop_if_retry()
         return bytes(data)
 
-    async def commit(
+    async def commit[Reply: Response, T](
         self,
-        begin: Callable[[Intent], "Future[T]"],
+        begin: Callable[[Intent], Future[T]],
         reply: Callable[[T], Reply],
         *,
         blocks: bool = False,
@@ -245,14 +242,14 @@ class Call(msgspec.Struct, frozen=True):
         future = await blocking.run(begin, intent) if blocks else begin(intent)
         return reply(await blocking.await_result(future))
 
-    async def commit_to_tree(
+    async def commit_to_tree[T, Reply: Response](
         self, operation: Callable[[Draft], T], reply: Callable[[T], Reply]
     ) -> Reply:
         """Like `commit`, for an operation on the requested revision of the tree."""
         return await self.commit(lambda by: self.node.tree.commit(operation, by), reply)
 
-    async def commit_unless_retry(
-        self, begin: Callable[[Intent], "Future[T]"], reply: Callable[[T], Reply]
+    async def commit_unless_retry[Reply: Response, T](
+        self, begin: Callable[[Intent], Future[T]], reply: Callable[[T], Reply]
     ) -> Reply:
         """Like `stop_if_retry` followed by `commit`, but without a separate lookup.
 
@@ -296,13 +293,12 @@ _COMMON_HEADERS = frozenset(
 """Headers passed to every handler: those about bodies, and those that peers send."""
 
 
-class Json(Response, Generic[T_co]):
+class Json[T_co](Response):
     """A JSON response, parameterized by the type of its body."""
 
 
 Handler = Callable[[Call], Awaitable[Response]]
 ErrorFormat = Callable[[Node, Scope, Exception], Response]
-HandlerT = TypeVar("HandlerT", bound=Handler)
 
 
 @dataclass(frozen=True, slots=True)
@@ -407,7 +403,7 @@ class EndpointOptions(TypedDict, total=False):
 class Routes(list[Endpoint]):
     """The endpoints of one module."""
 
-    def add(
+    def add[HandlerT: Handler](
         self,
         method: str,
         path: str,
@@ -493,7 +489,7 @@ NO_STORE: Final = {"Cache-Control": "no-store"}
 """Headers of a response that contains a secret."""
 
 
-async def walk_response(call: Call, walk: Callable[[], T]) -> Json[T]:
+async def walk_response[T](call: Call, walk: Callable[[], T]) -> Json[T]:
     """Run a slow tree walk and return its result as JSON.
 
     The number of concurrent walks is limited. The response counts toward the request's memory.
@@ -504,6 +500,8 @@ async def walk_response(call: Call, walk: Callable[[], T]) -> Json[T]:
     return reply
 
 
-def json_response(value: T, status: int = 200, headers: dict[str, str] | None = None) -> Json[T]:
+def json_response[T](
+    value: T, status: int = 200, headers: dict[str, str] | None = None
+) -> Json[T]:
     """Return a JSON response."""
     return Json(encode_json(value), status, headers, media_type="application/json")

@@ -18,7 +18,7 @@ tree.
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from blake3 import blake3
 from starlette.responses import Response
@@ -38,7 +38,6 @@ from aeorsync.wire.headers import (
     RETRY_HEADER,
 )
 
-T = TypeVar("T")
 MAX_KEY_LEN: Final = 255  # characters
 _KEY_HEADER: Final = REQUEST_ID_HEADER.lower().encode()
 _RETRY_HEADER: Final = RETRY_HEADER.lower().encode()
@@ -156,7 +155,7 @@ class IdempotentRequest:
         if self._digest:
             self._node.pending_requests.end_request(self._key.name)
 
-    def response_to_commit(self, reply: Callable[[T], Response]) -> StoredResponse | None:
+    def response_to_commit[T](self, reply: Callable[[T], Response]) -> StoredResponse | None:
         """Return the response to store in the commit, or None if there is no idempotency key.
 
         ``reply`` builds the response from the result of the operation, in the writer thread.

@@ -9,7 +9,7 @@ are ignored, because that node may run a newer version.
 import json
 from collections.abc import Callable, Iterator
 from itertools import islice
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec import UNSET, inspect
@@ -18,8 +18,6 @@ from aeorsync.core.suggestions import unknown_name_message
 from aeorsync.core.text import decode_text
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, InvalidFieldError
 from aeorsync.wire.limits import KIB
-
-T = TypeVar("T")
 
 MAX_HANDWRITTEN_SIZE: Final = 16 * KIB
 """Maximum size in bytes of a body that is checked for duplicate field names. Larger bodies come
@@ -35,7 +33,7 @@ class _UnknownField(NamedTuple):
     known: list[str]  # names of the fields that the object may have
 
 
-def parse_body(data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
+def parse_body[T](data: bytes, shape: type[T], *, is_lenient: bool = False) -> T:
     """Decode JSON as ``shape``, from any encoding that `decode_text` supports.
 
     ``is_lenient`` ignores unknown fields. It is set when the sender is another node.
@@ -61,7 +59,7 @@ def supplied_fields(request: msgspec.Struct) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not UNSET}
 
 
-def convert_json(
+def convert_json[T](
     value: object, shape: type[T], prefix: str = "", *, is_lenient: bool = False
 ) -> T:
     """Convert already parsed JSON to ``shape``. ``prefix`` names the enclosing fields."""
@@ -73,7 +71,7 @@ def convert_json(
         raise BadRequestError("the JSON has a text that is not valid Unicode") from error
 
 
-def _handle_validation_error(
+def _handle_validation_error[T](
     value: object,
     shape: type[T],
     error: msgspec.ValidationError,

@@ -56,7 +56,7 @@ AppStatus.disable_automatic_graceful_drain()  # type: ignore[no-untyped-call]
 class EventStream(EventSourceResponse):
     """Sends the events of a generator, and closes it as soon as the stream ends."""
 
-    def __init__(self, events: AsyncGenerator[bytes, None], keepalive_s: float = 0) -> None:
+    def __init__(self, events: AsyncGenerator[bytes], keepalive_s: float = 0) -> None:
         super().__init__(
             events, headers={HEARTBEAT_HEADER: str(keepalive_s)} if keepalive_s else None, ping=0
         )

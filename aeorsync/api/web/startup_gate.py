@@ -81,7 +81,7 @@ class StartupGate:
         )
         return json_response(reply, 200 if is_health else 503)
 
-    async def _send_keepalives(self) -> AsyncGenerator[bytes, None]:
+    async def _send_keepalives(self) -> AsyncGenerator[bytes]:
         while True:
             yield KEEPALIVE_COMMENT
             async with time_limit(KEEPALIVE_INTERVAL_S):

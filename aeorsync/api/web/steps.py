@@ -6,7 +6,6 @@ response, a retry reuses these results and runs only the remaining steps.
 
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future
-from typing import Generic, TypeVar
 
 import msgspec
 from msgspec.structs import replace
@@ -17,10 +16,8 @@ from aeorsync.runtime import blocking, randomness
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import StoredResponse
 
-T = TypeVar("T")
 
-
-class IdempotentSteps(Generic[T]):
+class IdempotentSteps[T]:
     """The labeled steps of one request, whose results all have the same type."""
 
     def __init__(self, call: Call, kind: type[T]) -> None:
@@ -36,7 +33,7 @@ class IdempotentSteps(Generic[T]):
         if self._call.idempotency is not None:
             await blocking.run(self._load_results, self._call.idempotency.step_key, labels)
 
-    def commit(self, label: str, operation: Callable[[Draft], T]) -> "Future[T]":
+    def commit(self, label: str, operation: Callable[[Draft], T]) -> Future[T]:
         """Submit a step to the writer thread unless it is done, and return its result."""
         call, key = self._call, self._keys.get(label)
         if label in self.results:
@@ -54,7 +51,7 @@ class IdempotentSteps(Generic[T]):
         )
         return call.node.tree.commit(operation, replace(call.intent, stored_response=to_store))
 
-    def replay(self, label: str) -> "Future[T]":
+    def replay(self, label: str) -> Future[T]:
         """Return a finished step's result through a commit, so replication can be awaited."""
         return self._call.node.tree.commit(lambda _: self.results[label], self._call.intent)
 

@@ -19,7 +19,7 @@ from aeorsync.cli.admin.public_address import (
     request_certificate,
 )
 from aeorsync.cli.commands import Commands, Switch, UsageError, argument, flag, option
-from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, JsonResponse, Reply
+from aeorsync.cli.node_requests import REQUEST_TIMEOUT_S, JsonResponse
 from aeorsync.cli.output.text import aligned_lines, printable_text
 from aeorsync.cli.printing import print_escaped_warning, print_warning
 from aeorsync.cli.server_options import RequestOptions
@@ -176,7 +176,7 @@ def _parse_address_argument(text: str) -> str:
         raise UsageError(error.message) from error
 
 
-def _fetch_addresses(caller: RequestOptions) -> "JsonOf[AddressList]":
+def _fetch_addresses(caller: RequestOptions) -> JsonOf[AddressList]:
     """Return the cluster's list, or this device's cached copy if no node responds."""
     try:
         return _request(caller, "GET", "/addresses")
@@ -188,14 +188,14 @@ def _fetch_addresses(caller: RequestOptions) -> "JsonOf[AddressList]":
     return cached
 
 
-def _request(
+def _request[Reply: JsonResponse](  # type: ignore[type-var]  # the caller declares it
     caller: RequestOptions,
     method: str,
     path: str,
     body: object = None,
     *,
     deadline_s: float = REQUEST_TIMEOUT_S,
-) -> Reply:  # type: ignore[type-var]  # the caller declares it
+) -> Reply:
     """Send a request, and explain the refusal of a node that has no ``/addresses``."""
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
 
@@ -209,7 +209,7 @@ def _request(
         raise
 
 
-def _render_addresses(reply: "JsonOf[AddressList]") -> list[RenderableType]:
+def _render_addresses(reply: JsonOf[AddressList]) -> list[RenderableType]:
     if not reply["items"]:
         text = "no addresses: the node has no network address, or listens only on loopback"
         return [Text(text, "dim")]

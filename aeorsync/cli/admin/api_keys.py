@@ -267,7 +267,7 @@ def rename(
     caller.show(reply, lambda it: [Text(f"key {it['key_id']} is now labeled {it['label']}")])
 
 
-def _render_created_key(reply: "JsonOf[KeyMade]") -> list[RenderableType]:
+def _render_created_key(reply: JsonOf[KeyMade]) -> list[RenderableType]:
     until = (
         "you revoke it" if reply["expires_at"] >= NEVER_MS else _format_date(reply["expires_at"])
     )
@@ -287,12 +287,12 @@ def _render_created_key(reply: "JsonOf[KeyMade]") -> list[RenderableType]:
     return parts
 
 
-def _is_root_key(key: "JsonOf[KeyMade]") -> bool:
+def _is_root_key(key: JsonOf[KeyMade]) -> bool:
     """Whether a new key belongs to root and has no rules."""
     return key["user_id"] == _ROOT_USER_ID and not key["rules"]
 
 
-def _keys_table(keys: "list[JsonOf[KeyItem]]", now: int) -> Table:
+def _keys_table(keys: list[JsonOf[KeyItem]], now: int) -> Table:
     rows = make_table("KEY", "USER", "EXPIRES", "PERMISSIONS", no_wrap={"KEY", "EXPIRES"})
     for one in keys:
         name = Text(one["label"] or "-", "bold")
@@ -309,7 +309,7 @@ def _keys_table(keys: "list[JsonOf[KeyItem]]", now: int) -> Table:
     return rows
 
 
-def _format_permissions(key: "JsonOf[KeyItem]") -> str:
+def _format_permissions(key: JsonOf[KeyItem]) -> str:
     """Return the rules of a key, one on each line."""
     lines = [format_rules(key["rules"])] if key["rules"] else []
     if key.get("login"):
@@ -323,7 +323,7 @@ def _format_permissions(key: "JsonOf[KeyItem]") -> str:
     return "everything" if key["user_id"] == _ROOT_USER_ID else "same as its user"
 
 
-def _render_revoked_key(reply: "JsonOf[KeyRevoked]") -> list[RenderableType]:
+def _render_revoked_key(reply: JsonOf[KeyRevoked]) -> list[RenderableType]:
     others = reply["others"]
     more = f", along with {others} created with it" if others else ""
     return [Text(f"key {reply['key_id']} is revoked{more}")]

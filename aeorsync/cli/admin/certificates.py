@@ -90,7 +90,7 @@ def revoke(node: MemberArgument, *, yes: YesOption = False, caller: RequestOptio
     warn_of_unconfirmed_nodes(target, reply, besides=node_id)
 
 
-def _render_certificates(reply: "JsonOf[CertificatesReply]") -> list[RenderableType]:
+def _render_certificates(reply: JsonOf[CertificatesReply]) -> list[RenderableType]:
     rows = [
         (
             Text(item["name"] or str(item["node_id"]), "bold"),

@@ -108,7 +108,7 @@ def abandon(fork: ForkArgument, *, yes: YesOption = False, caller: RequestOption
     caller.show({"abandoned": fork}, lambda it: [Text(f"deleted fork {it['abandoned']}")])
 
 
-def _render_fork_list(forks: "list[JsonOf[Fork]]") -> list[RenderableType]:
+def _render_fork_list(forks: list[JsonOf[Fork]]) -> list[RenderableType]:
     if not forks:
         return [Text("no forks", "dim")]
     rows = make_table("NAME", "CREATED", "FROM", "ID", no_wrap={"CREATED"})
@@ -122,7 +122,7 @@ def _render_fork_list(forks: "list[JsonOf[Fork]]") -> list[RenderableType]:
     return [rows]
 
 
-def _render_fork_changes(changes: "list[JsonOf[Difference]]") -> list[RenderableType]:
+def _render_fork_changes(changes: list[JsonOf[Difference]]) -> list[RenderableType]:
     signs = {"added": "+", "deleted": "-"}
     lines = [f"{signs.get(one['change_type'], '*')} {one['path']}" for one in changes]
     return [printable_text(line) for line in lines] or [Text("nothing was changed", "dim")]

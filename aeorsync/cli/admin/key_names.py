@@ -20,7 +20,7 @@ _MIN_ID_PREFIX: Final = 8
 _NUMBER_SUFFIX: Final = re.compile(r" [0-9]+\Z")
 
 
-def list_all_users_keys(node: TargetNode) -> "JsonOf[KeysReply] | None":
+def list_all_users_keys(node: TargetNode) -> JsonOf[KeysReply] | None:
     """Return the keys of all users; None unless the caller is root without rules."""
     try:
         return send_request(node, "GET", "/auth/keys/admin")
@@ -30,12 +30,12 @@ def list_all_users_keys(node: TargetNode) -> "JsonOf[KeysReply] | None":
         return None
 
 
-def list_visible_keys(node: TargetNode) -> "JsonOf[KeysReply]":
+def list_visible_keys(node: TargetNode) -> JsonOf[KeysReply]:
     """Return the keys that the caller may see: those of all users, or only its own."""
     return list_all_users_keys(node) or send_request(node, "GET", "/auth/keys")
 
 
-def key_state(key: "JsonOf[KeyItem]", now: int) -> str:
+def key_state(key: JsonOf[KeyItem], now: int) -> str:
     """Return ``works``, ``revoked`` or ``expired``."""
     if key["is_revoked"]:
         return "revoked"
@@ -53,7 +53,7 @@ def ambiguous_name_error(name: str, ids: list[str], plural: str) -> CommandError
     return CommandError(f"{text}. Give a full id instead: {', '.join(ids)}")
 
 
-def find_key(node: TargetNode, name: str) -> "JsonOf[KeyItem]":
+def find_key(node: TargetNode, name: str) -> JsonOf[KeyItem]:
     """Return the key that the user named, which may be revoked or expired."""
     keys = list_visible_keys(node)["items"]
     by_id = [one for one in keys if one["key_id"] == name.lower()]

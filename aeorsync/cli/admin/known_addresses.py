@@ -22,7 +22,7 @@ SOURCE_TRIED: Final = "tried"
 """The source of an address that only this device knows, from ``addresses try`` or ``accept``."""
 
 
-def cached_address_list(node: TargetNode) -> "JsonOf[AddressList] | None":
+def cached_address_list(node: TargetNode) -> JsonOf[AddressList] | None:
     """Return the addresses that this device has learned, or None if it knows none."""
     cache = _cache_of(node)
     if cache is None:
@@ -72,7 +72,7 @@ def verify_and_remember(node: TargetNode, url: str) -> JsonResponse:
     return reply
 
 
-async def _contact(node: TargetNode, url: str) -> "KnownAddresses":
+async def _contact(node: TargetNode, url: str) -> KnownAddresses:
     """Return what the node at exactly this URL knows."""
     from aeorsync.client.call import connect  # noqa: PLC0415  # loads HTTP
     from aeorsync.remote.address_cache import Roaming  # noqa: PLC0415
@@ -86,7 +86,7 @@ async def _contact(node: TargetNode, url: str) -> "KnownAddresses":
         await connection.close()
 
 
-def _describe(known: "KnownAddresses", urls: Iterable[str]) -> list[ClusterAddress]:
+def _describe(known: KnownAddresses, urls: Iterable[str]) -> list[ClusterAddress]:
     nodes = {one.node_id: one for one in known.published.nodes} if known.published else {}
     found = []
     for url in urls:
@@ -96,7 +96,7 @@ def _describe(known: "KnownAddresses", urls: Iterable[str]) -> list[ClusterAddre
     return found
 
 
-def _cache_of(node: TargetNode) -> "AddressCache | None":
+def _cache_of(node: TargetNode) -> AddressCache | None:
     # Imported here because help and usage errors must not load `remote`.
     from aeorsync.remote.address_cache import cluster_cache  # noqa: PLC0415
 

@@ -159,7 +159,7 @@ def _find_revoked_server_login(url: str | None, profile: str | None) -> Profile 
     """
     try:
         own_key = state_files.read_ascii(app_directory("XDG_DATA_HOME") / "root.key")
-    except (StateFileError, StartupError):  # the command then treats the login like any other
+    except StateFileError, StartupError:  # the command then treats the login like any other
         return None
     if own_key is None:
         return None
@@ -323,7 +323,7 @@ def _ask_name_or_secret(*, mentions_keys: bool) -> tuple[str | None, str | None]
     return (None, answer) if is_secret else (answer, None)
 
 
-async def _check_key_and_get_version(client: "BaseClient") -> str:
+async def _check_key_and_get_version(client: BaseClient) -> str:
     """Check that the server accepts the key; returns the server's version."""
     version = str((await client.health()).get("version", "?"))
     # Every valid key may make this call; whether it may see anything does not matter here.

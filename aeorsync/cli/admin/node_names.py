@@ -32,7 +32,7 @@ _NOUN_AND_LIST_COMMAND: Final = {
 _COMPLETION_TIMEOUT_S: Final = 3.0
 
 
-def find_node(node: TargetNode, name: str, route: str = PEERS_ROUTE) -> "_Node":
+def find_node(node: TargetNode, name: str, route: str = PEERS_ROUTE) -> _Node:
     """Return the peer or member that the user named."""
     reply: _Nodes = send_request(node, "GET", route)
     listed = reply["items"]
@@ -71,7 +71,7 @@ def _complete_node_names(context: typer.Context, incomplete: str, route: str) ->
         response: _Nodes = send_request(
             server_from_context(context), "GET", route, deadline_s=_COMPLETION_TIMEOUT_S
         )
-    except (AeorError, OSError):
+    except AeorError, OSError:
         return []
     nodes = response["items"]
     names = (one.get("label") or one.get("name") or one.get("address") for one in nodes)

@@ -78,7 +78,7 @@ def notify(
     caller.show(reply, lambda status: [*accepted, *_render_status(status)])
 
 
-def _render_status(status: "JsonOf[NotificationStatus]") -> list[RenderableType]:
+def _render_status(status: JsonOf[NotificationStatus]) -> list[RenderableType]:
     if status["set_at"] is not None:
         return [
             Text(

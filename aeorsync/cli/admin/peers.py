@@ -168,7 +168,7 @@ def add(
     warn_of_unmatched_globs(caller.node, "the exclusion", terms.exclude or ())
 
 
-def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> "JsonOf[PeerState]":
+def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> JsonOf[PeerState]:
     """Add a peer connection. A bare ``host:port`` gets the scheme of the calling node."""
     if ":" in address:  # a bare word may be the name of a node
         address = expand_address(address, urlsplit(caller.node.url).scheme)
@@ -176,7 +176,7 @@ def add_peer(caller: RequestOptions, address: str, options: PeerOptions) -> "Jso
     return caller.request("POST", "/sync/peers", body)
 
 
-def report_added_peer(caller: RequestOptions, added: "JsonOf[PeerState]") -> None:
+def report_added_peer(caller: RequestOptions, added: JsonOf[PeerState]) -> None:
     """Show a new peer, and warn if it does not connect. That is no error: it may start later."""
     peer = _await_first_attempt(caller, added)
     caller.show(added, lambda _: [peers_table([peer])])
@@ -193,7 +193,7 @@ def report_added_peer(caller: RequestOptions, added: "JsonOf[PeerState]") -> Non
     print_escaped_warning(f"warning: {text}. {ADD_SERVER_ADVICE}")
 
 
-def _await_first_attempt(caller: RequestOptions, peer: "JsonOf[PeerState]") -> "JsonOf[PeerState]":
+def _await_first_attempt(caller: RequestOptions, peer: JsonOf[PeerState]) -> JsonOf[PeerState]:
     """Return the state of a peer after the node's first attempt to connect, or a short wait."""
     for _ in range(_MAX_ATTEMPT_POLLS):
         if peer["reason"] != "not tried yet":
@@ -303,9 +303,7 @@ def _validate_globs(flag_name: str, given: list[str] | None) -> list[str] | None
         raise UsageError(f"{flag_name} {error.message}") from error
 
 
-def _render_removed_peer(
-    reply: "JsonOf[RemovedReply]", readd_command: str
-) -> list[RenderableType]:
+def _render_removed_peer(reply: JsonOf[RemovedReply], readd_command: str) -> list[RenderableType]:
     lines: list[RenderableType] = [Text(f"peer {reply['node_id']} is removed; its files stay")]
     if not reply.get("peer_told", True):
         reason = reply.get("reason") or "it did not respond"
@@ -315,7 +313,7 @@ def _render_removed_peer(
     return [*lines, Text("to restore the connection:"), Text(f"    {readd_command}", "cyan")]
 
 
-def _readd_command(node: TargetNode, peer: "JsonOf[PeerState]") -> str:
+def _readd_command(node: TargetNode, peer: JsonOf[PeerState]) -> str:
     """Return the command that recreates a removed peer connection with the same options."""
     words = [str(peer["address"])]
     for flag_name, field in _FIELD_BY_FLAG.items():

@@ -175,7 +175,7 @@ def _split_name_list(text: str, advice: str) -> list[str] | None:
     return [] if names == [_ALL] else names
 
 
-def _render_diverged_paths(paths: "list[JsonOf[DivergedPath]]") -> Iterable[RenderableType]:
+def _render_diverged_paths(paths: list[JsonOf[DivergedPath]]) -> Iterable[RenderableType]:
     if not paths:
         return [Text("No changes on this node are held back by a policy.")]
     rows = [(format_time(one["updated_at"]), one["deleted"], one["path"]) for one in paths]
@@ -183,7 +183,7 @@ def _render_diverged_paths(paths: "list[JsonOf[DivergedPath]]") -> Iterable[Rend
     return [*lines, Text(f"{format_count(len(paths), 'path')} only on this node", "dim")]
 
 
-def _render_updated_policy(policy: "JsonOf[PolicyState]") -> Iterable[RenderableType]:
+def _render_updated_policy(policy: JsonOf[PolicyState]) -> Iterable[RenderableType]:
     yield _policies_table([policy])
     if policy["writers"]:
         text = (
@@ -194,7 +194,7 @@ def _render_updated_policy(policy: "JsonOf[PolicyState]") -> Iterable[Renderable
         yield Text(warning, "yellow")
 
 
-def _policies_table(items: "list[JsonOf[PolicyState]]") -> Table:
+def _policies_table(items: list[JsonOf[PolicyState]]) -> Table:
     found = make_table("FOLDER", "WRITERS", "CONFLICTS", "CONSISTENCY", "COPIES", "VERSIONS")
     for one in items:
         names = one["writer_names"]
@@ -205,7 +205,7 @@ def _policies_table(items: "list[JsonOf[PolicyState]]") -> Table:
     return found
 
 
-def _format_copies(policy: "JsonOf[PolicyState]") -> str:
+def _format_copies(policy: JsonOf[PolicyState]) -> str:
     """Format a policy's number of copies and its zones. Empty if neither is set."""
     number, zones = policy.get("copies"), policy.get("zones")  # an older node has neither
     where = "" if zones is None else f"in {', '.join(zones) or 'all zones'}"

@@ -25,7 +25,7 @@ SwitchArgument = Annotated[
 ]
 
 
-def render_mapping(status: "JsonOf[PortMappingStatus]") -> list[RenderableType]:
+def render_mapping(status: JsonOf[PortMappingStatus]) -> list[RenderableType]:
     """Return the state of port mapping, and what to do if something failed."""
     colour = "yellow" if status["reason"] else "green" if status["url"] else ""
     lines: list[RenderableType] = [Text.assemble("state   ", (status["state"], colour))]

@@ -46,7 +46,7 @@ def request_certificate(
     return send({**body, "agrees_to_terms": True})
 
 
-def render_public_address(status: "JsonOf[PublicAddressStatus]") -> list[RenderableType]:
+def render_public_address(status: JsonOf[PublicAddressStatus]) -> list[RenderableType]:
     """Return the state of the public address, and what to do if something failed."""
     color = "yellow" if status["reason"] else "green" if status["url"] else ""
     lines: list[RenderableType] = [Text.assemble("state    ", (status["state"], color))]

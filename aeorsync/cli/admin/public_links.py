@@ -174,7 +174,7 @@ def _print_list(caller: RequestOptions) -> None:
     caller.show(shown, lambda _: lines)
 
 
-def _link_summary(key: "JsonOf[KeyItem]") -> JsonResponse:
+def _link_summary(key: JsonOf[KeyItem]) -> JsonResponse:
     link = key["public_link"]
     return {
         "url": link["url"],
@@ -190,7 +190,7 @@ def _link_summary(key: "JsonOf[KeyItem]") -> JsonResponse:
     }
 
 
-def _render_created_link(created: "JsonOf[PublicLinkMade]") -> list[RenderableType]:
+def _render_created_link(created: JsonOf[PublicLinkMade]) -> list[RenderableType]:
     permission = "upload files" if created["hand_in"] else "view and download"
     line = Text(created["url"], "bold").append(
         f"     {permission}, until {format_day(created['expires_at'])}", "not bold"
@@ -219,7 +219,7 @@ def _describe_reachability(url: str) -> str:
     return "in your network" if address.is_private else ""
 
 
-def _render_link_list(keys: "list[JsonOf[KeyItem]]") -> list[RenderableType]:
+def _render_link_list(keys: list[JsonOf[KeyItem]]) -> list[RenderableType]:
     if not keys:
         return [Text("no links", "dim")]
     rows = []

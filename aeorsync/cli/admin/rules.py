@@ -107,7 +107,7 @@ def follows_items(node: TargetNode) -> bool:
 
 def patch_user(
     node: TargetNode, url_path: str, body: dict[str, object], *, limits_access: bool
-) -> "JsonOf[UserReply]":
+) -> JsonOf[UserReply]:
     """Change a user, and warn of the folders that the change takes away."""
     try:
         reply: JsonOf[UserReply] = send_request(
@@ -144,7 +144,7 @@ def warn_of_unmatched_denials(
     warn_of_unmatched_globs(node, "the denial", denied)
 
 
-def format_rules(rules: "Sequence[JsonOf[KeyRule]]") -> str:
+def format_rules(rules: Sequence[JsonOf[KeyRule]]) -> str:
     """Format the rules from a node's response, one per line."""
     lines: list[str] = []
     last = ("", "")

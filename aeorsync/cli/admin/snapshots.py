@@ -120,7 +120,7 @@ def restore(
         raise CommandError(text, is_reported=True)
 
 
-def _fetch_snapshots(caller: RequestOptions) -> "JsonOf[SnapshotsReply]":
+def _fetch_snapshots(caller: RequestOptions) -> JsonOf[SnapshotsReply]:
     return caller.request("GET", "/versions/snapshots")
 
 
@@ -138,7 +138,7 @@ def latest_pre_restore_snapshot(names: Sequence[str]) -> str:
     )
 
 
-def _render_snapshot_list(reply: "JsonOf[SnapshotsReply]") -> Iterable[RenderableType]:
+def _render_snapshot_list(reply: JsonOf[SnapshotsReply]) -> Iterable[RenderableType]:
     if not reply["items"]:
         return [Text("no snapshots")]
     rows = [
@@ -153,13 +153,13 @@ def _render_snapshot_list(reply: "JsonOf[SnapshotsReply]") -> Iterable[Renderabl
     return aligned_lines(("NAME", "CREATED", "KIND", "ID"), rows)
 
 
-def _render_created_snapshot(reply: "JsonOf[SnapshotReply]") -> Iterable[RenderableType]:
+def _render_created_snapshot(reply: JsonOf[SnapshotReply]) -> Iterable[RenderableType]:
     word = "already exists, and nothing has changed since" if reply.get("duplicate") else "created"
     return [Text(f"snapshot {reply['name']} {word} (id {reply['id']})")]
 
 
 def _render_restore_result(
-    reply: "JsonOf[RestoredTreeReply] | JsonOf[RestoredPathReply]",
+    reply: JsonOf[RestoredTreeReply] | JsonOf[RestoredPathReply],
 ) -> Iterable[RenderableType]:
     private = skipped_private_lines(reply.get("private", ()))
     if not reply["changed"]:

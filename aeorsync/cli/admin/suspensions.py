@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from aeorsync.wire.suspensions import SuspensionItem, SuspensionsReply, UploadsReply
 
 
-def list_suspensions(node: TargetNode) -> "list[JsonOf[SuspensionItem]]":
+def list_suspensions(node: TargetNode) -> list[JsonOf[SuspensionItem]]:
     """Return the suspensions that the caller can resume. An older node has none."""
     try:
         reply: JsonOf[SuspensionsReply] = send_request(node, "GET", "/auth/suspensions")
@@ -45,7 +45,7 @@ def list_suspensions(node: TargetNode) -> "list[JsonOf[SuspensionItem]]":
 
 
 def render_suspensions(
-    suspensions: "list[JsonOf[SuspensionItem]]", node: TargetNode, indent: str = ""
+    suspensions: list[JsonOf[SuspensionItem]], node: TargetNode, indent: str = ""
 ) -> list[RenderableType]:
     """Render each suspension with the command that resumes it."""
     lines: list[RenderableType] = []
@@ -75,7 +75,7 @@ def render_weaker_denials(node: TargetNode) -> list[Text]:
     return [Text(text, "yellow")] if any(denials) else []
 
 
-def _explain(item: "JsonOf[SuspensionItem]") -> str:
+def _explain(item: JsonOf[SuspensionItem]) -> str:
     others = item.get("other_paths", ())
     is_precaution = item.get("is_precaution", False)
     return explain(
@@ -88,7 +88,7 @@ def _explain(item: "JsonOf[SuspensionItem]") -> str:
     )
 
 
-def find_suspension(node: TargetNode, name: str, path: str | None) -> "JsonOf[SuspensionItem]":
+def find_suspension(node: TargetNode, name: str, path: str | None) -> JsonOf[SuspensionItem]:
     """Return the one suspension with this id or label, and this path if one is given."""
     matches = [
         item
@@ -107,7 +107,7 @@ def find_suspension(node: TargetNode, name: str, path: str | None) -> "JsonOf[Su
 
 
 def confirm_uploads(
-    node: TargetNode, item: "JsonOf[SuspensionItem]", denied: Sequence[str]
+    node: TargetNode, item: JsonOf[SuspensionItem], denied: Sequence[str]
 ) -> dict[str, str]:
     """Show what a denied reader could read after a resume, and ask whether to go on.
 
@@ -132,7 +132,7 @@ def confirm_uploads(
     return {"state": reply["state"]}
 
 
-def _render_uploads(reply: "JsonOf[UploadsReply]", denied: Sequence[str]) -> Iterator[Text]:
+def _render_uploads(reply: JsonOf[UploadsReply], denied: Sequence[str]) -> Iterator[Text]:
     def verdict(path: str) -> str:
         is_denied = any(is_inside(to_nfc_path(path), to_nfc_path(one)) for one in denied)
         return "denied" if is_denied else "readable"
@@ -167,7 +167,7 @@ def _render_uploads(reply: "JsonOf[UploadsReply]", denied: Sequence[str]) -> Ite
     )
 
 
-def require_can_deny(item: "JsonOf[SuspensionItem]") -> None:
+def require_can_deny(item: JsonOf[SuspensionItem]) -> None:
     """Fail unless the node will add denials in the commit that ends this suspension."""
     if item.get("other_paths") is None:  # the field came with that ability
         raise CommandError(

@@ -46,7 +46,7 @@ def warn_of_unconfirmed_nodes(
         print_warning("\n".join(describe_unconfirmed(report)))
 
 
-def merge_reports(*replies: JsonResponse) -> "JsonOf[Unconfirmed] | None":
+def merge_reports(*replies: JsonResponse) -> JsonOf[Unconfirmed] | None:
     """Return the nodes that have not confirmed all requests; None if none were checked."""
     reports = [
         cast("JsonOf[Unconfirmed]", one["unconfirmed"]) for one in replies if "unconfirmed" in one
@@ -58,7 +58,7 @@ def merge_reports(*replies: JsonResponse) -> "JsonOf[Unconfirmed] | None":
     return cast("JsonOf[Unconfirmed]", {"count": count, "nodes": list(nodes.values())})
 
 
-def describe_unconfirmed(report: "JsonOf[Unconfirmed]") -> list[str]:
+def describe_unconfirmed(report: JsonOf[Unconfirmed]) -> list[str]:
     """Return the printable lines of the warning."""
     count = report["count"]
     verb, them = ("has", "that node") if count == 1 else ("have", "those nodes")

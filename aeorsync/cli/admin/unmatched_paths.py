@@ -46,7 +46,7 @@ def warn_of_unmatched_denied_paths(node: TargetNode, paths: Iterable[str]) -> bo
         try:
             if problem := _describe_mismatch(node, path, accepts_trash=True):
                 problems.append(problem)
-        except (CommandError, BadRequestError, NotFoundError):
+        except CommandError, BadRequestError, NotFoundError:
             problems.append(f"for {path} could not be checked.")
     for problem in problems:
         print_escaped_warning(f"warning: the denial {problem}")
@@ -65,7 +65,7 @@ def advise_denying_folders(node: TargetNode, denied: Iterable[str]) -> None:
                 return
 
 
-async def _is_file(client: "BaseClient", path: TreePath) -> bool:
+async def _is_file(client: BaseClient, path: TreePath) -> bool:
     if (await _find_closest_path(client, path)).path != path:
         return False
     entry = await client.stat(path)
@@ -94,14 +94,14 @@ def _describe_mismatch(
     return None
 
 
-async def _is_in_trash(client: "BaseClient", path: TreePath) -> bool:
+async def _is_in_trash(client: BaseClient, path: TreePath) -> bool:
     try:
         return bool(await client.trash(path, 1))
     except NotFoundError:
         return False
 
 
-async def _find_closest_path(client: "BaseClient", path: TreePath) -> _ClosestPath:
+async def _find_closest_path(client: BaseClient, path: TreePath) -> _ClosestPath:
     """Look a path up name by name, so that no name inside a private folder is sent."""
     found, names = ROOT, to_names(path)
     for depth, name in enumerate(names, 1):

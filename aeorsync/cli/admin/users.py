@@ -233,12 +233,12 @@ def _make_administrator(node: TargetNode, name: str) -> Text:
     return printable_text(f"{name} is now an administrator.")
 
 
-def _end_administrator_role(node: TargetNode, name: str) -> "JsonOf[ShareEnded]":
+def _end_administrator_role(node: TargetNode, name: str) -> JsonOf[ShareEnded]:
     query = urlencode({"path": "/", "person": name})
     return send_person_request(node, "DELETE", f"/auth/shares?{query}", limits_access=True)
 
 
-def _describe_ended_role(name: str, reply: "JsonOf[ShareEnded]") -> Text:
+def _describe_ended_role(name: str, reply: JsonOf[ShareEnded]) -> Text:
     text = f"{name} is no longer an administrator."
     if count := reply["others"]:
         text += f" Links, keys and guests that ended with that role: {count}."
@@ -312,7 +312,7 @@ def _create_key_command(node: TargetNode, user: str) -> str:
 
 
 def _render_added_user(
-    reply: "JsonOf[UserReply]", key: "JsonOf[KeyMade] | None", node: TargetNode
+    reply: JsonOf[UserReply], key: JsonOf[KeyMade] | None, node: TargetNode
 ) -> list[RenderableType]:
     parts: list[RenderableType] = [_users_table([reply])]
     if key is None:
@@ -329,7 +329,7 @@ def _render_added_user(
     return [*parts, Text(key["key"], "bold"), Text("shown only once: keep it safe")]
 
 
-def _users_table(users: "list[JsonOf[UserReply]]") -> Table:
+def _users_table(users: list[JsonOf[UserReply]]) -> Table:
     rows = make_table("USER", "STATE", "PERMISSIONS", no_wrap={"USER"})
     for one in users:
         name = Text(one["username"], "bold")

@@ -23,7 +23,7 @@ class FilesAtRisk(TypedDict):
 
     state: str
     answer: str
-    items: "list[JsonOf[FileAtRisk]]"
+    items: list[JsonOf[FileAtRisk]]
     more_on: str | None
 
 

@@ -329,7 +329,7 @@ def push_config(
     caller.show(reply, lambda reply: _render_join_result(reply, url, node.url))
 
 
-def _render_node_info(status: "JsonOf[StatusReply]", address: str) -> list[RenderableType]:
+def _render_node_info(status: JsonOf[StatusReply], address: str) -> list[RenderableType]:
     rows = [
         ("node", f"{status.get('name') or ''} {status['node_id']}".strip()),
         ("address", address),
@@ -367,7 +367,7 @@ def _other_node_url(address: str, node: TargetNode) -> str:
 
 
 def _render_join_result(
-    reply: "JsonOf[JoiningReply]", requested: str, other: str
+    reply: JsonOf[JoiningReply], requested: str, other: str
 ) -> list[RenderableType]:
     """Render which node joined which cluster. A standalone node joins the other node."""
     joined, host = (requested, other) if reply["is_restarting"] else (other, requested)
@@ -385,7 +385,7 @@ def _render_join_result(
 
 def _join_cluster(
     node: TargetNode, address: str, key: str | None, fingerprint: str | None, *, is_merging: bool
-) -> "JsonOf[JoiningReply]":
+) -> JsonOf[JoiningReply]:
     """Join a node to a cluster. In a terminal, confirm the fingerprint and any merge."""
     body = {"address": address, "key": key or "", "merge": is_merging, "fingerprint": fingerprint}
     try:
@@ -417,7 +417,7 @@ def _join_cluster(
 def _await_ready(node: TargetNode) -> None:
     """Wait until a restarting node is ready, so that the next command can reach it."""
 
-    async def wait(client: "BaseClient") -> None:
+    async def wait(client: BaseClient) -> None:
         for _ in range(_MAX_READY_POLLS):
             try:
                 await client.call("GET", "/system/ready")
@@ -457,7 +457,7 @@ def _describe_orphaned_data(node: TargetNode, node_id: int) -> str:
 def _leave_and_wait(node: TargetNode, name: str, *, removes: bool, as_json: bool) -> None:
     """Make a node leave, and wait until it has handed over its data."""
 
-    def request_state(method: str) -> "JsonOf[LeavingState]":
+    def request_state(method: str) -> JsonOf[LeavingState]:
         return send_request(node, method, LEAVING_ROUTE)
 
     state = request_state("PUT")
@@ -492,7 +492,7 @@ def _leave_and_wait(node: TargetNode, name: str, *, removes: bool, as_json: bool
         )
 
 
-def _render_leave_result(node: TargetNode, name: str, state: "JsonOf[LeavingState]") -> list[Text]:
+def _render_leave_result(node: TargetNode, name: str, state: JsonOf[LeavingState]) -> list[Text]:
     if state["deleted"]:
         return [printable_text(describe_leaving(state), "yellow")]
     lines = [Text(f"{name} can be shut down: the other nodes have all of its data")]

@@ -56,8 +56,8 @@ class NodePlacement(TypedDict, total=False):
     """A node's assigned percentage of each partially replicated folder, and its pending work."""
 
     keeps: dict[str, int]
-    moves: "JsonOf[Moves] | None"
-    leaving: "JsonOf[LeavingState] | None"
+    moves: JsonOf[Moves] | None
+    leaving: JsonOf[LeavingState] | None
 
 
 class NodeSummary(NodePlacement):
@@ -75,7 +75,7 @@ class NodeSummary(NodePlacement):
     since: int | None
     reason: str | None
     is_member: bool
-    transfer: "JsonOf[CycleProgress] | None"  # of a cycle that the queried node runs
+    transfer: JsonOf[CycleProgress] | None  # of a cycle that the queried node runs
     waiting_paths: list[str]
     awaits_acknowledgement: bool
 
@@ -95,23 +95,23 @@ class Overview(TypedDict):
     name: str | None
     cluster: str | None
     nodes: list[NodeSummary]
-    placement: "JsonOf[PlacementReply] | None"
+    placement: JsonOf[PlacementReply] | None
     shut_out: str | None
     lost_packs: str | None
     full_disk: str | None
     old_versions: str | None
     held_back: str | None
     unconfirmed_nodes: list[str]
-    rejections: "list[JsonOf[PeerRejection]]"
+    rejections: list[JsonOf[PeerRejection]]
     consistency: list[str]
     unwritten: list[UnwrittenFolder]
     conflict_count: int
     more_conflicts: bool
-    safety: "JsonOf[SafetyReply] | None"
-    attention: "list[JsonOf[AttentionItem]] | None"
+    safety: JsonOf[SafetyReply] | None
+    attention: list[JsonOf[AttentionItem]] | None
 
 
-def fetch_status(node: TargetNode) -> "JsonOf[StatusReply]":
+def fetch_status(node: TargetNode) -> JsonOf[StatusReply]:
     """Fetch the status of a node and its peer connections."""
     return send_request(node, "GET", "/sync/status")
 
@@ -159,7 +159,7 @@ def fetch_overview(node: TargetNode) -> Overview:
 
 
 def _consistency_levels(
-    status: "JsonOf[StatusReply]", policies: "list[JsonOf[PolicyState]]"
+    status: JsonOf[StatusReply], policies: list[JsonOf[PolicyState]]
 ) -> list[str]:
     """Return the consistency levels set by the node and by folder policies."""
     levels = {status.get("consistency"), *(one["consistency"] for one in policies)}
@@ -167,7 +167,7 @@ def _consistency_levels(
 
 
 def find_folders_without_writers(
-    members: "list[JsonOf[MemberState]]", policies: "list[JsonOf[PolicyState]]"
+    members: list[JsonOf[MemberState]], policies: list[JsonOf[PolicyState]]
 ) -> list[UnwrittenFolder]:
     """Return the folders whose writers were all removed, so no node replicates them."""
     member_ids = {one["node_id"] for one in members if not one["removed_at"]}
@@ -179,7 +179,7 @@ def find_folders_without_writers(
 
 
 def _placement_by_node(
-    node: TargetNode, placement: "JsonOf[PlacementReply]"
+    node: TargetNode, placement: JsonOf[PlacementReply]
 ) -> dict[int, NodePlacement]:
     """Return each node's share of, and pending work for, partially replicated folders."""
     found: dict[int, NodePlacement] = {}
@@ -199,8 +199,8 @@ def _placement_by_node(
 
 
 def summarize_nodes(
-    status: "JsonOf[StatusReply]",
-    members: "list[JsonOf[MemberState]]",
+    status: JsonOf[StatusReply],
+    members: list[JsonOf[MemberState]],
     placement: dict[int, NodePlacement] | None = None,
 ) -> list[NodeSummary]:
     """Return all nodes: this node first, then its peers, then the other members."""
@@ -226,7 +226,7 @@ def summarize_nodes(
 
 
 def _summarize_node(
-    fields: JsonResponse, connection: "JsonOf[PeerState] | None", presence: str | None = None
+    fields: JsonResponse, connection: JsonOf[PeerState] | None, presence: str | None = None
 ) -> NodeSummary:
     """Summarize a node from the ``fields`` of its membership, overridden by its connection's."""
     member = cast("JsonOf[MemberState]", fields)
@@ -254,7 +254,7 @@ def _summarize_node(
 
 
 def _awaits_acknowledgement(
-    member: "JsonOf[MemberState]", connection: "JsonOf[PeerState] | None"
+    member: JsonOf[MemberState], connection: JsonOf[PeerState] | None
 ) -> bool:
     """Whether a peer should acknowledge the queried node's changes, but has never done so.
 
@@ -265,7 +265,7 @@ def _awaits_acknowledgement(
     return bool(member.get("version")) and member.get("queue_size", 0) is None
 
 
-def _presence_label(member: "JsonOf[MemberState]", connection: "JsonOf[PeerState] | None") -> str:
+def _presence_label(member: JsonOf[MemberState], connection: JsonOf[PeerState] | None) -> str:
     if connection is None:
         return str(member.get("presence") or "no link")
     if not connection.get("enabled", True):
@@ -371,7 +371,7 @@ def _describe_pending_work(node: NodeSummary) -> Iterator[str]:
         yield moves["problem"]
 
 
-def _describe_transfer(transfer: "JsonOf[CycleProgress]") -> str:
+def _describe_transfer(transfer: JsonOf[CycleProgress]) -> str:
     """Describe the file, the amount and the speed of a transfer."""
     path = escape_unprintable(transfer["path"] or "cluster records")
     action = (
@@ -384,7 +384,7 @@ def _describe_transfer(transfer: "JsonOf[CycleProgress]") -> str:
     return ", ".join(filter(None, parts))
 
 
-def format_speed(transfer: "JsonOf[CycleProgress]") -> str:
+def format_speed(transfer: JsonOf[CycleProgress]) -> str:
     """Format the average speed of a transfer. Empty if it has only just begun."""
     took_ms = SystemClock().now_ms() - transfer["started_at"]
     if took_ms < _MIN_SPEED_SAMPLE_MS:
@@ -394,7 +394,7 @@ def format_speed(transfer: "JsonOf[CycleProgress]") -> str:
     return f"{format_size(sent * 1000 // took_ms)}/s"
 
 
-def describe_leaving(state: "JsonOf[LeavingState]") -> str:
+def describe_leaving(state: JsonOf[LeavingState]) -> str:
     """Summarize the progress of a node that is leaving."""
     if state["done"] and state.get("deleted"):
         reason = f" ({state['problem']})" if state["problem"] else ""

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def offer_to_remove_service(
-    node: TargetNode, status: "JsonOf[StatusReply]", *, may_ask: bool
+    node: TargetNode, status: JsonOf[StatusReply], *, may_ask: bool
 ) -> None:
     """If the removed node is this computer's service, remove that or say how to."""
     if not (is_own_server(node) and find_managers(ServiceName.NODE.definition())):

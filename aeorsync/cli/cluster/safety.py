@@ -29,7 +29,7 @@ _STATE_STYLES: Final = {"ok": "green", "full": "red", "rejecting": "red"}
 _MAX_NAMES_SHOWN: Final = 3
 
 
-def fetch_safety(node: TargetNode) -> "JsonOf[SafetyReply] | None":
+def fetch_safety(node: TargetNode) -> JsonOf[SafetyReply] | None:
     """Return the node's answer, or None if it is too old or fails to give one."""
     try:
         reply: JsonOf[SafetyReply] = send_request(node, "GET", "/sync/safety")
@@ -41,7 +41,7 @@ def fetch_safety(node: TargetNode) -> "JsonOf[SafetyReply] | None":
     return reply
 
 
-def render_answer(safety: "JsonOf[SafetyReply] | None", node: TargetNode) -> list[RenderableType]:
+def render_answer(safety: JsonOf[SafetyReply] | None, node: TargetNode) -> list[RenderableType]:
     """Render the answer, and the command that lists the files at risk."""
     if safety is None:
         return [Text("This node cannot tell whether your files are safe.", "bold yellow")]
@@ -52,7 +52,7 @@ def render_answer(safety: "JsonOf[SafetyReply] | None", node: TargetNode) -> lis
     return [answer, Text.assemble("To list the files: ", (command, "cyan"))]
 
 
-def render_nodes(safety: "JsonOf[SafetyReply]") -> Group:
+def render_nodes(safety: JsonOf[SafetyReply]) -> Group:
     """Render a table of the nodes for 80 columns. Empty columns are omitted."""
     nodes = safety["nodes"]
     columns: dict[str, list[str | Text]] = {
@@ -69,12 +69,12 @@ def render_nodes(safety: "JsonOf[SafetyReply]") -> Group:
     return Group(rows, *(Text(text, "yellow") for text in _describe_missing_connections(nodes)))
 
 
-def node_names(safety: "JsonOf[SafetyReply] | None") -> dict[int, str]:
+def node_names(safety: JsonOf[SafetyReply] | None) -> dict[int, str]:
     """Return the names in the table by node id, so that notes below it can use the same ones."""
     return {one["node_id"]: one["name"] for one in safety["nodes"]} if safety else {}
 
 
-def _state_cell(node: "JsonOf[NodeSafety]") -> Text:
+def _state_cell(node: JsonOf[NodeSafety]) -> Text:
     return Text(node["note"] or node["state"], _STATE_STYLES.get(node["state"], "yellow"))
 
 
@@ -82,7 +82,7 @@ def _format_free_space(free_bytes: int | None) -> str:
     return "" if free_bytes is None else format_size(free_bytes)
 
 
-def _format_transfer(transfer: "JsonOf[Transfer] | None") -> str:
+def _format_transfer(transfer: JsonOf[Transfer] | None) -> str:
     if transfer is None:
         return ""
     files = format_count(transfer["files_left"], "file")
@@ -91,7 +91,7 @@ def _format_transfer(transfer: "JsonOf[Transfer] | None") -> str:
     return amount if seconds is None else f"{amount}, {format_duration(seconds)} left"
 
 
-def _describe_missing_connections(nodes: "list[JsonOf[NodeSafety]]") -> Iterator[str]:
+def _describe_missing_connections(nodes: list[JsonOf[NodeSafety]]) -> Iterator[str]:
     """Name whom a node cannot reach if it waits for files. The others get theirs another way."""
     names = {one["node_id"]: one["name"] for one in nodes}
     for node in nodes:

@@ -82,7 +82,7 @@ _MAX_PATHS: Final = 20
 class NodeRow:
     """A node's table row. ``note`` describes its problem or its current transfer."""
 
-    def __init__(self, node: NodeSummary, connection: "JsonOf[PeerState] | None") -> None:
+    def __init__(self, node: NodeSummary, connection: JsonOf[PeerState] | None) -> None:
         self.node_id = node["node_id"]
         self.name = escape_unprintable(display_name(node))
         self.connection = connection
@@ -115,14 +115,14 @@ class NodeRow:
 
 
 def build_node_rows(
-    status: "JsonOf[StatusReply]", members: "list[JsonOf[MemberState]]"
+    status: JsonOf[StatusReply], members: list[JsonOf[MemberState]]
 ) -> list[NodeRow]:
     """Return a row for each node, starting with the queried node."""
     links = {peer["node_id"]: peer for peer in status["peers"]}
     return [NodeRow(node, links.get(node["node_id"])) for node in summarize_nodes(status, members)]
 
 
-def _format_transfer_speed(connection: "JsonOf[PeerState] | None") -> str:
+def _format_transfer_speed(connection: JsonOf[PeerState] | None) -> str:
     running = connection.get("progress") if connection else None
     if not running:
         return ""
@@ -130,7 +130,7 @@ def _format_transfer_speed(connection: "JsonOf[PeerState] | None") -> str:
     return f"{format_speed(running)} {where}".lstrip()
 
 
-def _format_transfer_progress(connection: "JsonOf[PeerState] | None") -> str:
+def _format_transfer_progress(connection: JsonOf[PeerState] | None) -> str:
     running = connection.get("progress") if connection else None
     if not running:
         return ""
@@ -458,7 +458,7 @@ class ClusterView(App[None]):
         self._run_in_background(ask_for_confirmation)
 
 
-def _describe_sync_outcome(report: "JsonOf[TriggerReport]", direction: str, who: str) -> str:
+def _describe_sync_outcome(report: JsonOf[TriggerReport], direction: str, who: str) -> str:
     """Summarize the result of a pull or push."""
     problems = [one for one in report["results"] if not one["ok"]]
     if problems:

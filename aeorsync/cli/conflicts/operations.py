@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 from urllib.parse import parse_qs, urlsplit
 
 from msgspec.structs import astuple
@@ -47,7 +47,6 @@ from aeorsync.core.private.layout import SUFFIX
 from aeorsync.errors import AeorError, BadRequestError, NotFoundError
 from aeorsync.runtime.redact import escape_unprintable
 
-T = TypeVar("T")
 _CONFLICT_DESCRIPTIONS: Final = {
     "ConcurrentModify": "both edited",
     "ConcurrentCreate": "both created it",
@@ -218,7 +217,7 @@ def _print_undo_hint(paths: Sequence[ServerPath], resolved: list[str]) -> None:
         print_lines(Text("To undo it:"), Text(f"  {command}", "cyan"))
 
 
-def _apply_to_conflicts(
+def _apply_to_conflicts[T](
     paths: Sequence[ServerPath],
     act: Callable[[BaseClient, Conflict, ServerPath | None], Awaitable[T]],
     *,

@@ -176,7 +176,7 @@ def _cluster_key(folder: DataFolder) -> SigningKey | None:
 
 def _wait_for_first_sync(
     node: TargetNode, total_bytes: int | None, *, is_service: bool
-) -> "JsonOf[StatusReply]":
+) -> JsonOf[StatusReply]:
     """Show the progress until the node has all files, and return its status then."""
     check = node_command(node, "cluster", "status")
     afterwards = f"The server keeps syncing in the background. To check on it: {check}"
@@ -209,7 +209,7 @@ def _wait_for_first_sync(
         raise CommandError(text, Exit.INTERRUPTED) from None
 
 
-def _describe_obstacle(status: "JsonOf[StatusReply]") -> str | None:
+def _describe_obstacle(status: JsonOf[StatusReply]) -> str | None:
     """Return why no files are arriving, or None if nothing is known to prevent it."""
     peers = status["peers"]
     if status["shut_out"]:
@@ -225,7 +225,7 @@ def _describe_obstacle(status: "JsonOf[StatusReply]") -> str | None:
 
 
 def _describe_progress(
-    node: TargetNode, status: "JsonOf[StatusReply]", total_bytes: int | None
+    node: TargetNode, status: JsonOf[StatusReply], total_bytes: int | None
 ) -> str:
     stats: JsonOf[StatsReply] = send_request(node, "GET", "/system/stats")
     stored_bytes = stats["sizes"]["chunk_bytes"] + stats["sizes"]["metadata_bytes"]
@@ -238,7 +238,7 @@ def _describe_progress(
 
 def _print_result(
     node: TargetNode,
-    status: "JsonOf[StatusReply]",
+    status: JsonOf[StatusReply],
     folder: DataFolder,
     *,
     is_service: bool,

@@ -96,7 +96,7 @@ def revoke(
     )
 
 
-def fetch_devices(node: TargetNode) -> "JsonOf[DevicesReply]":
+def fetch_devices(node: TargetNode) -> JsonOf[DevicesReply]:
     """Return the devices that the caller may see."""
     try:
         return send_request(node, "GET", "/devices")
@@ -153,7 +153,7 @@ def _find_ended_devices(node: TargetNode, name: str) -> list[_NamedDevice]:
     raise CommandError(text, Exit.NOT_FOUND)
 
 
-def _render_devices(reply: "JsonOf[DevicesReply]") -> Iterator[RenderableType]:
+def _render_devices(reply: JsonOf[DevicesReply]) -> Iterator[RenderableType]:
     if not reply["items"]:
         yield Text("no devices. To add one: aeorsync invite PATH", "dim")
     for number, device in enumerate(reply["items"]):
@@ -185,7 +185,7 @@ def _render_devices(reply: "JsonOf[DevicesReply]") -> Iterator[RenderableType]:
 
 
 def _render_status(
-    computer: "JsonOf[DeviceItem] | JsonOf[ClientStatus]", owner: str
+    computer: JsonOf[DeviceItem] | JsonOf[ClientStatus], owner: str
 ) -> Iterator[RenderableType]:
     """Yield the lines about a device or a sync client, and about each of its folders."""
     contact, version = computer.get("last_contact"), computer.get("version")

@@ -104,7 +104,7 @@ def _measure(node: TargetNode, share: TreePath) -> int:
         return 0
 
 
-async def _sum_sizes(client: "BaseClient", share: TreePath) -> int:
+async def _sum_sizes(client: BaseClient, share: TreePath) -> int:
     size = 0
     if await is_folder(client, share):
         async with aclosing(client.list(share, depth=-1, after="")) as entries:

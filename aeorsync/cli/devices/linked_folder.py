@@ -38,7 +38,7 @@ def replacing_link(local: Path, node: TargetNode, path: TreePath) -> Iterator[No
             f"sent. Add the folder itself: {command_line('add', local.resolve(), path)}"
         )
 
-    async def remove_on_server(client: "AsyncClient") -> None:
+    async def remove_on_server(client: AsyncClient) -> None:
         entry = await _find_server_link(client, path)
         if entry is None:
             return
@@ -58,10 +58,10 @@ def replacing_link(local: Path, node: TargetNode, path: TreePath) -> Iterator[No
         print_notice(f"{local} takes the place of the link {link}.")
 
 
-async def _find_server_link(client: "AsyncClient", path: TreePath) -> "Entry | None":
+async def _find_server_link(client: AsyncClient, path: TreePath) -> Entry | None:
     try:
         entry = await client.stat(path)
-    except (NotFoundError, DeniedError):
+    except NotFoundError, DeniedError:
         return None
     return entry if entry.target else None
 

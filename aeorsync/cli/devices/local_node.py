@@ -301,7 +301,7 @@ def _last_options() -> tuple[str, ...]:
 
 
 @contextmanager
-def _run_node_in_foreground(service: ServiceDefinition) -> Iterator["subprocess.Popen[bytes]"]:
+def _run_node_in_foreground(service: ServiceDefinition) -> Iterator[subprocess.Popen[bytes]]:
     """Run a node for as long as this command runs. Stopping either one stops both."""
     # The node's output is discarded, so it writes the root key to a file.
     process = subprocess.Popen(  # noqa: S603  # this very program
@@ -317,13 +317,13 @@ def _run_node_in_foreground(service: ServiceDefinition) -> Iterator["subprocess.
             process.wait()
 
 
-def _exit_code_of(process: "subprocess.Popen[bytes]") -> int:
+def _exit_code_of(process: subprocess.Popen[bytes]) -> int:
     """Return the exit code for a node that has ended; one that was killed has none."""
     return max(process.returncode, Exit.FAILED)
 
 
 def _log_in(
-    url: str, data: Path, process: "subprocess.Popen[bytes] | None", log: str | None
+    url: str, data: Path, process: subprocess.Popen[bytes] | None, log: str | None
 ) -> None:
     """Wait until the node responds, and sign in unless there is a login."""
     folder = DataFolder(data)
@@ -333,7 +333,7 @@ def _log_in(
 
 
 async def _wait_until_ready(
-    url: str, folder: DataFolder, process: "subprocess.Popen[bytes] | None", log: str | None
+    url: str, folder: DataFolder, process: subprocess.Popen[bytes] | None, log: str | None
 ) -> None:
     """Wait until a node is ready, and a new one has written its root key."""
     error = None

@@ -35,7 +35,7 @@ def revoke_device(
     device is already revoked or expired; what it made may still work.
     """
 
-    def send(*, dry_run: bool) -> "JsonOf[DeviceRevoked]":
+    def send(*, dry_run: bool) -> JsonOf[DeviceRevoked]:
         query = {"keep_made": str(keep_made).lower(), "dry_run": str(dry_run).lower()}
         query |= {} if folder is None else {"folder": folder}
         url_path = f"/devices/{device_id}?{urlencode(query)}"
@@ -63,12 +63,12 @@ def has_left_access(node: TargetNode, device_id: str) -> bool:
     return bool(plan["made"] or plan["hidden"] or plan.get("ends_password"))
 
 
-def format_access(folder: "JsonOf[DeviceFolder]") -> str:
+def format_access(folder: JsonOf[DeviceFolder]) -> str:
     """Return what a device may do in a folder."""
     return "read-write" if folder["may_write"] else "read-only"
 
 
-def _describe_plan(plan: "JsonOf[DeviceRevoked]", *, has_ended: bool) -> list[str]:
+def _describe_plan(plan: JsonOf[DeviceRevoked], *, has_ended: bool) -> list[str]:
     lost = (
         ["  its key" if plan["folders"] else "  its access"]
         if plan["ends_key"] and not has_ended
@@ -88,7 +88,7 @@ def _describe_plan(plan: "JsonOf[DeviceRevoked]", *, has_ended: bool) -> list[st
     return lines
 
 
-def describe_ending(ending: "JsonOf[Ending] | JsonOf[DeviceRevoked]", heading: str) -> list[str]:
+def describe_ending(ending: JsonOf[Ending] | JsonOf[DeviceRevoked], heading: str) -> list[str]:
     """Return printable lines about what ends, below a heading, and about what is kept."""
     lines = list(map(_describe_made, ending.get("made", ())))
     if hidden := ending.get("hidden"):
@@ -101,7 +101,7 @@ def describe_ending(ending: "JsonOf[Ending] | JsonOf[DeviceRevoked]", heading: s
     return list(map(escape_unprintable, lines))
 
 
-def _describe_made(item: "JsonOf[RevokedItem]") -> str:
+def _describe_made(item: JsonOf[RevokedItem]) -> str:
     name = item["name"] or item["id"]
     if item["kind"] == "folder":
         return f"  access of the device {name} to {item['path'] or 'a folder'}"
@@ -111,7 +111,7 @@ def _describe_made(item: "JsonOf[RevokedItem]") -> str:
 
 
 def _describe_result(
-    plan: "JsonOf[DeviceRevoked]", result: "JsonOf[DeviceRevoked]", folder: TreePath | None
+    plan: JsonOf[DeviceRevoked], result: JsonOf[DeviceRevoked], folder: TreePath | None
 ) -> list[str]:
     lines = []
     late = [one for one in result["made"] if one not in plan["made"]]
@@ -127,7 +127,7 @@ def _describe_result(
     return lines
 
 
-def _warn_of_covering_folders(result: "JsonOf[DeviceRevoked]") -> None:
+def _warn_of_covering_folders(result: JsonOf[DeviceRevoked]) -> None:
     """Name the remaining folders through which a device still reaches revoked files."""
     lost = [parse(one["path"]) for one in result["folders"]]
     remaining = (parse(one["path"]) for one in result["remaining"])

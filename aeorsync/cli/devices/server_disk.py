@@ -73,7 +73,7 @@ def _is_own_address(url: str) -> bool:
         return True
     try:
         addresses = socket.getaddrinfo(urlsplit(url).hostname, 0, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return False
     for family, kind, _, _, address in addresses:
         with suppress(OSError), socket.socket(family, kind) as unused:

@@ -54,7 +54,7 @@ class MountService(msgspec.Struct, frozen=True):
     arguments: tuple[str, ...]
 
     @staticmethod
-    def find(directory: Path) -> "MountService | None":
+    def find(directory: Path) -> MountService | None:
         """Return the service of a mount point, if it has one."""
         return next((one for one in mount_services() if one.directory == str(directory)), None)
 

@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum
-from typing import Annotated, Any, Final, TypeAlias
+from typing import Annotated, Any, Final
 
 from rich.text import Text
 
@@ -65,7 +65,7 @@ class ServiceName(Enum):
         return sync_service() if self is ServiceName.SYNC else node_service()
 
 
-Service: TypeAlias = ServiceName | MountService
+type Service = ServiceName | MountService
 
 
 def _complete_name(incomplete: str) -> list[str]:

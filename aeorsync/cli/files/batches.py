@@ -14,7 +14,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.cli.files.transfer_report import ProgressBar, TransferReport
 from aeorsync.cli.private.opening import as_private_client
@@ -40,8 +40,8 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.system import files
 
-PlanExecutor: TypeAlias = Callable[[PassContext, Plan], Awaitable[None]]
-Planner: TypeAlias = Callable[[Collection[str] | None], Plan]
+type PlanExecutor = Callable[[PassContext, Plan], Awaitable[None]]
+type Planner = Callable[[Collection[str] | None], Plan]
 """Returns the plan for the given paths, or for all with None."""
 MAX_ATTEMPTS_PER_FILE: Final = 5
 """How often files may change during the transfer before the command gives up on them."""

@@ -63,7 +63,7 @@ def diff(
     if len(moments) + len(ids) > 2:  # noqa: PLR2004  # two sides
         raise UsageError("at most two versions can be compared")
 
-    async def read_versions(client: "BaseClient") -> list[tuple[str, bytes]]:
+    async def read_versions(client: BaseClient) -> list[tuple[str, bytes]]:
         sides = await _select_versions(client, where.path, ids, moments)
         if max(0 if one is None else one.size for one in sides) > diff_output.MAX_DIFF_BYTES:
             sizes = " and ".join(
@@ -82,13 +82,13 @@ def diff(
     diff_output.print_diff(where.path, old, new)
 
 
-async def _read_version_bytes(client: "BaseClient", path: str, one: "Version | None") -> bytes:
+async def _read_version_bytes(client: BaseClient, path: str, one: Version | None) -> bytes:
     return b"" if one is None else await client.read(one.path or path, version=one.id)
 
 
 async def _select_versions(
-    client: "BaseClient", path: str, ids: list[str], moments: list[int]
-) -> "list[Version | None]":
+    client: BaseClient, path: str, ids: list[str], moments: list[int]
+) -> list[Version | None]:
     """Return the older and the newer version to compare; None stands for a deletion."""
     from aeorsync.client.calls.point_in_time import version_from_entry  # noqa: PLC0415  # loaded by now
 
@@ -109,7 +109,7 @@ async def _select_versions(
         return [*chosen, None]
 
 
-def _describe_version(one: "Version | None") -> str:
+def _describe_version(one: Version | None) -> str:
     if one is None:
         return "nothing (the file was deleted)"
     return f"the {'current ' if one.end is None else ''}version of {format_time(one.written_at)}"

@@ -45,7 +45,7 @@ def du(
     """
     where = resolve_path(path, caller)
 
-    async def sum_sizes(client: "BaseClient") -> dict[str, Any]:
+    async def sum_sizes(client: BaseClient) -> dict[str, Any]:
         await warn_if_node_is_joining(client, where)
         top = where.path.rstrip("/") + "/"
         sums: dict[str, list[int]] = {}
@@ -68,14 +68,14 @@ def du(
     caller.show(read_path(where, sum_sizes), _render_size_table)
 
 
-async def fetch_trash_size(client: "BaseClient", path: str) -> int | None:
+async def fetch_trash_size(client: BaseClient, path: str) -> int | None:
     """Return the bytes of deleted files that the node stores at and below a path, if known."""
     if client.is_private:  # the node must not receive the path
         return None
     query = {"path": path, "limit": "0", "skip_moved": "true", "stored_size": "true"}
     try:
         listing = await client.call("GET", "/files/deleted", query=query)
-    except (BadRequestError, DeniedError, NotFoundError):  # an older node, or a limited key
+    except BadRequestError, DeniedError, NotFoundError:  # an older node, or a limited key
         return None
     size: int | None = listing.get("stored_size")
     return size

@@ -77,7 +77,7 @@ def events(
         )
         node, folder = where.node, where.path
 
-    async def listen(client: "BaseClient") -> None:
+    async def listen(client: BaseClient) -> None:
         left = count
         async for event in client.events(kind or (), prefix=folder, last_id=since):
             _print_event(event, as_json=caller.as_json)
@@ -107,7 +107,7 @@ def trigger(
         raise UsageError("--direction: pull or push")
     way: Final = "push" if direction == "push" else "pull"
 
-    async def send_trigger(client: "BaseClient") -> "JsonOf[TriggerReport]":
+    async def send_trigger(client: BaseClient) -> JsonOf[TriggerReport]:
         return cast("JsonOf[TriggerReport]", await client.trigger(direction=way, force=force))
 
     report = run_with_client(caller.node.at_named_node(), send_trigger)
@@ -116,7 +116,7 @@ def trigger(
         raise CommandError(text, is_reported=True)
 
 
-def _print_event(event: "Event", *, as_json: bool) -> None:
+def _print_event(event: Event, *, as_json: bool) -> None:
     if as_json:
         from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
@@ -126,7 +126,7 @@ def _print_event(event: "Event", *, as_json: bool) -> None:
     sys.stdout.flush()  # a pipe gets each event at once
 
 
-def event_lines(event: "Event") -> list[Text]:
+def event_lines(event: Event) -> list[Text]:
     """Format an event as one line per affected path, or as a single line."""
     sign, colour = _EVENT_SYMBOLS.get(event.kind, ("*", "dim"))
     head = Text.assemble((format_time(event.timestamp)[11:], "dim"), (f" {sign} ", colour))

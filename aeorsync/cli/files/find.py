@@ -100,7 +100,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
         _watch_matches(where, filters, as_json=caller.as_json)
         return
 
-    async def run_query(client: "BaseClient") -> "tuple[list[Entry], bool]":
+    async def run_query(client: BaseClient) -> tuple[list[Entry], bool]:
         await warn_if_node_is_joining(client, where)
         found = client.query(
             where.path,
@@ -122,7 +122,7 @@ def find(  # noqa: PLR0913  # one parameter per flag
 def _watch_matches(where: ServerPath, filters: dict[str, Any], *, as_json: bool) -> None:
     """Show what matches, and then each change, until Ctrl-C."""
 
-    async def listen(client: "BaseClient") -> None:
+    async def listen(client: BaseClient) -> None:
         is_ready = False
         async for change in client.watch(where.path, **filters):
             if as_json:
@@ -144,7 +144,7 @@ def _watch_matches(where: ServerPath, filters: dict[str, Any], *, as_json: bool)
             raise
 
 
-def _format_change(change: "Change", entry: "Entry", *, is_new: bool) -> Text:
+def _format_change(change: Change, entry: Entry, *, is_new: bool) -> Text:
     shown = format_entry_name(entry, full_path=True)
     if not is_new:
         return shown

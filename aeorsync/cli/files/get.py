@@ -133,7 +133,7 @@ def get(  # one parameter per flag
 
 
 async def _fetch_paths(
-    paths: Sequence[ServerPath], planner: "_Planner", downloader: "_Downloader"
+    paths: Sequence[ServerPath], planner: _Planner, downloader: _Downloader
 ) -> None:
     """Fetch the folders one by one, and then the files together."""
     is_alone = len(paths) == 1
@@ -364,7 +364,7 @@ def _has_same_content(to: Path, entry: Entry) -> bool:
     """Whether the local file exists and has the same content. A placeholder is not read."""
     try:
         found = files.stat(to)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     if (
         not stat.S_ISREG(found.st_mode)

@@ -61,4 +61,5 @@ def _hash_file_hex(file: Path) -> str:
 
 def hash_open_file(file: BinaryIO) -> bytes:
     """Return the content hash of an open file. Blocking."""
-    return file_digest(file, hasher).digest()  # type: ignore[arg-type]  # anything that has `update`
+    digest: bytes = file_digest(file, hasher).digest()  # type: ignore[call-overload]  # it needs only `update`
+    return digest

@@ -138,14 +138,14 @@ def show_versions_in_backup(path: str, *, caller: RequestOptions) -> None:
 class _PathHistory(NamedTuple):
     """The version history and timeline of a path."""
 
-    reply: "JsonOf[HistoryReply]"
-    timeline: "Timeline | None" = None
+    reply: JsonOf[HistoryReply]
+    timeline: Timeline | None = None
     is_deleted: bool = False  # whether it is a deleted directory that no snapshot has
     no_timeline_reason: str = ""  # why a directory has no timeline
 
 
 async def _read_history_and_timeline(
-    client: "BaseClient",
+    client: BaseClient,
     where: ServerPath,
     limit: int | None,
     before_ms: int | None,
@@ -166,7 +166,7 @@ async def _read_history_and_timeline(
         # The root, a deleted directory, or one that exists only through its contents.
         try:
             timeline = await read_timeline()
-        except (NotFoundError, BadRequestError):
+        except NotFoundError, BadRequestError:
             raise unknown from None
         reply = {
             "path": where.path[1:],
@@ -187,7 +187,7 @@ async def _read_history_and_timeline(
 def _show_timeline(
     where: ServerPath,
     found: _PathHistory,
-    timeline: "Timeline",
+    timeline: Timeline,
     *,
     all_commands: bool,
     as_json: bool,
@@ -205,8 +205,8 @@ def _show_timeline(
 
 
 async def _fetch_history(
-    client: "BaseClient", where: ServerPath, limit: int
-) -> "JsonOf[HistoryReply]":
+    client: BaseClient, where: ServerPath, limit: int
+) -> JsonOf[HistoryReply]:
     """Return the history of a path, as many pages of it as it takes."""
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
@@ -241,7 +241,7 @@ def _explain_no_versions(where: ServerPath) -> str | None:
 
 
 def history_lines(
-    reply: "JsonOf[HistoryReply]", limit: int, *, is_backup: bool = False
+    reply: JsonOf[HistoryReply], limit: int, *, is_backup: bool = False
 ) -> Iterator[Text]:
     """Yield the lines that describe each version, with its id and snapshot."""
     import msgspec  # noqa: PLC0415  # loaded by now
@@ -283,7 +283,7 @@ def history_lines(
         yield Text(f"snapshots not checked, because they are not fully on this node yet: {names}")
 
 
-def _format_version_row(one: "Version", before: "Version | None") -> tuple[str | Text, ...]:
+def _format_version_row(one: Version, before: Version | None) -> tuple[str | Text, ...]:
     """Return the cells of a version; ``before`` is the next older one."""
     status = "merged" if one.merged else (one.end or "current").replace("given up", "discarded")
     status += (

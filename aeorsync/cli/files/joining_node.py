@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 JOINING_TEXT: Final = "this server is still in its first sync with its cluster"
 
 
-async def is_node_joining(client: "BaseClient") -> bool:
+async def is_node_joining(client: BaseClient) -> bool:
     """Whether the node says that it is in its first sync. Ask before reading a listing."""
     from aeorsync.wire.trash import TrashRequest  # noqa: PLC0415  # slow to load
 
@@ -25,7 +25,7 @@ async def is_node_joining(client: "BaseClient") -> bool:
     return False
 
 
-async def warn_if_node_is_joining(client: "BaseClient", where: ServerPath) -> None:
+async def warn_if_node_is_joining(client: BaseClient, where: ServerPath) -> None:
     """Warn that the listing that follows may be incomplete."""
     if isinstance(where.node, InProcessNode):
         return

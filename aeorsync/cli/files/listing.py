@@ -142,7 +142,7 @@ def ls(  # noqa: PLR0913  # one parameter per flag
     if limit is not None and after is None and sort == "name" and not reverse:
         after = ""  # so that --after continues where this listing ends
 
-    async def list_entries(client: "BaseClient") -> "tuple[list[Entry], bool]":
+    async def list_entries(client: BaseClient) -> tuple[list[Entry], bool]:
         await warn_if_node_is_joining(client, where)
         stored_path, entry = await _stat_any_spelling(client, where.path, snapshot, fork)
         if not entry.is_folder:
@@ -166,8 +166,8 @@ def ls(  # noqa: PLR0913  # one parameter per flag
 
 
 async def _stat_any_spelling(
-    client: "BaseClient", path: str, snapshot: str | None, fork: str | None
-) -> "tuple[str, Entry]":
+    client: BaseClient, path: str, snapshot: str | None, fork: str | None
+) -> tuple[str, Entry]:
     """Return the stored spelling of a path, and its entry. A Mac stores accents decomposed."""
     try:
         return path, await client.stat(path, snapshot=snapshot, fork=fork)
@@ -179,7 +179,7 @@ async def _stat_any_spelling(
         raise
 
 
-def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "ListingAtTime":
+def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> ListingAtTime:
     from aeorsync.cli.files.listing_at_time import list_at_time  # noqa: PLC0415  # loads HTTP
 
     return read_path(
@@ -187,7 +187,7 @@ def _list_at_time(where: ServerPath, moment: int, *, recursive: bool) -> "Listin
     )
 
 
-def _sort_entries(entries: "list[Entry]", field: str, *, descending: bool) -> "list[Entry]":
+def _sort_entries(entries: list[Entry], field: str, *, descending: bool) -> list[Entry]:
     """Sort entries as a node does: folders come first, and the name breaks a tie."""
     entries = sorted(entries, key=lambda one: name_sort_key(one.name))
     if field == "mtime":
@@ -197,7 +197,7 @@ def _sort_entries(entries: "list[Entry]", field: str, *, descending: bool) -> "l
     return sorted(reversed(entries) if descending else entries, key=lambda one: not one.is_folder)
 
 
-def _require_complete_listing(past: "ListingAtTime") -> None:
+def _require_complete_listing(past: ListingAtTime) -> None:
     """Raise `CommandError` if a listing of the past omits something."""
     problems = []
     if unknown := past.unknown:
@@ -211,7 +211,7 @@ def _require_complete_listing(past: "ListingAtTime") -> None:
         raise CommandError("; ".join(problems), Exit.PROBLEMS, is_reported=True)
 
 
-def require_no_forged_entries(entries: "Sequence[Entry]") -> None:
+def require_no_forged_entries(entries: Sequence[Entry]) -> None:
     """Raise `CommandError` if entries of a private folder that were shown are forged."""
     forged = [(one.path, flaw) for one in entries if (flaw := getattr(one, "flaw", ""))]
     if forged:
@@ -222,7 +222,7 @@ def require_no_forged_entries(entries: "Sequence[Entry]") -> None:
 
 def show_entries(
     where: ServerPath,
-    entries: "Sequence[Entry]",
+    entries: Sequence[Entry],
     *,
     is_more: bool,
     full_path: bool,
@@ -251,7 +251,7 @@ def tree(
     """Show a folder and its contents as a tree."""
     where = resolve_path(path, caller)
 
-    async def list_entries(client: "BaseClient") -> "list[Entry]":
+    async def list_entries(client: BaseClient) -> list[Entry]:
         await warn_if_node_is_joining(client, where)
         listing = client.walk(where.path, depth=depth, snapshot=snapshot, fork=fork)
         return [entry async for entry in listing]
@@ -306,8 +306,8 @@ def stat(
 
 
 async def first_entries(
-    listing: "AsyncGenerator[Entry, None]", limit: int | None
-) -> "tuple[list[Entry], bool]":
+    listing: AsyncGenerator[Entry], limit: int | None
+) -> tuple[list[Entry], bool]:
     """Return the first ``limit`` entries, and whether there are more."""
     found: list[Entry] = []
     async with aclosing(listing):
@@ -359,14 +359,14 @@ def parse_sort_field(word: str) -> str:
     return word
 
 
-def entry_json(entry: "Entry") -> dict[str, object]:
+def entry_json(entry: Entry) -> dict[str, object]:
     """Return an entry as ``--json`` prints it."""
     from aeorsync.client.model import to_json  # noqa: PLC0415  # loaded by now
 
     return {**to_json(entry), "kind": entry.kind}
 
 
-def entry_rows(entries: "Sequence[Entry]", *, full_path: bool) -> list[Text]:
+def entry_rows(entries: Sequence[Entry], *, full_path: bool) -> list[Text]:
     """Return a line for each entry, with its full path or only its name."""
     rows = (
         (
@@ -379,7 +379,7 @@ def entry_rows(entries: "Sequence[Entry]", *, full_path: bool) -> list[Text]:
     return aligned_lines(("SIZE", "MODIFIED", "NAME"), rows)
 
 
-def format_entry_name(entry: "Entry", *, full_path: bool) -> Text:
+def format_entry_name(entry: Entry, *, full_path: bool) -> Text:
     """Return an entry's name or full path, with its link target and conflict status."""
     shown = styled_name(
         entry.path if full_path else entry.name, entry.kind, is_executable=entry.executable
@@ -395,7 +395,7 @@ def format_entry_name(entry: "Entry", *, full_path: bool) -> Text:
     return shown
 
 
-def _render_tree(where: ServerPath, entries: "Sequence[Entry]") -> Iterable[RenderableType]:
+def _render_tree(where: ServerPath, entries: Sequence[Entry]) -> Iterable[RenderableType]:
     root = Tree(styled_name(where.path, "directory"))
     folders = {where.path.rstrip("/"): root}
     for entry in entries:

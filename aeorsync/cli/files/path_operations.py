@@ -78,7 +78,7 @@ def mkdir(paths: PathsArgument, *, caller: RequestOptions) -> None:
     """Create folders, including missing parents."""
     wanted = resolve_paths(paths, caller)
 
-    async def make(client: "BaseClient") -> list[dict[str, object]]:
+    async def make(client: BaseClient) -> list[dict[str, object]]:
         items: list[dict[str, object]] = []
         for one in wanted:
             async with explain_refusal(f"create {one.path}"):
@@ -109,7 +109,7 @@ def mv(
     *sources, to = _resolve_sources_and_target(paths, caller)
     moved: list[dict[str, str | int]] = []
 
-    async def move(client: "BaseClient") -> None:
+    async def move(client: BaseClient) -> None:
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
         into = await _is_target_a_folder(client, sources, to)
@@ -142,7 +142,7 @@ def mv(
         print_lines(f"{format_count(links, 'public link')} updated")
 
 
-async def _require_replaceable_targets(client: "BaseClient", targets: Sequence[str]) -> None:
+async def _require_replaceable_targets(client: BaseClient, targets: Sequence[str]) -> None:
     """Refuse to replace a whole folder, or what the same command has just moved."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
@@ -174,7 +174,7 @@ def cp(
     """
     *sources, to = _resolve_sources_and_target(paths, caller)
 
-    async def copy(client: "BaseClient") -> "CopyResult":
+    async def copy(client: BaseClient) -> CopyResult:
         from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
         from aeorsync.client.model import CopyResult  # noqa: PLC0415
 
@@ -211,7 +211,7 @@ def cp(
         raise CommandError(f"not copied: {join_printable(done.errors)}", code, is_reported=True)
 
 
-async def _any_exists(client: "BaseClient", some: Sequence[ServerPath]) -> bool:
+async def _any_exists(client: BaseClient, some: Sequence[ServerPath]) -> bool:
     """Whether at least one of the paths exists."""
     return any([await client.exists(one.path) for one in some])
 
@@ -226,7 +226,7 @@ def ln(
     """Create a symbolic link. The target is relative to the link, or absolute on the server."""
     where = resolve_path(path, caller)
 
-    async def link(client: "BaseClient") -> "WriteResult":
+    async def link(client: BaseClient) -> WriteResult:
         async with explain_refusal(f"write to {where.path}"):
             return await client.link(where.path, target)
 
@@ -271,7 +271,7 @@ def rm(
 
 
 async def _delete_paths(
-    client: "BaseClient",
+    client: BaseClient,
     wanted: Sequence[ServerPath],
     fork: str | None,
     deleted: list[str],
@@ -327,7 +327,7 @@ def _suggest_replace_on_conflict(is_given: bool) -> Iterator[None]:  # noqa: FBT
 
 
 async def _is_target_a_folder(
-    client: "BaseClient", sources: Sequence[ServerPath], to: ServerPath
+    client: BaseClient, sources: Sequence[ServerPath], to: ServerPath
 ) -> bool:
     """Whether the sources go into a folder and keep their names."""
     return len(sources) > 1 or to.is_folder or await is_folder(client, to.path)

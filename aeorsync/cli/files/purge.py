@@ -178,8 +178,8 @@ def _describe_target(where: ServerPath, *, old_versions: bool, is_root: bool) ->
 
 
 def _delete_before_purge(
-    where: ServerPath, stored_path: str, confirmed: "JsonOf[PurgedReply]", *, yes: bool
-) -> "JsonOf[PurgedReply]":
+    where: ServerPath, stored_path: str, confirmed: JsonOf[PurgedReply], *, yes: bool
+) -> JsonOf[PurgedReply]:
     """Delete a path in a private folder, and return a new preview of its purge."""
     run_on_paths(
         [where], lambda client: _delete_in_private_folder(client, where.path), PrivateCheck.PARENTS
@@ -193,7 +193,7 @@ def _delete_before_purge(
 
 
 def _print_closing_notes(
-    where: ServerPath, done: "JsonOf[PurgedReply]", *, old_versions: bool, is_private: bool
+    where: ServerPath, done: JsonOf[PurgedReply], *, old_versions: bool, is_private: bool
 ) -> None:
     """Say what happens in synced folders, and which earlier paths still have versions."""
     print_text(_CURRENT_KEPT_NOTICE if old_versions else _SYNCED_FOLDERS_NOTICE, err=True)
@@ -229,7 +229,7 @@ def _purge_command(where: ServerPath, path: str, *options: str) -> str:
 
 
 def _earlier_path_lines(
-    where: ServerPath, reply: "JsonOf[PurgedReply]", *, old_versions: bool
+    where: ServerPath, reply: JsonOf[PurgedReply], *, old_versions: bool
 ) -> Iterable[Text]:
     """Yield the commands that remove the versions from before a move."""
     earlier = reply.get("earlier_paths", ())
@@ -246,7 +246,7 @@ def _resolve_stored_path(where: ServerPath) -> tuple[str, bool]:
     """Return a path as nodes store it, and whether a private folder is there."""
     from aeorsync.cli.private import whole_folders  # noqa: PLC0415  # loads HTTP
 
-    async def locate(client: "BaseClient") -> tuple[str, bool]:
+    async def locate(client: BaseClient) -> tuple[str, bool]:
         if private := as_private_client(client):
             return private.store.server.encrypt_path(where.path), False
         return where.path, await whole_folders.is_private_root(client, where.path)
@@ -264,7 +264,7 @@ def _was_private_root(where: ServerPath) -> bool:
 
 def preview_purge(
     where: ServerPath, stored_path: str, *, old_versions: bool = False
-) -> "JsonOf[PurgedReply]":
+) -> JsonOf[PurgedReply]:
     """Return a preview of what a purge would remove."""
     request = {
         "path": stored_path,
@@ -286,13 +286,13 @@ def preview_purge(
 
 def start_purge(
     node: TargetNode, path: str, seen: str | None, *, old_versions: bool = False
-) -> "JsonOf[PurgedReply]":
+) -> JsonOf[PurgedReply]:
     """Purge a path; with ``seen`` of a preview, only if nothing was written there since."""
     request = {"path": path, "seen": seen, **_old_versions_field(old_versions=old_versions)}
     return send_request(node, "POST", PURGES_ROUTE, request, deadline_s=_PURGE_TIMEOUT_S)
 
 
-def fetch_purges(node: TargetNode) -> "JsonOf[PurgesReply]":
+def fetch_purges(node: TargetNode) -> JsonOf[PurgesReply]:
     """Return all purges, with the progress of each node."""
     return send_request(node, "GET", PURGES_ROUTE)
 
@@ -302,13 +302,13 @@ def _old_versions_field(*, old_versions: bool) -> dict[str, bool]:
     return {"old_versions": True} if old_versions else {}
 
 
-async def _delete_in_private_folder(client: "BaseClient", path: str) -> None:
+async def _delete_in_private_folder(client: BaseClient, path: str) -> None:
     """Delete through the private folder, since its clients ignore unauthenticated deletions."""
     with suppress(NotFoundError):
         await client.delete(path, recursive=True)
 
 
-def _format_purge_counts(found: "JsonOf[PurgedReply]", *, old_versions: bool) -> Text:
+def _format_purge_counts(found: JsonOf[PurgedReply], *, old_versions: bool) -> Text:
     """Describe how much a purge removes."""
     files, contents = format_count(found["files"], "file"), found["contents"]
     what = f"{files} with {format_count(contents, 'content')}"
@@ -324,7 +324,7 @@ def _format_purge_counts(found: "JsonOf[PurgedReply]", *, old_versions: bool) ->
 
 
 def _describe_consequences(
-    where: ServerPath, found: "JsonOf[PurgedReply]", *, old_versions: bool
+    where: ServerPath, found: JsonOf[PurgedReply], *, old_versions: bool
 ) -> Iterable[Text]:
     """Describe what happens to copies outside the nodes."""
     if old_versions:
@@ -340,7 +340,7 @@ def _describe_consequences(
 
 
 def _describe_other_paths(
-    where: ServerPath, found: "JsonOf[PurgedReply]", *, is_private: bool
+    where: ServerPath, found: JsonOf[PurgedReply], *, is_private: bool
 ) -> Iterable[Text]:
     """Describe what other paths on the nodes keep or lose."""
     if is_private:
@@ -366,7 +366,7 @@ def _format_first_names(names: Sequence[str]) -> str:
     return escape_unprintable(join_first(names, _MAX_NAMES_SHOWN))
 
 
-def wait_for_purge(node: TargetNode, name: str) -> "JsonOf[PurgeState]":
+def wait_for_purge(node: TargetNode, name: str) -> JsonOf[PurgeState]:
     """Wait for the reachable nodes to finish, and return the progress of all nodes."""
     console = make_console(err=True)
     with console.status("the nodes are removing it") as shown:
@@ -383,16 +383,16 @@ def wait_for_purge(node: TargetNode, name: str) -> "JsonOf[PurgeState]":
     return _fetch_purge_status(node, name)
 
 
-def _fetch_purge_status(node: TargetNode, name: str) -> "JsonOf[PurgeState]":
+def _fetch_purge_status(node: TargetNode, name: str) -> JsonOf[PurgeState]:
     return next(one for one in fetch_purges(node)["items"] if one["id"] == name)
 
 
-def _unfinished_nodes(purge: "JsonOf[PurgeState]") -> "list[JsonOf[PurgingNode]]":
+def _unfinished_nodes(purge: JsonOf[PurgeState]) -> list[JsonOf[PurgingNode]]:
     """Return the nodes that have work left, apart from deferred garbage collection."""
     return [one for one in purge["nodes"] if not one["done"] and one["left"] != BYTES_DEFERRED]
 
 
-def describe_pending_node(one: "JsonOf[PurgingNode]") -> str:
+def describe_pending_node(one: JsonOf[PurgingNode]) -> str:
     """Return why a node has not removed everything yet."""
     name = escape_unprintable(str(one["name"] or one["node_id"]))
     if one["is_older"]:
@@ -405,7 +405,7 @@ def describe_pending_node(one: "JsonOf[PurgingNode]") -> str:
 
 
 def _render_purge_result(
-    where: ServerPath, done: "JsonOf[PurgedReply]", state: "JsonOf[PurgeState]", subject: str
+    where: ServerPath, done: JsonOf[PurgedReply], state: JsonOf[PurgeState], subject: str
 ) -> Iterable[Text]:
     """Render the result of a purge. ``subject`` names what was purged and ends with a verb."""
     waiting, conflicts = _format_pending_nodes(state), done.get("conflicts", ())
@@ -432,7 +432,7 @@ def _render_purge_result(
         yield Text(f"  {_purge_command(where, where.path)}", "cyan")
 
 
-def _render_purge_list(reply: "JsonOf[PurgesReply]") -> Iterable[Text]:
+def _render_purge_list(reply: JsonOf[PurgesReply]) -> Iterable[Text]:
     if not reply["items"]:
         return [Text("nothing was purged")]
     rows = [
@@ -457,7 +457,7 @@ def _render_purge_list(reply: "JsonOf[PurgesReply]") -> Iterable[Text]:
     return drawn
 
 
-def _format_pending_nodes(one: "JsonOf[PurgeState]") -> list[Text]:
+def _format_pending_nodes(one: JsonOf[PurgeState]) -> list[Text]:
     """Return the lines about the nodes that have not finished a purge yet."""
     left = (describe_pending_node(node) for node in one["nodes"] if not node["done"])
     return [line for words in left for line in _wrap_indented(words, "yellow")]

@@ -298,7 +298,7 @@ class _Uploader:
 def _exists(source: Path) -> bool:
     try:
         files.stat(source)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

@@ -73,7 +73,7 @@ class RestoreFailures:
     def __bool__(self) -> bool:
         return bool(self.on_server or self.on_disk or self.private)
 
-    def add_from_disk(self, folder: "LocalFolder", different: Mapping[str, str]) -> None:
+    def add_from_disk(self, folder: LocalFolder, different: Mapping[str, str]) -> None:
         """Add the paths at which the disk differs from the server."""
         lost = {path for path, reason in self.on_server.items() if reason != NOT_PERMITTED_REASON}
         if any(map(folder.exists_locally, lost & different.keys())):
@@ -133,18 +133,18 @@ def display_path(where: ServerPath) -> str:
     return escape_unprintable(where.path if where.local is None else os.fspath(where.local))
 
 
-def _disk_advice(folder: "LocalFolder") -> list[str]:
+def _disk_advice(folder: LocalFolder) -> list[str]:
     if folder.folder.direction.value != "push":
         return [*_REPLACE_ADVICE]
     return [*_UPLOAD_ONLY_ADVICE, _download_command(folder, folder.server_path)]
 
 
-def _download_command(folder: "LocalFolder", path: str) -> str:
+def _download_command(folder: LocalFolder, path: str) -> str:
     words = ["aeorsync", "get", folder.url(path), "-o", str(folder.local_path(path)), "--force"]
     return f"    {command_lines.join(words)}"
 
 
-def preview_lines(where: ServerPath, moment: int, plan: "RestoreResult") -> Iterable[Text]:
+def preview_lines(where: ServerPath, moment: int, plan: RestoreResult) -> Iterable[Text]:
     """Yield what a restore to a time would change."""
     kinds = Counter(_CHANGE_LABELS.get(one.change, one.change) for one in plan.changes)
     sums = ", ".join(f"{number:,} {word}" for word, number in kinds.items())

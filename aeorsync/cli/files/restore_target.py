@@ -152,7 +152,7 @@ class RestoreTarget:
                 "only the server was restored; to restore this disk", command
             )
 
-    def _count_local_changes(self, outcome: "Outcome") -> None:
+    def _count_local_changes(self, outcome: Outcome) -> None:
         self.local_change_count += outcome.downloaded + outcome.deleted_local
 
 

@@ -84,14 +84,14 @@ def _validate_search_kind(word: str) -> Literal["both", "name", "content"]:
     return cast("Literal['both', 'name', 'content']", word)
 
 
-def _format_match(match: "Match") -> list[Text]:
+def _format_match(match: Match) -> list[Text]:
     path = styled_name(match.entry.path, match.entry.kind)
     if match.found_in == "name":
         return [path]
     return [path, Text("    ").append_text(_highlight_snippet(match.snippet))]
 
 
-def _highlight_snippet(snippet: "Snippet") -> Text:
+def _highlight_snippet(snippet: Snippet) -> Text:
     """Return a snippet with its matches in bold."""
     shown, at = Text(), 0
     for start, length in snippet.places:
@@ -101,7 +101,7 @@ def _highlight_snippet(snippet: "Snippet") -> Text:
     return shown.append(escape_unprintable(snippet.text[at:]), "dim")
 
 
-def _warn_if_incomplete(found: "SearchResults") -> None:
+def _warn_if_incomplete(found: SearchResults) -> None:
     """Report on standard error why the results may be incomplete."""
     if not found.items:
         print_remark("nothing was found")

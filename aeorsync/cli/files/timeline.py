@@ -32,9 +32,7 @@ _MIN_EXAMPLE_WIDTH: Final = 12
 _ELLIPSIS: Final = "..."
 
 
-def timeline_lines(
-    where: ServerPath, timeline: "Timeline", *, all_commands: bool
-) -> Iterator[Text]:
+def timeline_lines(where: ServerPath, timeline: Timeline, *, all_commands: bool) -> Iterator[Text]:
     """Yield a line for each entry, and the commands that undo damage or, if asked, any entry."""
     entries = timeline.entries
     if not entries:
@@ -71,7 +69,7 @@ def timeline_lines(
         yield Text(_INDENT + command + options, "cyan")
 
 
-def _detail_lines(detail: "TimelineDetail") -> Iterator[Text]:
+def _detail_lines(detail: TimelineDetail) -> Iterator[Text]:
     """Yield who did what in which folder, and then the files."""
     files = f"{detail.count:,} file{'s' * (detail.count != 1)}"
     action = "merged automatically" if detail.action == "merged" else detail.action
@@ -87,13 +85,13 @@ def _detail_lines(detail: "TimelineDetail") -> Iterator[Text]:
         yield Text(f"{_INDENT * 2}and {more:,} more", "dim")
 
 
-def _format_authors(entry: "TimelineEntry") -> str:
+def _format_authors(entry: TimelineEntry) -> str:
     names = [author_name(*astuple(one)) for one in entry.authors]
     others = f" +{len(names) - 1}" if len(names) > 1 else ""
     return _shorten_middle(names[0], _AUTHOR_WIDTH - len(others)) + others if names else "-"
 
 
-def _format_change_counts(directory: str, entry: "TimelineEntry", width: int) -> list[Text]:
+def _format_change_counts(directory: str, entry: TimelineEntry, width: int) -> list[Text]:
     """Return the counts of an entry and an example, on as many lines as the width requires."""
     counts = {
         "restored": entry.restored,

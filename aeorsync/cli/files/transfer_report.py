@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from rich.progress import (
     BarColumn,
@@ -34,7 +34,7 @@ from aeorsync.errors import (
 )
 from aeorsync.runtime.redact import escape_unprintable
 
-TransferJob: TypeAlias = tuple[str, Callable[[], Awaitable[None]]]
+type TransferJob = tuple[str, Callable[[], Awaitable[None]]]
 """A path, and the function that transfers it."""
 MAX_CONCURRENT_TRANSFERS: Final = 8
 _MAX_PROBLEMS_SHOWN: Final = 20
@@ -191,7 +191,7 @@ async def run_transfer_jobs(
     async def run_job(path: str, job: Callable[[], Awaitable[None]]) -> None:
         try:
             await job()
-        except (UnavailableError, UnauthorizedError, DeniedError):
+        except UnavailableError, UnauthorizedError, DeniedError:
             raise
         except (AeorError, OSError) as error:
             if raise_errors:

@@ -30,7 +30,7 @@ _MAX_NAME_WIDTH: Final = 32
 _DURATION_UNITS: Final = (("d", 86_400), ("h", 3_600), ("min", 60))
 
 
-def peers_table(peers: "list[JsonOf[PeerState]]") -> Group:
+def peers_table(peers: list[JsonOf[PeerState]]) -> Group:
     """Return a table of the peers in a reply of ``GET /sync/peers``, with notes on each below."""
     rows = make_table(*_PEER_COLUMNS, no_wrap=_PEER_COLUMNS)
     remarks = []
@@ -59,7 +59,7 @@ def peers_table(peers: "list[JsonOf[PeerState]]") -> Group:
     return Group(rows, *remarks)
 
 
-def connection_notes(peers: "list[JsonOf[PeerState]]", names: Mapping[int, str]) -> list[Text]:
+def connection_notes(peers: list[JsonOf[PeerState]], names: Mapping[int, str]) -> list[Text]:
     """Return the notes on peer connections for a table of the nodes, which has ``names``."""
     lines = []
     for peer in peers:
@@ -71,7 +71,7 @@ def connection_notes(peers: "list[JsonOf[PeerState]]", names: Mapping[int, str])
     return lines
 
 
-def _name_notes(peer: "JsonOf[PeerState]", called: str, notes: list[str]) -> list[Text]:
+def _name_notes(peer: JsonOf[PeerState], called: str, notes: list[str]) -> list[Text]:
     lines = []
     for note in map(escape_unprintable, notes):
         # A short name can occur in any note by chance, but an address cannot.
@@ -80,7 +80,7 @@ def _name_notes(peer: "JsonOf[PeerState]", called: str, notes: list[str]) -> lis
     return lines
 
 
-def _connection_state(peer: "JsonOf[PeerState]") -> str:
+def _connection_state(peer: JsonOf[PeerState]) -> str:
     if not peer.get("enabled", True):
         return "paused"
     if is_incoming_only(peer):
@@ -88,7 +88,7 @@ def _connection_state(peer: "JsonOf[PeerState]") -> str:
     return str(peer["state"]).replace("honeymoon", "connecting")
 
 
-def is_incoming_only(peer: "JsonOf[PeerState]") -> bool:
+def is_incoming_only(peer: JsonOf[PeerState]) -> bool:
     """Whether a peer that this node cannot reach connects to this node, as one behind NAT does."""
     if peer["state"] != "disconnected" or peer.get("presence") != "active":
         return False
@@ -103,12 +103,12 @@ def name_cell(name: str) -> Text:
     return cell
 
 
-def peer_name(peer: "JsonOf[PeerState] | JsonOf[MemberState]") -> str:
+def peer_name(peer: JsonOf[PeerState] | JsonOf[MemberState]) -> str:
     """Return a peer's display name: its label, name or address."""
     return str(peer["label"] or peer.get("name") or peer["address"])
 
 
-def cycles_table(report: "JsonOf[TriggerReport]", direction: str) -> Group:
+def cycles_table(report: JsonOf[TriggerReport], direction: str) -> Group:
     """Return a table of the cycles in a reply of ``POST /sync/trigger``, with failures below."""
     rows = make_table(*_CYCLE_COLUMNS, no_wrap=_CYCLE_COLUMNS)
     remarks = []
@@ -129,7 +129,7 @@ def cycles_table(report: "JsonOf[TriggerReport]", direction: str) -> Group:
     return Group(rows, *remarks)
 
 
-def describe_failed_cycles(report: "JsonOf[TriggerReport]", direction: str) -> str | None:
+def describe_failed_cycles(report: JsonOf[TriggerReport], direction: str) -> str | None:
     """Return a sentence if some cycles failed to update their peers; None if none failed."""
     bad = report["peers_failed"] + report["peers_skipped"]
     return f"{bad} of {bad + report['peers_synced']} peers did not {direction}" if bad else None
@@ -146,7 +146,7 @@ def format_duration(seconds: int) -> str:
     return f"{seconds // size} {word}"
 
 
-def _format_clock_offset(peer: "JsonOf[PeerState]") -> str:
+def _format_clock_offset(peer: JsonOf[PeerState]) -> str:
     offset, trip = peer["clock_offset_ms"], peer["round_trip_ms"]
     return "" if offset is None else f"{round(offset):+d} ms\n{trip:.1f} ms away"
 
@@ -159,7 +159,7 @@ def _format_globs(texts: list[str]) -> str:
     )
 
 
-def _format_failed_attempts(peer: "JsonOf[PeerState]") -> str | None:
+def _format_failed_attempts(peer: JsonOf[PeerState]) -> str | None:
     """Describe the failed connection attempts to an unreachable peer."""
     status = peer["sync_status"]
     if peer["state"] != "disconnected" or not peer.get("enabled", True):
@@ -172,7 +172,7 @@ def _format_failed_attempts(peer: "JsonOf[PeerState]") -> str | None:
     )
 
 
-def _peer_remarks(peer: "JsonOf[PeerState]") -> list[str]:
+def _peer_remarks(peer: JsonOf[PeerState]) -> list[str]:
     """Return the problems of a peer, and the settings of its connection."""
     error = peer["sync_status"]["last_error"]
     errors = (peer["reason"], error, _format_failed_attempts(peer), peer.get("push_error"))
@@ -182,7 +182,7 @@ def _peer_remarks(peer: "JsonOf[PeerState]") -> list[str]:
     return notes + describe_peer_settings(peer)
 
 
-def describe_peer_settings(peer: "JsonOf[PeerState]") -> list[str]:
+def describe_peer_settings(peer: JsonOf[PeerState]) -> list[str]:
     """Return the settings of a peer connection that differ from the defaults."""
     notes: list[str] = []
     if peer.get("direction", "both") != "both":

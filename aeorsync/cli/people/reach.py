@@ -31,7 +31,7 @@ _SENTENCES: Final = {
 
 def list_other_access(
     node: TargetNode, listed_ids: Collection[str]
-) -> "dict[str, list[JsonOf[FolderAccessItem]]]":
+) -> dict[str, list[JsonOf[FolderAccessItem]]]:
     """Return the other ways of access to each folder that the caller owns.
 
     These are omitted: the shares of the folder or of a path inside it, the caller's current key,
@@ -58,7 +58,7 @@ def list_other_access(
 
 
 def render_access(
-    node: TargetNode, items: "Sequence[JsonOf[FolderAccessItem]]"
+    node: TargetNode, items: Sequence[JsonOf[FolderAccessItem]]
 ) -> list[RenderableType]:
     """Return a line for each way of access, and its command if the caller may end it."""
     lines: list[RenderableType] = []
@@ -75,13 +75,13 @@ def render_access(
     return lines
 
 
-def _describe_right(item: "JsonOf[FolderAccessItem]") -> str:
+def _describe_right(item: JsonOf[FolderAccessItem]) -> str:
     if not item["may_read"]:
         return "add to"
     return "edit" if item["may_write"] else "view"
 
 
-def _ending_command(node: TargetNode, item: "JsonOf[FolderAccessItem]") -> str:
+def _ending_command(node: TargetNode, item: JsonOf[FolderAccessItem]) -> str:
     folder = item["folder"] or "/"
     if item["role"]:
         return node_command(node, "share", folder, "--with", item["username"] or "", "--stop")

@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from aeorsync.cli.node_requests import Reply, send_request
+from aeorsync.cli.node_requests import JsonResponse, send_request
 from aeorsync.config.settings import Exit, TargetNode
 from aeorsync.config.values import CommandError
 from aeorsync.errors import AeorError, DeniedError
@@ -16,9 +16,9 @@ class OlderNodeError(CommandError):
     """The node does not know people."""
 
 
-def send_person_request(
+def send_person_request[Reply: JsonResponse](  # type: ignore[type-var]  # the caller declares it
     node: TargetNode, method: str, path: str, body: object = None, *, limits_access: bool = False
-) -> Reply:  # type: ignore[type-var]  # the caller declares it
+) -> Reply:
     """Send a request as `send_request` does. A refusal here concerns the person, not the key."""
     from aeorsync.remote.invitations import is_unsupported_by_node  # noqa: PLC0415  # loads HTTP
 
@@ -36,7 +36,7 @@ def send_person_request(
         raise
 
 
-def fetch_person(node: TargetNode) -> "JsonOf[CurrentPerson]":
+def fetch_person(node: TargetNode) -> JsonOf[CurrentPerson]:
     """Return the person who is signed in."""
     return send_person_request(node, "GET", "/auth/person")
 

@@ -124,7 +124,7 @@ def _send_for_each(
         raise CommandError(text, max(error.exit_code for error in errors.values()))
 
 
-def list_shares(node: TargetNode) -> "list[JsonOf[ShareItem]]":
+def list_shares(node: TargetNode) -> list[JsonOf[ShareItem]]:
     """Return the shares that the caller may see. An older node has none."""
     try:
         reply: JsonOf[SharesReply] = send_person_request(node, "GET", "/auth/shares")
@@ -134,7 +134,7 @@ def list_shares(node: TargetNode) -> "list[JsonOf[ShareItem]]":
 
 
 def _render_share(
-    node: TargetNode, share: "JsonOf[ShareItem]", *, is_private: bool
+    node: TargetNode, share: JsonOf[ShareItem], *, is_private: bool
 ) -> list[RenderableType]:
     until = _format_end(share)
     end = f" until {until}" if until else ""
@@ -159,7 +159,7 @@ def _render_others(count: int) -> list[Text]:
     return [Text(f"This also ends {made} that they had added.")] if count else []
 
 
-def _render_ended(node: TargetNode, ended: "JsonOf[ShareEnded]") -> list[RenderableType]:
+def _render_ended(node: TargetNode, ended: JsonOf[ShareEnded]) -> list[RenderableType]:
     person = ended["person"]
     lines: list[RenderableType] = []
     if ended["remaining"]:
@@ -177,7 +177,7 @@ def _render_ended(node: TargetNode, ended: "JsonOf[ShareEnded]") -> list[Rendera
     return [*lines, Text("Files that they have downloaded stay with them.", "dim")]
 
 
-def render_shares(shares: "list[JsonOf[ShareItem]]") -> list[RenderableType]:
+def render_shares(shares: list[JsonOf[ShareItem]]) -> list[RenderableType]:
     """Return a table of shares, followed by an empty line."""
     rows = [
         (
@@ -191,7 +191,7 @@ def render_shares(shares: "list[JsonOf[ShareItem]]") -> list[RenderableType]:
     return [*aligned_lines(("PATH", "PERSON", "ACCESS", "UNTIL"), rows), Text()] if rows else []
 
 
-def _format_state(share: "JsonOf[ShareItem]") -> Text:
+def _format_state(share: JsonOf[ShareItem]) -> Text:
     if share["is_suspended"]:
         return Text("suspended", "red")
     if share.get("is_missing"):
@@ -203,7 +203,7 @@ def _format_state(share: "JsonOf[ShareItem]") -> Text:
     return Text(_format_end(share) or "-")
 
 
-def _format_end(share: "JsonOf[ShareItem]") -> str:
+def _format_end(share: JsonOf[ShareItem]) -> str:
     is_distant = share["expires_at"] - SystemClock().now_ms() > _DISTANT_MS
     return "" if is_distant else format_day(share["expires_at"])
 

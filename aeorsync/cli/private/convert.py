@@ -154,7 +154,7 @@ def _is_another_folder(record: FolderRecord, local: Path) -> bool:
     return not identity.is_ledger_folder_at(record.ledger, local)
 
 
-def _preview_purge(where: ServerPath, path: str) -> "JsonOf[PurgedReply] | None":
+def _preview_purge(where: ServerPath, path: str) -> JsonOf[PurgedReply] | None:
     """Return a preview of a path's purge, or None if the node has no record of the path."""
     try:
         return purge.preview_purge(where, path)
@@ -166,7 +166,7 @@ def _preview_purge(where: ServerPath, path: str) -> "JsonOf[PurgedReply] | None"
 
 
 def _confirm_conversion(
-    local: Path, where: ServerPath, found: "JsonOf[PurgedReply] | None", *, assume_yes: bool
+    local: Path, where: ServerPath, found: JsonOf[PurgedReply] | None, *, assume_yes: bool
 ) -> None:
     snapshots = len(found["snapshots"]) if found else 0
     also = f", also in {format_count(snapshots, 'snapshot or fork', 'snapshots and forks')}"
@@ -204,7 +204,7 @@ def _make_local_sync_private(
         )
 
 
-def _make_purge_callbacks(where: ServerPath, purges: "list[JsonOf[PurgedReply]]") -> PurgeRequests:
+def _make_purge_callbacks(where: ServerPath, purges: list[JsonOf[PurgedReply]]) -> PurgeRequests:
     """Return the requests of a purge; the responses of those that ran go to ``purges``."""
 
     async def preview() -> str | None:
@@ -223,7 +223,7 @@ def _make_purge_callbacks(where: ServerPath, purges: "list[JsonOf[PurgedReply]]"
     return PurgeRequests(preview, run)
 
 
-def _remaining_plaintext(where: ServerPath, purges: "list[JsonOf[PurgedReply]]") -> Iterator[str]:
+def _remaining_plaintext(where: ServerPath, purges: list[JsonOf[PurgedReply]]) -> Iterator[str]:
     """Wait for the nodes, then yield a line for everything that still holds plaintext."""
     states = [
         purge.wait_for_purge(where.node, state["id"])
@@ -244,7 +244,7 @@ def _remaining_plaintext(where: ServerPath, purges: "list[JsonOf[PurgedReply]]")
 
 
 def _plaintext_at_other_paths(
-    where: ServerPath, purges: "list[JsonOf[PurgedReply]]"
+    where: ServerPath, purges: list[JsonOf[PurgedReply]]
 ) -> Iterator[str]:
     """Yield a line for each copy of a purged file, and for each path that it had before a move."""
     copies = dict.fromkeys(copy for reply in purges for copy in reply["copies"])

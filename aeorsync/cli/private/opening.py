@@ -10,7 +10,7 @@ reports.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from aeorsync.cli.file_client import ServerPath, hint_if_not_synced_yet, run_with_client
 from aeorsync.cli.passphrases import ask_passphrase
@@ -21,12 +21,10 @@ if TYPE_CHECKING:
     from aeorsync.client.base import BaseClient
     from aeorsync.client.private.folder import AsyncPrivateFolder
 
-T = TypeVar("T")
 
-
-def run_on_paths(
+def run_on_paths[T](
     paths: Sequence[ServerPath],
-    work: "Callable[[BaseClient], Awaitable[T]]",
+    work: Callable[[BaseClient], Awaitable[T]],
     check: PrivateCheck,
     *,
     destination: ServerPath | None = None,
@@ -41,7 +39,7 @@ def run_on_paths(
     """
     first = paths[0]
 
-    async def routed(client: "BaseClient") -> T:
+    async def routed(client: BaseClient) -> T:
         from aeorsync.cli.private.routing import select_client  # noqa: PLC0415  # loads HTTP
 
         return await work(await select_client(client, paths, check, destination))
@@ -55,12 +53,12 @@ def run_on_paths(
         return run_with_client(first.node, routed, consistency)
 
 
-def read_path(where: ServerPath, work: "Callable[[BaseClient], Awaitable[T]]") -> T:
+def read_path[T](where: ServerPath, work: Callable[[BaseClient], Awaitable[T]]) -> T:
     """Like `run_on_paths`, for ``work`` that only reads one path."""
     return run_on_paths([where], work, PrivateCheck.MARKER)
 
 
-async def private_root_of(where: ServerPath, client: "BaseClient") -> str | None:
+async def private_root_of(where: ServerPath, client: BaseClient) -> str | None:
     """Return the private folder at or above a path, if there is one."""
     from aeorsync.cli.private.routing import find_private_root  # noqa: PLC0415  # loads HTTP
     from aeorsync.client.private.roots import PrivateRootFinder  # noqa: PLC0415
@@ -68,12 +66,12 @@ async def private_root_of(where: ServerPath, client: "BaseClient") -> str | None
     return await find_private_root(PrivateRootFinder(client), where, PrivateCheck.MARKER)
 
 
-def run_unless_private(
-    where: ServerPath, work: "Callable[[BaseClient], Awaitable[T]]", reason: str
+def run_unless_private[T](
+    where: ServerPath, work: Callable[[BaseClient], Awaitable[T]], reason: str
 ) -> T:
     """Run an operation that private folders do not support. In one, fail with ``reason``."""
 
-    async def checked(client: "BaseClient") -> T:
+    async def checked(client: BaseClient) -> T:
         if root := await private_root_of(where, client):
             raise CommandError(f"{root} is private: {reason}")
         return await work(client)
@@ -84,13 +82,13 @@ def run_unless_private(
 def require_unencrypted_path(where: ServerPath, reason: str) -> None:
     """Raise `CommandError` if a path is a private folder, or in one."""
 
-    async def nothing(_client: "BaseClient") -> None:
+    async def nothing(_client: BaseClient) -> None:
         pass
 
     run_unless_private(where, nothing, reason)
 
 
-def as_private_client(client: "BaseClient") -> "AsyncPrivateFolder | None":
+def as_private_client(client: BaseClient) -> AsyncPrivateFolder | None:
     """Return the client if it is that of a private folder, or else None."""
     if not client.is_private:
         return None

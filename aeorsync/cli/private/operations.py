@@ -3,7 +3,7 @@
 import shutil
 import textwrap
 from collections.abc import Awaitable, Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from rich.text import Text
 
@@ -38,8 +38,6 @@ from aeorsync.runtime import command_lines
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import user
-
-T = TypeVar("T")
 
 _MAX_NAME_LENGTH: Final = 100
 
@@ -258,7 +256,7 @@ async def _partition_slots_by_name(
     return named, [one for one in members if one not in named]
 
 
-def _run_on_store(
+def _run_on_store[T](
     where: ServerPath, act: Callable[[EncryptedStore], Awaitable[T]], *, is_root: bool = True
 ) -> T:
     """Run an action on the encrypted store of the private folder at or above a path."""

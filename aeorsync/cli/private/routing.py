@@ -133,7 +133,7 @@ async def find_unlisted_private_roots(client: BaseClient, folder: str) -> set[st
     return {root for root in found if f"{root}/".startswith(top)}
 
 
-async def _obtain_folder_key(client: BaseClient, root: str, where: ServerPath) -> "FolderKey":
+async def _obtain_folder_key(client: BaseClient, root: str, where: ServerPath) -> FolderKey:
     from aeorsync.client.private import vault  # noqa: PLC0415  # loads the ciphers
     from aeorsync.core.private.keys import FolderKey  # noqa: PLC0415
 
@@ -149,7 +149,7 @@ async def _obtain_folder_key(client: BaseClient, root: str, where: ServerPath) -
     return FolderKey(secrets.key)
 
 
-def _synced_private_folders() -> "Iterator[tuple[StatusRecord, PrivateKey]]":
+def _synced_private_folders() -> Iterator[tuple[StatusRecord, PrivateKey]]:
     """Yield the private folders that this machine syncs or mounts."""
     state = app_directory("XDG_STATE_HOME")
     records = ("folders/*", "mounts/*/*/record")

@@ -226,7 +226,7 @@ def sync(  # noqa: PLR0913  # one parameter a flag
 
 
 def _find_subcommand(
-    local: str | None, remote: str | None, flags: "FolderFlags", *, withheld: bool
+    local: str | None, remote: str | None, flags: FolderFlags, *, withheld: bool
 ) -> str | None:
     """Return the subcommand that LOCAL names; None if it names a folder."""
     if _names_subcommand(local, remote):
@@ -258,7 +258,7 @@ def _run_subcommand(name: str, folder: str | None, duration: str | None, *, as_j
     pausing.resume_folders(folder, as_json=as_json)
 
 
-def _is_decision(flags: "FolderFlags") -> bool:
+def _is_decision(flags: FolderFlags) -> bool:
     """Whether the flags only choose the sides of held deletions, or only a path."""
     sides = FolderFlags(
         delete_local=flags.delete_local or None, delete_remote=flags.delete_remote or None
@@ -266,7 +266,7 @@ def _is_decision(flags: "FolderFlags") -> bool:
     return flags in (sides, FolderFlags(keep_path=flags.keep_path))
 
 
-def _release(folder: str | None, flags: "FolderFlags", *, as_json: bool) -> None:
+def _release(folder: str | None, flags: FolderFlags, *, as_json: bool) -> None:
     from aeorsync.cli.sync import records  # noqa: PLC0415  # opens a ledger
 
     if flags.keep_path is not None:

@@ -6,7 +6,7 @@ interpreted.
 
 import re
 from functools import cache
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import msgspec
 
@@ -15,7 +15,7 @@ from aeorsync.folder.model.events import Event, Outcome, Side
 from aeorsync.runtime.redact import redact
 from aeorsync.service.folder_status import describe_pause
 
-StyledLine: TypeAlias = list[tuple[str, str]]
+type StyledLine = list[tuple[str, str]]
 """A line in pieces, each with its style; an empty style means none."""
 
 _PLANNED_ACTION_LABELS: Final = {

@@ -244,7 +244,7 @@ async def is_other_entry(
 
 async def _download_into(
     source: AbstractAsyncContextManager[Download],
-    part: "PartialDownload",
+    part: PartialDownload,
     progress: Progress | None,
 ) -> None:
     buffered: list[bytes] = []
@@ -441,7 +441,7 @@ class PartialDownload:
         path, directory = self._to
         try:
             mode = files.stat(self._to.entry, directory).st_mode
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return
         other = None if stat.S_ISDIR(mode) else other_spelling_at(self._to, exact_form=True)
         if other is not None and other != self._listed_name:

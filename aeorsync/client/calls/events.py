@@ -50,7 +50,7 @@ class EventCalls(BaseCalls):
         *,
         last: int = 0,
         reconnect: bool = True,
-    ) -> AsyncGenerator[Event, None]:
+    ) -> AsyncGenerator[Event]:
         """Yield server events until the iterator is closed, which any thread may do.
 
         An interrupted stream resumes where it stopped. No events are missed except
@@ -95,7 +95,7 @@ class EventCalls(BaseCalls):
         last_id: str | None = None,
         *,
         reconnect: bool = True,
-    ) -> AsyncGenerator[list[Event], None]:
+    ) -> AsyncGenerator[list[Event]]:
         """Yield the events of any stream whose request is safe to retry. See `events`."""
         backoff = Backoff()
         while True:
@@ -119,9 +119,7 @@ class EventCalls(BaseCalls):
                     yield [Event(last_id or "", DISCONNECTED, 0, {"reason": error.message})]
                 await asyncio.sleep(backoff.next(error))
 
-    async def _stream(
-        self, request: Request, last_id: str | None
-    ) -> AsyncGenerator[list[Event], None]:
+    async def _stream(self, request: Request, last_id: str | None) -> AsyncGenerator[list[Event]]:
         """Yield event batches from one connection, each ending with a marker of the latest ID."""
         fields = {**request.headers, **EVENT_STREAM_HEADERS}
         if last_id is not None:

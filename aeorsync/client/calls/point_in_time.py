@@ -1,7 +1,7 @@
 """Point-in-time lookups and restores. The server determines the state at a given time."""
 
 from datetime import datetime
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from aeorsync.client.call import LONG_TIMEOUT_S, Call, url_path
 from aeorsync.client.calls.reads import ReadCalls
@@ -14,7 +14,7 @@ from aeorsync.errors import (
 )
 from aeorsync.moved import add_released_names
 
-PointInTime: TypeAlias = datetime | int
+PointInTime = datetime | int
 """A datetime (local time if naive), or milliseconds since the Unix epoch."""
 
 _OLD_SERVER_ERROR: Final = "must say what to bring back"

@@ -2,7 +2,7 @@
 
 from collections.abc import AsyncGenerator
 from contextlib import aclosing
-from typing import Final, Literal, TypeAlias, get_args
+from typing import Final, Literal, get_args
 from urllib.parse import urlencode
 
 import msgspec
@@ -17,9 +17,9 @@ from aeorsync.errors import DECODE_ERRORS, BadRequestError
 from aeorsync.moved import add_released_names
 from aeorsync.remote.messages import Request
 
-ValueRange: TypeAlias = tuple[int | None, int | None]
+ValueRange = tuple[int | None, int | None]
 """A minimum and a maximum. None means no limit."""
-ChangeKind: TypeAlias = Literal["enter", "update", "leave", "ready", "reset"]
+ChangeKind = Literal["enter", "update", "leave", "ready", "reset"]
 _KINDS: Final[dict[str, ChangeKind]] = {kind: kind for kind in get_args(ChangeKind)}
 
 
@@ -42,7 +42,7 @@ class QueryCalls(EventCalls):
         snapshot: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> AsyncGenerator[Entry, None]:
+    ) -> AsyncGenerator[Entry]:
         """Yield the files, links and folders at any depth that match all given filters.
 
         An entry that exists throughout the query is yielded exactly once, even with concurrent
@@ -82,7 +82,7 @@ class QueryCalls(EventCalls):
         state: dict[str, str | None],
         limit: int | None,
         consistency: Consistency | None,
-    ) -> AsyncGenerator[list[Entry], None]:
+    ) -> AsyncGenerator[list[Entry]]:
         after: object = None
         while limit is None or limit > 0:
             rows = MAX_PAGE_ROWS if limit is None else min(limit, MAX_PAGE_ROWS)
@@ -113,7 +113,7 @@ class QueryCalls(EventCalls):
         updated_at: ValueRange | None = None,
         last_id: str | None = None,
         reconnect: bool = True,
-    ) -> AsyncGenerator[Change, None]:
+    ) -> AsyncGenerator[Change]:
         """Yield the results of `query`, followed by changes to those results.
 
         Close the iterator to stop. Any thread may close it.
@@ -164,7 +164,7 @@ class QueryCalls(EventCalls):
         kind: Literal["both", "name", "content"] = "both",
         all_nodes: bool = False,
         reconnect: bool = True,
-    ) -> AsyncGenerator[Change, None]:
+    ) -> AsyncGenerator[Change]:
         """Yield the results of `search_texts`, followed by changes to them, as `watch` does.
 
         An interrupted stream starts over with ``reset``.
@@ -185,8 +185,8 @@ class QueryCalls(EventCalls):
         return BatchedIterator(self._events_to_changes(self._listen(request, reconnect=reconnect)))
 
     async def _events_to_changes(
-        self, events: AsyncGenerator[list[Event], None]
-    ) -> AsyncGenerator[list[Change], None]:
+        self, events: AsyncGenerator[list[Event]]
+    ) -> AsyncGenerator[list[Change]]:
         async with aclosing(events):
             async for batch in events:
                 # Newer servers may send other event types, too.

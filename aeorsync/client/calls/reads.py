@@ -66,7 +66,7 @@ class Download:
 
     def __init__(  # range and request options
         self,
-        caller: "ReadCalls",
+        caller: ReadCalls,
         place: str,
         start: int,
         stop: int | None,
@@ -272,7 +272,7 @@ class ReadCalls(BaseCalls):
             if version or snapshot or fork:
                 await self._raise_detailed_error(call)
             raise explain_not_found(path, error) from error
-        except (BadRequestError, UnauthorizedError, DeniedError):
+        except BadRequestError, UnauthorizedError, DeniedError:
             await self._raise_detailed_error(call)
             raise
         if follow and found.entry_type == SYMLINK:  # a dangling link
@@ -315,7 +315,7 @@ class ReadCalls(BaseCalls):
         fork: str | None = None,
         if_match: str | None = None,
         consistency: Consistency | None = None,
-    ) -> AsyncGenerator[Download, None]:
+    ) -> AsyncGenerator[Download]:
         """Open a file, or a byte range of it, for reading.
 
         `Client` returns a binary file object like the built-in `open`. It works with ``with``,

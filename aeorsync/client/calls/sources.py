@@ -25,7 +25,7 @@ from collections.abc import (
 from contextlib import contextmanager
 from os import PathLike
 from pathlib import Path
-from typing import Any, BinaryIO, Final, Protocol, TypeAlias
+from typing import Any, BinaryIO, Final, Protocol
 
 from aeorsync.core.modes import missing_read_bits
 from aeorsync.errors import StaleError
@@ -34,7 +34,7 @@ from aeorsync.runtime import blocking
 from aeorsync.runtime.system import files, terminal, volumes
 from aeorsync.wire.limits import MIB
 
-Source: TypeAlias = (
+Source = (
     bytes
     | bytearray
     | memoryview

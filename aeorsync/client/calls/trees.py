@@ -4,7 +4,7 @@ import math
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
-from typing import Any, Final, Literal, TypeAlias
+from typing import Any, Final, Literal
 
 import msgspec
 from msgspec import UNSET
@@ -43,7 +43,7 @@ deleted meanwhile."""
 Sort = Literal["name", "size", "mtime", "created_at", "updated_at"]
 
 
-_Pages: TypeAlias = AsyncGenerator[Sequence[Entry], None]
+type _Pages = AsyncGenerator[Sequence[Entry]]
 Entries = BatchedIterator
 """The released name of `BatchedIterator`."""
 
@@ -63,7 +63,7 @@ class TreeCalls(BaseCalls):
         snapshot: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> AsyncGenerator[Entry, None]:
+    ) -> AsyncGenerator[Entry]:
         """Yield the entries of a folder, with subfolders first.
 
         An entry that exists throughout the listing is yielded exactly once, even with concurrent
@@ -155,7 +155,7 @@ class TreeCalls(BaseCalls):
         snapshot: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> AsyncGenerator[Entry, None]:
+    ) -> AsyncGenerator[Entry]:
         """Yield the files, links and folders at any depth whose names contain a string.
 
         The match ignores case and Unicode normalization.
@@ -178,7 +178,7 @@ class TreeCalls(BaseCalls):
         snapshot: str | None = None,
         fork: str | None = None,
         consistency: Consistency | None = None,
-    ) -> AsyncGenerator[Entry, None]:
+    ) -> AsyncGenerator[Entry]:
         """Yield all entries below a folder, each subfolder before its contents.
 
         Symbolic links are yielded but not followed. An entry that exists throughout the walk is

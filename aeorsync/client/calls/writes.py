@@ -81,7 +81,7 @@ class WriteOptions:
 
     def with_file_defaults(
         self, facts: os.stat_result | None, *, has_mode: bool = True
-    ) -> "WriteOptions":
+    ) -> WriteOptions:
         """Return the options with defaults filled in from the file's stat result.
 
         Without ``has_mode``, the server keeps the executable bit of the version that it has.

@@ -15,7 +15,7 @@ folder may lack ignored or recent files.
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -52,7 +52,7 @@ _MAX_ATTEMPTS: Final = 5
 _MAX_FILES_PER_COMMIT: Final = 500
 """Maximum files per commit, so that an interrupted copy keeps most of its progress."""
 
-Listing: TypeAlias = dict[str, ListedEntry]
+type Listing = dict[str, ListedEntry]
 """The entries of a folder by paths like ``/a/b``."""
 
 

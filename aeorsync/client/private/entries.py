@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -18,7 +18,7 @@ from aeorsync.core.versions import EMPTY_CONTENT_HASH
 from aeorsync.errors import ForgedError
 from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded, Loser
 
-ListedEntry: TypeAlias = FileAdded | LinkAdded | FolderAdded
+type ListedEntry = FileAdded | LinkAdded | FolderAdded
 HEADER_UNAVAILABLE: Final = "the node cannot give its seal"
 """The only failure reason that may be temporary, because the chunk may be on an offline node.
 

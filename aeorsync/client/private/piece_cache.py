@@ -3,18 +3,17 @@
 import threading
 from collections import OrderedDict
 from collections.abc import Hashable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from aeorsync.core.private.seals import PieceOffsets
 
-T = TypeVar("T")
 _MAX_OFFSETS: Final = 500_000
 """Enough for about 50,000 files or 500 GB, in about 20 MB."""
 _ENTRY_WEIGHT: Final = 8
 """The memory that an entry itself takes, counted in items."""
 
 
-class PieceCache(Generic[T]):
+class PieceCache[T]:
     """A cache that drops its least recently used values, but never the last one. Thread-safe."""
 
     def __init__(self, max_items: int) -> None:

@@ -97,7 +97,7 @@ class PrivateDownload(Download):
         self._hasher = hasher()
         self._starts = {} if pieces.starts is None else pieces.starts
         self._starts |= {len(pieces.ids): entry.size, 0: 0}
-        self._stream: AsyncGenerator[list[bytes], None] | None = None
+        self._stream: AsyncGenerator[list[bytes]] | None = None
         self._ready: deque[bytes] = deque()
 
     async def close(self) -> None:
@@ -141,7 +141,7 @@ class PrivateDownload(Download):
             )
         self._ready.extend(parts)
 
-    async def _decrypt_from(self, at: int) -> AsyncGenerator[list[bytes], None]:
+    async def _decrypt_from(self, at: int) -> AsyncGenerator[list[bytes]]:
         """Yield the decrypted content, starting at an offset."""
         index = await self._piece_index_before(at)
         offset = self._starts[index]
@@ -158,7 +158,7 @@ class PrivateDownload(Download):
                         self._hasher.update(part)
                 yield parts
 
-    async def _fetch_batches(self, index: int) -> AsyncGenerator[Sequence[bytes], None]:
+    async def _fetch_batches(self, index: int) -> AsyncGenerator[Sequence[bytes]]:
         """Yield batches of pieces, starting at an index.
 
         Batches start small after a seek, because another seek may follow.

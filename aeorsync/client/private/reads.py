@@ -152,7 +152,7 @@ class PrivateReadCalls(BaseClient):
         fork: str | None = None,
         if_match: str | None = None,
         consistency: Consistency | None = None,
-    ) -> AsyncGenerator[Download, None]:
+    ) -> AsyncGenerator[Download]:
         """Open a file or byte range for reading. `pieces` describes how it seeks."""
         full_path = self._require_inside(path)
         await self._catch_up_with_quorum(full_path, consistency)
@@ -176,7 +176,7 @@ class PrivateReadCalls(BaseClient):
 
     async def _pages_by_name(
         self, path: str, query: Query, start: str, consistency: Consistency | None
-    ) -> AsyncGenerator[Sequence[Entry], None]:
+    ) -> AsyncGenerator[Sequence[Entry]]:
         state = VersionSelector(
             None, _str_or_none(query.get("snapshot")), _str_or_none(query.get("fork"))
         )
@@ -206,7 +206,7 @@ class PrivateReadCalls(BaseClient):
         state: dict[str, str | None],
         limit: int | None,
         consistency: Consistency | None,
-    ) -> AsyncGenerator[list[Entry], None]:
+    ) -> AsyncGenerator[list[Entry]]:
         tree = VersionSelector(**state)
         _, remote = await self._list_encrypted(body["path"], tree, consistency, is_deep=True)
         named = {one: remote[one] for one in _match_glob(remote, body.get("glob"))}

@@ -184,7 +184,7 @@ async def _create_new_store(node: BaseClient, root: str, passphrase: str) -> Asy
 
 
 async def _swap_stores(
-    old: EncryptedStore, aside: EncryptedStore, new: AsyncPrivateFolder, copier: "_Copier"
+    old: EncryptedStore, aside: EncryptedStore, new: AsyncPrivateFolder, copier: _Copier
 ) -> None:
     """Move the new store into place, after copying any late writes from that location."""
     node, store = old.node, vault.store_path(old.root)

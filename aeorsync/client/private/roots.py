@@ -136,7 +136,7 @@ def _kdf_path(root: str) -> str:
 # Lookups for the sync client
 
 
-async def find_root(calls: "SyncCalls", path: str) -> str | None:
+async def find_root(calls: SyncCalls, path: str) -> str | None:
     """Return the root of the private folder at or above a path, or None.
 
     The lookup goes from the top down, so the node receives no name below the root.

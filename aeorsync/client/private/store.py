@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import accumulate
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
 
 from msgspec.structs import replace
@@ -42,10 +42,6 @@ from aeorsync.moved import add_released_names
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.wire.limits import MIB
 from aeorsync.wire.sync import FileAdded, FolderAdded, LinkAdded, Loser
-
-A = TypeVar("A")
-T = TypeVar("T")
-_ListedEntry = TypeVar("_ListedEntry", bound=ListedEntry)
 
 SMALL_VERSION_SIZE: Final = 4 * MIB
 """Maximum size of a version that is read in one request."""
@@ -92,7 +88,7 @@ class StoredVersion(NamedTuple):
     stored_bytes: bytes | None = None  # all stored bytes, if they were read
     offsets: PieceOffsets | None = None  # `Seal.offsets`
 
-    def require_authentic(self) -> "StoredVersion":
+    def require_authentic(self) -> StoredVersion:
         """Return this version, or raise an exception if it failed authentication."""
         if isinstance(self.entry, ForgedEntry):
             raise authentication_error(self.entry.path, self.entry.flaw)
@@ -142,7 +138,7 @@ class EncryptedStore:
             self.server.deletion_records.deleted_history(path), history
         )
 
-    def mark_if_replayed(self, listed: _ListedEntry) -> _ListedEntry:
+    def mark_if_replayed[Listed: ListedEntry](self, listed: Listed) -> Listed:
         """Return a current entry from `PrivateServer`, marked as forged if it `is_replayed`."""
         if isinstance(listed, FolderAdded) or not self.is_replayed(listed.path, listed):
             return listed
@@ -438,7 +434,9 @@ def _guess_media_type(path: str) -> str:
     return media_type_of_name(paths.name(path)) or "application/octet-stream"
 
 
-async def map_concurrently(function: Callable[[A], Awaitable[T]], items: Iterable[A]) -> list[T]:
+async def map_concurrently[A, T](
+    function: Callable[[A], Awaitable[T]], items: Iterable[A]
+) -> list[T]:
     """Call ``function`` on each item with limited concurrency, and return the results in order."""
     pending, found = enumerate(items), {}
 

@@ -7,7 +7,7 @@ within one commit, so after an interruption it is at either its old or its new p
 
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.client.call import Consistency
 from aeorsync.client.calls.sources import LocalFile
@@ -40,8 +40,8 @@ from aeorsync.wire.framing import Chunk
 from aeorsync.wire.headers import format_mode
 from aeorsync.wire.sync import FolderAdded
 
-Change: TypeAlias = CommitDelete | CommitFolder | CommitFile | CommitLink
-AtomicStep: TypeAlias = Sequence[Change]
+type Change = CommitDelete | CommitFolder | CommitFile | CommitLink
+type AtomicStep = Sequence[Change]
 """Changes that are made in the same commit."""
 
 MAX_CHANGES: Final = 4000

@@ -81,7 +81,7 @@ class PeerConnection:
         self,
         context: PeerConnectionContext,
         record: PeerConnectionRecord,
-        claim: "Callable[[PeerConnection, int], Awaitable[None]]",
+        claim: Callable[[PeerConnection, int], Awaitable[None]],
     ) -> None:
         """``claim`` raises ConflictError if the responding node is not the expected peer."""
         self.record = record
@@ -362,7 +362,7 @@ class PeerConnection:
             if self.changes_reported.is_set() and not self._waiters:
                 await asyncio.sleep(DEBOUNCE_S)
 
-    async def _wait_for_trigger(self, timer: "FullPullTimer") -> PullTrigger:
+    async def _wait_for_trigger(self, timer: FullPullTimer) -> PullTrigger:
         """Wait until a cycle has to run, and return why.
 
         After a user has cancelled a cycle, change notifications do not start another one.

@@ -41,7 +41,7 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -96,9 +96,9 @@ _DELETION_VECTORS: Final = LocalRecord("life", "deletions", msgpack_encoding(dic
 _LONG_RETENTION_S: Final = 14 * 86_400
 _BATCH: Final = 1000
 
-DotsByKey: TypeAlias = dict[bytes, tuple[Dot, ...]]
+type DotsByKey = dict[bytes, tuple[Dot, ...]]
 """Dots of the versions of this node, by tree key."""
-_OutcomeFunction: TypeAlias = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
+type _OutcomeFunction = Callable[[Entry, Entry | None, Knowledge], FileOutcome]
 """`decide_outcome`, with its ``apart`` argument already bound."""
 _NODES_PER_REQUEST: Final = 128
 _MAX_COMPARISON_ATTEMPTS: Final = 10

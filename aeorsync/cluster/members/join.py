@@ -370,7 +370,7 @@ async def _fetch_cluster_identity(
     async with dial(address, ours) as remote:
         try:
             await remote.fetch_node_id()
-        except (UnauthorizedError, DeniedError):
+        except UnauthorizedError, DeniedError:
             return _ClusterIdentity()
     return _ClusterIdentity(is_ours=True)
 

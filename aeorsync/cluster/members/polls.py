@@ -23,7 +23,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import chain
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -77,9 +77,6 @@ class TombstoneReplies(msgspec.Struct, frozen=True, array_like=True):
     sources: frozenset[int]
     members: frozenset[int]
     held: dict[bytes, bytes]
-
-
-_R = TypeVar("_R", TombstoneQuery, TombstoneReplies)
 
 
 @dataclass(frozen=True, slots=True)
@@ -241,7 +238,9 @@ class TombstonePolls:
         )
         self._poll = _PendingPoll(mark, asked, members, first)
 
-    def _read_records(self, folder: TreePath, kind: type[_R]) -> dict[int, _R]:
+    def _read_records[R: (TombstoneQuery, TombstoneReplies)](
+        self, folder: TreePath, kind: type[R]
+    ) -> dict[int, R]:
         """Return the records in a folder, except those in conflict after a restore."""
         with self._repository.view() as view:
             return read_node_records(self._repository, view, folder, kind)

@@ -13,7 +13,7 @@ Reading twice costs processor time, so the reader starts only if one of these ho
 import asyncio
 from collections.abc import Awaitable, Callable
 from copy import copy
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -36,7 +36,6 @@ ALL_FILES: Final = ("/**",)
 """Excluding these leaves the cluster's records, which pass every filter."""
 ONLY_RECORDS: Final = Filter.parse(None, ALL_FILES)
 
-R = TypeVar("R", bound=CycleReport)
 _log = get_logger(__name__)
 
 
@@ -70,10 +69,10 @@ class Overtaking:
         """Count work of the reader, which the cycle's report will include."""
         self._done = _add_counts(self._done, done)
 
-    async def run(
+    async def run[R: CycleReport](
         self,
         cycle: Callable[[], Awaitable[R]],
-        reader: Callable[["Overtaking"], Awaitable[None]],
+        reader: Callable[[Overtaking], Awaitable[None]],
     ) -> R:
         """Run a cycle, and beside it ``reader``, which is cancelled when the cycle ends."""
         task = asyncio.create_task(self._read_when_slow(reader))
@@ -85,7 +84,7 @@ class Overtaking:
             task.result()
         return _add_counts(report, self._done) if self._done.changed else report
 
-    async def _read_when_slow(self, reader: Callable[["Overtaking"], Awaitable[None]]) -> None:
+    async def _read_when_slow(self, reader: Callable[[Overtaking], Awaitable[None]]) -> None:
         await self._wait_until_slow()
         while True:
             try:
@@ -111,7 +110,7 @@ class Overtaking:
             slow_checks = slow_checks + 1 if is_slow and is_same_page else 0
 
 
-def _add_counts(report: R, other: CycleReport) -> R:
+def _add_counts[R: CycleReport](report: R, other: CycleReport) -> R:
     return replace(
         report,
         changed=report.changed + other.changed,

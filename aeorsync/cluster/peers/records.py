@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import UNSET
@@ -45,7 +45,6 @@ _FORMAT_MARKER: Final = {"form": 2}
 _LEGACY_UNSET_VALUES: Final = {"compression": "zstd", "bandwidth_limit": 0}
 """The values that mean "not set" in older records."""
 
-E = TypeVar("E", bound=Enum)
 RESTART_FIELDS: Final = frozenset({"address", "enabled"})
 """Fields whose change requires a restart of the peer connection."""
 
@@ -502,7 +501,7 @@ def parse_filters(globs: Sequence[str] | None) -> tuple[str, ...] | None:
     return read
 
 
-def _parse_choice(name: str, words: type[E], text: str) -> E:
+def _parse_choice[E: Enum](name: str, words: type[E], text: str) -> E:
     try:
         return words(text)
     except ValueError as error:

@@ -17,7 +17,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import accumulate
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 
@@ -45,8 +45,6 @@ MAX_EVENTS: Final = 256
 MAX_PEERS: Final = 256
 """Maximum number of (peer, direction) pairs with totals; the oldest is dropped first."""
 _MIN_SPEED_SAMPLE_MS: Final = 2000
-
-T = TypeVar("T")
 
 
 class CycleCounts(Protocol):
@@ -79,9 +77,6 @@ class CycleCounts(Protocol):
     @property
     def problem_summary(self) -> str | None:
         """A one-sentence summary of the rejected entries; None if there are none."""
-
-
-R = TypeVar("R", bound=CycleCounts)
 
 
 class SyncCompleted(msgspec.Struct, frozen=True):
@@ -169,7 +164,7 @@ class CycleProgressTracker:
     A cycle discovers its files page by page, so the totals grow until the last page.
     """
 
-    def __init__(self, overtaken: "CycleProgressTracker | None" = None) -> None:
+    def __init__(self, overtaken: CycleProgressTracker | None = None) -> None:
         """``overtaken`` is the cycle that this transfer passes, whose `sent` includes it."""
         self._overtaken = overtaken
         self.remaining_bytes = 0  # bytes still to come of the files planned so far
@@ -242,7 +237,7 @@ class CycleProgressTracker:
             bytes_per_s=self.sent * 1000 // took_ms if took_ms >= _MIN_SPEED_SAMPLE_MS else 0,
         )
 
-    async def run(self, cycle: Callable[[], Awaitable[T]]) -> T:
+    async def run[T](self, cycle: Callable[[], Awaitable[T]]) -> T:
         """Run the cycle once, until it ends or `stop` is called.
 
         Raises `CycleStoppedError` after `stop`. The changes that the cycle had applied are kept.
@@ -351,7 +346,7 @@ class SyncStats:
             if (run := self._running.get((peer, direction))) and run[1].stop()
         ]
 
-    async def run_and_record(
+    async def run_and_record[R: CycleCounts](
         self,
         connection: PeerConnectionRecord,
         direction: Direction,

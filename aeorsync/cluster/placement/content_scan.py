@@ -49,7 +49,7 @@ class SurveyResult(NamedTuple):
 
 def scan_placement(
     repository: Repository, *, find_missing: bool = False
-) -> Generator[SurveyResult, None, None]:
+) -> Generator[SurveyResult]:
     """Yield the result of each step. Blocking; close the iterator, which holds a view.
 
     Unreadable tree nodes are skipped, because peers repair each other's trees. Missing files are
@@ -63,7 +63,7 @@ def scan_placement(
 
 def iter_replicated_files(
     repository: Repository, roots: Iterable[bytes]
-) -> Generator[list[SurplusFile], None, None]:
+) -> Generator[list[SurplusFile]]:
     """Yield the local, fully replicated files of the current tree and of ``roots``.
 
     The caller must close the iterator.
@@ -86,7 +86,7 @@ def iter_replicated_files(
             ]
 
 
-def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFile], None, None]:
+def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFile]]:
     """Yield the complete deleted files and old versions of fully replicated paths.
 
     The caller must close the iterator.
@@ -107,7 +107,7 @@ def iter_stored_old_versions(repository: Repository) -> Generator[list[SurplusFi
 
 def iter_missing_old_versions(
     repository: Repository,
-) -> Generator[dict[Content, bytes], None, None]:
+) -> Generator[dict[Content, bytes]]:
     """Yield the deleted files and old versions that are missing locally, each with a key.
 
     Only folders that limit their copies are included, and evicted versions are left out. The

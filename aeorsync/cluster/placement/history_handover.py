@@ -104,7 +104,7 @@ class HistoryHandover:
             reply = await connection.remote.connection.call(
                 "POST", "/sync/fetch-past", body, deadline_s=STREAM_TIMEOUT_S
             )
-        except (NotFoundError, DeniedError):
+        except NotFoundError, DeniedError:
             return "the node must be upgraded before it can receive them"
         try:
             return msgspec.json.decode(reply, type=FetchPastReply).problem

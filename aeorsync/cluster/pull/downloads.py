@@ -66,7 +66,7 @@ class Downloads:
         self._overtaken: Downloads | None = None
 
     @cached_property
-    def overtaking(self) -> "Downloads":
+    def overtaking(self) -> Downloads:
         """The small downloads that overtake these. They never wait for a claim of these."""
         overtaking = Downloads()
         overtaking._overtaken = self
@@ -77,7 +77,7 @@ class Downloads:
         return size >= MIN_SHARED_BYTES and self._has_several_sources()
 
     @contextmanager
-    def begin(self) -> Iterator["Download"]:
+    def begin(self) -> Iterator[Download]:
         """Run a download. Call this before looking in the store, so that no arrival is missed."""
         download = Download(self)
         self._running.append(download)

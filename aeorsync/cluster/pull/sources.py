@@ -58,7 +58,7 @@ class Claim:
 
     names: list[bytes]
     size: int
-    source: "ChunkSource"
+    source: ChunkSource
     began_at: float
     received_bytes: int = 0  # as transferred
     first_bytes_at: float = inf  # infinite until bytes arrive
@@ -169,7 +169,7 @@ class ChunkSource:
         # A bandwidth limit lets a first burst through, which says nothing about later batches.
         return max(seconds, size / self.remote.throttle.rate)
 
-    def is_same_peer(self, other: "ChunkSource") -> bool:
+    def is_same_peer(self, other: ChunkSource) -> bool:
         """Return whether two sources use one connection, so that neither can be faster."""
         return other is self or (self.remote is not None and other.remote is self.remote)
 

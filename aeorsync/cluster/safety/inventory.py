@@ -55,7 +55,7 @@ class Partition(NamedTuple):
     digest: bytes  # of the bucket
 
     @classmethod
-    def from_rows(cls, rows: bytes) -> "Partition":
+    def from_rows(cls, rows: bytes) -> Partition:
         """Return the partition with these rows."""
         stored = (fingerprint for _, fingerprint, *_, is_here in ROW.iter_unpack(rows) if is_here)
         bucket = b"".join(sorted(stored))

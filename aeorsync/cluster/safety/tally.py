@@ -47,7 +47,7 @@ class Counts:
     sizes: Counter[FileGroup] = field(default_factory=Counter)
 
     @classmethod
-    def total(cls, several: Iterable["Counts"]) -> "Counts":
+    def total(cls, several: Iterable[Counts]) -> Counts:
         """Return the sum of several counts."""
         total = cls()
         for counts in several:
@@ -55,7 +55,7 @@ class Counts:
             total.sizes.update(counts.sizes)
         return total
 
-    def limited_to(self, nodes: Iterable[int]) -> "Counts":
+    def limited_to(self, nodes: Iterable[int]) -> Counts:
         """Return the counts without the copies on other nodes."""
         limited, kept = Counts(), frozenset(nodes)
         for group, files in self.files.items():

@@ -81,10 +81,10 @@ class _Rule:
     target: str
     ending: str
     prefix: str  # `target` in composed form, and a slash
-    in_nfc: "_Rule | None" = None  # the same rule in composed form, if that differs
+    in_nfc: _Rule | None = None  # the same rule in composed form, if that differs
 
     @classmethod
-    def parse(cls, glob: str, permitted: str) -> "_Rule":
+    def parse(cls, glob: str, permitted: str) -> _Rule:
         parsed, target = Glob.parse(glob), literal_prefix(glob)
         rule = cls(
             parsed,
@@ -163,7 +163,7 @@ class Rules:
     )
 
     @classmethod
-    def parse(cls, pairs: Iterable[tuple[str, str]]) -> "Rules":
+    def parse(cls, pairs: Iterable[tuple[str, str]]) -> Rules:
         """Parse rules from pairs of a glob and its flags."""
         rules = tuple(_Rule.parse(glob, permitted) for glob, permitted in pairs)
         if len(rules) > MAX_FOLLOWED_RULES:
@@ -244,7 +244,7 @@ class Rules:
                 return True
         return False
 
-    def with_private_folders(self, has_store: Callable[[TreePath], bool]) -> "Rules":
+    def with_private_folders(self, has_store: Callable[[TreePath], bool]) -> Rules:
         """See `Access.with_private_folders`."""
         granted = {rule.target for rule in self.rules if rule.flags and rule.target}
         roots = filter(
@@ -292,12 +292,12 @@ class Access:
     is_hidden: Callable[[str], bool] | None = field(default=None, compare=False)
 
     @classmethod
-    def from_rule_lists(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> "Access":
+    def from_rule_lists(cls, layers: Iterable[Sequence[tuple[str, str]]]) -> Access:
         """Return the intersection of lists of (glob, flags). Empty lists impose no restriction."""
         return cls(tuple(Rules.parse(layer) for layer in layers if layer))
 
     @classmethod
-    def read_only(cls, included: Sequence[str], excluded: Sequence[str]) -> "Access":
+    def read_only(cls, included: Sequence[str], excluded: Sequence[str]) -> Access:
         """Return read-only access to the paths selected by globs.
 
         An empty ``included`` means all paths. ``excluded`` takes precedence. As in the filter of a
@@ -308,7 +308,7 @@ class Access:
         return cls((Rules(tuple(_Rule.parse(*pair) for pair in pairs), covers_stores=False),))
 
     @property
-    def alternatives(self) -> tuple["Access", ...]:
+    def alternatives(self) -> tuple[Access, ...]:
         """The parts that are each described by their `layers`: several for a device's grants."""
         return (self,)
 
@@ -339,15 +339,15 @@ class Access:
             for rules in part.layers:
                 yield from (rule for rule in rules.rules if rule.is_denial)
 
-    def for_folders(self, *folders: str) -> "Access":  # noqa: ARG002
+    def for_folders(self, *folders: str) -> Access:  # noqa: ARG002
         """Return an access that decides alike inside some folders, without unrelated grants."""
         return self
 
-    def map_grants(self, change: Callable[["Access"], "Access"]) -> "Access":
+    def map_grants(self, change: Callable[[Access], Access]) -> Access:
         """Return this access with a change applied to each of its `alternatives`."""
         return change(self)
 
-    def with_cache(self) -> "Access":
+    def with_cache(self) -> Access:
         """Return a copy for one request that evaluates the rules only once for each path."""
         return replace(self, layers=tuple(replace(one, known={}) for one in self.layers))
 
@@ -363,11 +363,11 @@ class Access:
                 return False
         return all(until_ms > start for share, start in self.shares if is_inside(path, share))
 
-    def as_of(self, when_ms: int) -> "Access":
+    def as_of(self, when_ms: int) -> Access:
         """Return the access to the whole tree of an earlier time, which a later share lacks."""
         return self if all(not start or when_ms > start for _, start in self.shares) else NOTHING
 
-    def with_private_folders(self, has_store: Callable[[TreePath], bool]) -> "Access":
+    def with_private_folders(self, has_store: Callable[[TreePath], bool]) -> Access:
         """Return this access, in which a grant for a private folder also opens its store.
 
         ``has_store`` tells whether a path is a private folder. Without this step, rules only

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 
 @lru_cache(4)
-def get_cluster_ca(key: SigningKey) -> "CertificateAuthority":
+def get_cluster_ca(key: SigningKey) -> CertificateAuthority:
     """Return the certificate authority of the cluster with this signing key."""
     # The import is slow, and nodes without HTTPS never need it.
     from aeorsync.core.auth.certificates import CertificateAuthority  # noqa: PLC0415

@@ -42,7 +42,7 @@ class SharedSecret:
         """Decrypt a message from the other side. Return None if it used a different code."""
         try:
             return self._theirs.decrypt(sealed)
-        except (CryptoError, ValueError):  # wrong key, or too short
+        except CryptoError, ValueError:  # wrong key, or too short
             return None
 
 

@@ -31,7 +31,7 @@ class InvitationCode(msgspec.Struct, frozen=True):
     words: str  # the secret, joined by a hyphen
 
     @classmethod
-    def parse(cls, text: str) -> "InvitationCode":
+    def parse(cls, text: str) -> InvitationCode:
         """Parse a code in any letter case, separated by hyphens or spaces."""
         found = _CODE_PATTERN.fullmatch(text)
         if found is None:

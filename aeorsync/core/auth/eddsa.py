@@ -6,7 +6,7 @@ imports `cryptography` if that is installed, although this module does not use i
 
 from typing import Final, NoReturn
 
-from jwt import PyJWS, PyJWTError
+from jwt import Key, PyJWS, PyJWTError
 from jwt.algorithms import Algorithm
 from nacl.bindings import crypto_sign, crypto_sign_BYTES
 from nacl.exceptions import CryptoError
@@ -17,6 +17,8 @@ ALGORITHM: Final = "EdDSA"
 
 class _Ed25519(Algorithm):
     """Signs with a 64-byte libsodium private key, and verifies with a 32-byte public key."""
+
+    is_asymmetric = True
 
     def prepare_key(self, key: bytes) -> bytes:
         return key
@@ -47,13 +49,15 @@ _JWS.register_algorithm(ALGORITHM, _Ed25519())
 
 def sign(payload: bytes, private_key: bytes) -> str:
     """Return a token that carries ``payload``."""
-    return _JWS.encode(payload, private_key, ALGORITHM, sort_headers=False)
+    key = Key.load(private_key, ALGORITHM, jws=_JWS)
+    return _JWS.encode(payload, key, sort_headers=False)
 
 
 def verify_token(token: str, public_key: bytes) -> bytes:
     """Verify a token and return its payload. Raises `ValueError` on a bad signature."""
+    key = Key.load(public_key, ALGORITHM, jws=_JWS)
     try:
-        payload: bytes = _JWS.decode(token, public_key, [ALGORITHM])
+        payload: bytes = _JWS.decode(token, key, [ALGORITHM])
     except PyJWTError as error:
         raise ValueError("the token is malformed, or not signed by this key") from error
     return payload

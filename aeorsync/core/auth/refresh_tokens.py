@@ -66,7 +66,7 @@ class RefreshToken(msgspec.Struct, frozen=True):
     text: str  # the complete token, which is secret
 
     @classmethod
-    def parse(cls, text: str) -> "RefreshToken":
+    def parse(cls, text: str) -> RefreshToken:
         """Parse a token. A malformed token raises the same error as any invalid token."""
         if not (form := _TOKEN_PATTERN.match(text)):
             raise invalid_token_error()

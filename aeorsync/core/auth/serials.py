@@ -33,7 +33,7 @@ class Serial(NamedTuple):
         )
 
     @classmethod
-    def from_int(cls, number: int) -> "Serial":
+    def from_int(cls, number: int) -> Serial:
         """Return the parts of a serial; the node id is 0 if no node made it."""
         return cls(number >> 2 * _TIME, number >> _TIME & _MASK, number & _MASK)
 

@@ -53,7 +53,7 @@ class SigningKey:
         object.__setattr__(self, "_public", public)
 
     @classmethod
-    def from_text(cls, text: str) -> "SigningKey":
+    def from_text(cls, text: str) -> SigningKey:
         """Parse a key from its seed in standard base64."""
         try:
             seed = base64.b64decode(text.strip(), validate=True)
@@ -62,7 +62,7 @@ class SigningKey:
         return cls(seed)
 
     @classmethod
-    def from_file(cls, text: str) -> "SigningKey":
+    def from_file(cls, text: str) -> SigningKey:
         """Parse a key file: a line for `from_text`, optionally followed by a fingerprint."""
         seed, _, rest = text.strip().partition("\n")
         key = cls.from_text(seed)
@@ -91,7 +91,7 @@ class SigningKey:
 
         return eddsa.sign(msgspec.json.encode(claims), self._private)
 
-    def verify_signature(self, token: str) -> "Claims":
+    def verify_signature(self, token: str) -> Claims:
         """Verify a token's signature and return its claims, without checking expiry.
 
         Raises `ValueError` if this key did not sign the token.

@@ -69,7 +69,7 @@ class UserRecord(JsonRecord, frozen=True, kw_only=True):
         """All rule lists that restrict the user's keys. The first holds the granted rules."""
         return self.rules, *self.bounds
 
-    def with_denials(self, denials: Sequence[KeyRule]) -> "UserRecord":
+    def with_denials(self, denials: Sequence[KeyRule]) -> UserRecord:
         """Return a user who has lost the denied paths, and neither lost nor gained any other."""
         first, *others = self.bounds or [(KeyRule("**", LETTERS),)]
         leading = takewhile(lambda rule: rule.is_denial, without_marks(self.rules or first))

@@ -24,7 +24,7 @@ MAX_CHUNK = 256 * 1024
 
 
 @cache
-def _get_chunker() -> "FastCDC":
+def _get_chunker() -> FastCDC:
     from pyfastcdc import FastCDC  # noqa: PLC0415  # import only when chunking is needed
 
     return FastCDC(avg_size=AVERAGE_CHUNK, min_size=MIN_CHUNK, max_size=MAX_CHUNK)

@@ -25,7 +25,6 @@ chunks. Our own chunks
 """
 
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
 
 from aeorsync.core.hashing import chunk_id
 from aeorsync.core.versions import HASH_SIZE, REF_SIZE, Content, pack_references, references
@@ -40,7 +39,7 @@ MAX_EXTRA_CHUNKS = 64
 _PIECE_MAX = 128
 _CUT_MASK = 0x1F
 
-ReadChunk: TypeAlias = Callable[[bytes], bytes]
+type ReadChunk = Callable[[bytes], bytes]
 """Returns the plain bytes of a chunk by its id, and raises if the chunk is missing."""
 
 

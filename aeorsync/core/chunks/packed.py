@@ -15,25 +15,23 @@ from array import array
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from itertools import accumulate, islice
-from typing import Final, TypeVar, overload
+from typing import Final, overload
 
 from aeorsync.core.hashing import HASH_SIZE
-
-T = TypeVar("T")
 
 WINDOW_CHUNKS = 16_384
 """Number of chunks that are looked up, assembled or fetched at a time: about 2.5 GiB of a file."""
 _FREE_SLOT: Final = -1
 
 
-def in_windows(items: Iterable[T]) -> Iterator[list[T]]:
+def in_windows[T](items: Iterable[T]) -> Iterator[list[T]]:
     """Yield items in order, `WINDOW_CHUNKS` at a time."""
     remaining = iter(items)
     while window := list(islice(remaining, WINDOW_CHUNKS)):
         yield window
 
 
-def first_window(items: Iterable[T]) -> list[T]:
+def first_window[T](items: Iterable[T]) -> list[T]:
     """Return the first `WINDOW_CHUNKS` items."""
     return list(islice(items, WINDOW_CHUNKS))
 

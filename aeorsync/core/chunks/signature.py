@@ -34,7 +34,7 @@ _LITERAL_FLAG: Final = 1 << 31
 
 
 @cache
-def _get_chunker() -> "FastCDC":
+def _get_chunker() -> FastCDC:
     from pyfastcdc import FastCDC  # noqa: PLC0415  # import only when chunking is needed
 
     return FastCDC(avg_size=1024, min_size=256, max_size=4096)

@@ -66,7 +66,7 @@ def _markdown_blocks(lines: Sequence[bytes], budget: Budget) -> Iterator[Block]:
 
     charged_tokens = 0
 
-    def charge(state: "StateBlock", *_: object) -> bool:
+    def charge(state: StateBlock, *_: object) -> bool:
         nonlocal charged_tokens
         new_tokens, charged_tokens = len(state.tokens) - charged_tokens, len(state.tokens)
         budget.spend(_STEPS_PER_MARKDOWN_LINE + _STEPS_PER_TOKEN * new_tokens)

@@ -17,13 +17,13 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial, reduce
 from operator import or_
-from typing import Final, TypeAlias
+from typing import Final
 from xml.parsers import expat
 
 from aeorsync.core.line_diff import Budget, BudgetExceededError
 
-Flaws: TypeAlias = Counter[str]
-Check: TypeAlias = Callable[[str, Budget], Flaws | None]
+type Flaws = Counter[str]
+type Check = Callable[[str, Budget], Flaws | None]
 
 _JSON_START: Final = re.compile(r"\s*[\[{]")
 _JSON_STRING: Final = r'"(?:[^"\\\n]|\\.)*+"?'
@@ -182,7 +182,7 @@ def _yaml_flaws(text: str, budget: Budget) -> Flaws | None:
                     raise BudgetExceededError
             elif isinstance(event, yaml.CollectionEndEvent) and (ended := stack.pop()).is_mapping:
                 flaws.update(_repeats(key for key in ended.children[::2] if key is not None))
-    except (yaml.YAMLError, ValueError):
+    except yaml.YAMLError, ValueError:
         return None
     return flaws
 

@@ -69,7 +69,7 @@ def _latest_line(lines: Sequence[bytes]) -> bytes | None:
     """Return the field with the latest date; None unless all have dates that can be compared."""
     try:
         return max((_date_of_field(line), line) for line in lines)[1]
-    except (ValueError, TypeError, OverflowError):  # `TypeError`: only some have a time zone
+    except ValueError, TypeError, OverflowError:  # `TypeError`: only some have a time zone
         return None
 
 

@@ -12,7 +12,7 @@ upload can resume and a moved file is not uploaded again.
 import base64
 from collections.abc import Iterator
 from functools import cached_property, lru_cache
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias, get_args
+from typing import TYPE_CHECKING, Final, Literal, get_args
 
 import zstandard
 from blake3 import blake3
@@ -43,7 +43,7 @@ PIECE_HEAD: Final = 28
 NAME_CONTINUATION: Final = "+"
 """Terminates the first part of a long name, which is stored as a directory on the node."""
 
-KeyPurpose: TypeAlias = Literal["data", "seal", "gone", "label"]
+KeyPurpose = Literal["data", "seal", "gone", "label"]
 _PLAIN, _ZSTD = 0, 1
 _FOLDER_CACHE_SIZE: Final = 4096
 
@@ -130,7 +130,7 @@ class FolderKey(Chunking):
             yield part.length
 
     @cached_property
-    def _chunker_and_table(self) -> "tuple[FastCDC, bytes]":
+    def _chunker_and_table(self) -> tuple[FastCDC, bytes]:
         from pyfastcdc import FastCDC  # noqa: PLC0415  # only where there is something to cut
 
         seed = int.from_bytes(self._derive("cuts", 8), "big") >> 1  # it takes 63 bits

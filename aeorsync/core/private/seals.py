@@ -16,7 +16,7 @@ import base64
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, islice, pairwise, starmap
 from operator import lt
-from typing import Annotated, Final, Literal, NamedTuple, TypeAlias
+from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
@@ -24,9 +24,9 @@ from aeorsync.core.hashing import content_hash
 from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
 from aeorsync.errors import DECODE_ERRORS, ForgedError
 
-History: TypeAlias = dict[int, int]
+type History = dict[int, int]
 """Maps a writer id to an edit number."""
-Deletions: TypeAlias = dict[bytes, History]
+type Deletions = dict[bytes, History]
 """Maps the `FolderKey.path_id` of each deleted path to the deleted history."""
 STATELESS_WRITER: Final = 0
 """The writer id shared by commands and programs that keep no state between runs."""
@@ -53,7 +53,7 @@ class PieceOffsets(msgspec.Struct, frozen=True, array_like=True):
     offsets: tuple[int, ...]  # of the pieces `step`, 2 * `step` and so on, counted from 0
 
     @classmethod
-    def from_sizes(cls, sizes: Sequence[int]) -> "PieceOffsets | None":
+    def from_sizes(cls, sizes: Sequence[int]) -> PieceOffsets | None:
         """Return the offsets for pieces of these plaintext sizes; None if there are only a few."""
         step = max(MIN_OFFSET_STEP, -(-len(sizes) // MAX_OFFSETS))
         offsets = tuple(islice(accumulate(sizes), step - 1, max(len(sizes) - 1, 0), step))
@@ -187,7 +187,7 @@ class MarkedId(NamedTuple):
         return f"{self.text}{_MARK}{base64.urlsafe_b64encode(packed).decode()}"
 
     @classmethod
-    def parse(cls, marked: str) -> "MarkedId":
+    def parse(cls, marked: str) -> MarkedId:
         """Parse the output of `str`. A text without a mark has no history."""
         text, mark, rest = marked.rpartition(_MARK)
         if not mark:

@@ -47,7 +47,7 @@ class Kdf(msgspec.Struct, frozen=True):
     memory: int = MEMORY
 
     @classmethod
-    def parse(cls, data: bytes) -> "Kdf":
+    def parse(cls, data: bytes) -> Kdf:
         """Parse the file. Costs that are too weak or too expensive are treated as forged."""
         try:
             number = msgspec.json.decode(data, type=dict[str, object]).get("format")
@@ -66,7 +66,7 @@ class Kdf(msgspec.Struct, frozen=True):
             )
         return kdf
 
-    def derive_keys(self, passphrase: str) -> "PassphraseKeys":
+    def derive_keys(self, passphrase: str) -> PassphraseKeys:
         """Derive the keys of a passphrase. This takes about a second and `memory` bytes."""
         if _GENERATED.fullmatch(passphrase.strip()):  # copied from paper, in any case
             passphrase = _hyphenate_groups(re.sub(r"[-\s]", "", passphrase).lower())
@@ -99,7 +99,7 @@ class KeySlot(msgspec.Struct, frozen=True):
     @classmethod
     def wrap_key(
         cls, key: FolderKey, derived: PassphraseKeys, label: str, nonce: bytes
-    ) -> "KeySlot":
+    ) -> KeySlot:
         """Return the slot of a passphrase; the nonce is random."""
         box = crypto_aead_xchacha20poly1305_ietf_encrypt(
             key.secret, CONTEXT.encode(), nonce, derived.wrap

@@ -20,13 +20,12 @@ A member that replicates only some paths acquires no knowledge. It is polled ins
 """
 
 from collections.abc import Collection, Mapping
-from typing import TypeAlias
 
 import msgspec
 
 from aeorsync.core.versions import Entry, Vector, is_valid_vector
 
-Knowledge: TypeAlias = Mapping[int, int]
+type Knowledge = Mapping[int, int]
 """Highest n known of each incarnation."""
 
 MAX_KNOWLEDGE = 100_000

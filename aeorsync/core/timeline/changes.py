@@ -10,7 +10,7 @@ pair is shown as renamed and changed, so that it counts as damage.
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from operator import attrgetter
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -23,8 +23,8 @@ MAX_GAP_MS: Final = 120_000
 _SLOW_MOVE_MS: Final = 3_600_000
 """Maximum time between the two halves of a move. Moving a large folder is slow."""
 
-Action: TypeAlias = Literal["added", "changed", "renamed", "deleted", "restored"]
-DamageKind: TypeAlias = Literal["overwritten", "backdated", "renamed", "deleted", "duplicated"]
+type Action = Literal["added", "changed", "renamed", "deleted", "restored"]
+type DamageKind = Literal["overwritten", "backdated", "renamed", "deleted", "duplicated"]
 """The kind of damage that a change would be if it hit many files. See `wire.timeline`."""
 
 time_of: Final = attrgetter("when")
@@ -86,9 +86,9 @@ def _key_without_extension(change: FileChange) -> bytes:
     return without_extension(change.key)
 
 
-_Criterion: TypeAlias = Callable[[FileChange], Hashable]
-_PairTest: TypeAlias = Callable[[FileChange, FileChange], bool]
-_Pair: TypeAlias = tuple[FileChange, FileChange]
+type _Criterion = Callable[[FileChange], Hashable]
+type _PairTest = Callable[[FileChange, FileChange], bool]
+type _Pair = tuple[FileChange, FileChange]
 _CRITERIA: Final[tuple[tuple[_Criterion, _Criterion], ...]] = (
     (attrgetter("content"), attrgetter("content")),
     (attrgetter("key"), _key_without_extension),  # a.txt became a.txt.locked

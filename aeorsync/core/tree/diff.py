@@ -19,7 +19,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import islice, repeat
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.check import TreePosition, child_positions, node_problem
@@ -35,7 +35,7 @@ from aeorsync.core.tree.nodes import (
 )
 from aeorsync.errors import BadRequestError, CorruptError
 
-Difference: TypeAlias = tuple[bytes, bytes | None, bytes | None]
+type Difference = tuple[bytes, bytes | None, bytes | None]
 """(key, our value, their value); None where there is none."""
 
 _ROOT_LEVEL: Final = MAX_LEVEL + 1

@@ -232,7 +232,7 @@ def _edit_level(
 
 
 def _merge_into(
-    splitter: "_NodeSplitter",
+    splitter: _NodeSplitter,
     node: Node,
     edits: list[tuple[bytes, bytes | None]],
     ahead: Mapping[bytes, Leaf],

@@ -2,7 +2,6 @@
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from typing import TypeAlias
 
 import msgspec
 
@@ -11,7 +10,7 @@ from aeorsync.errors import DECODE_ERRORS, CorruptError
 
 MAX_LEVEL = 64
 
-Reader: TypeAlias = "Callable[[bytes], Node]"
+type Reader = Callable[[bytes], Node]
 """Fetches a decoded node by id; raises when it is not there."""
 
 

@@ -1,17 +1,16 @@
 """Reads the JSON bodies of requests to the page's server."""
 
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from starlette.requests import Request
 
 from aeorsync.errors import DECODE_ERRORS, BadRequestError, TooLargeError
 
-T = TypeVar("T")
 _MAX_BYTES: Final = 64 << 10
 
 
-async def read_json(request: Request, kind: type[T]) -> T:
+async def read_json[T](request: Request, kind: type[T]) -> T:
     """Return the body of a request, validated against a type."""
     body = bytearray()
     async for piece in request.stream():

@@ -81,7 +81,7 @@ def redeem_link(code: str, port: int) -> str | None:
         if stored is None:
             return None
         files.remove(file)
-    except (OSError, StateFileError):  # the page tells the user to open a new link
+    except OSError, StateFileError:  # the page tells the user to open a new link
         return None
     is_valid = abs(SystemClock().now_ms() - stored.created_at) < LIFETIME_MS
     return stored.destination if is_valid else None

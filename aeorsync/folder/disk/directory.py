@@ -178,7 +178,7 @@ class Directory:
         """Return the `stat` result of an entry, or None if it does not exist."""
         try:
             return files.stat(name, self.handle)
-        except (FileNotFoundError, ImpossibleNameError):
+        except FileNotFoundError, ImpossibleNameError:
             return None
 
     def fingerprint(self, name: str) -> Fingerprint | None:
@@ -369,16 +369,16 @@ class Directory:
         self._require_unchanged(name, expected)
         self._discard(self._rename_to_temp(name, expected))
 
-    def move(self, name: str, folder: "Directory", to_name: str, expected: Fingerprint) -> None:
+    def move(self, name: str, folder: Directory, to_name: str, expected: Fingerprint) -> None:
         """Give a file, symlink or folder a name that is free; after any error both stay."""
-        folder._require_not_moved()  # noqa: SLF001 - a folder like this one
+        folder._require_not_moved()
         self._require_unchanged(name, expected)
         try:
             with self._missing_as_changed(name):
                 inode = files.rename_no_replace(name, to_name, self.handle, folder.handle)
         except FileExistsError:
             folder.require_exact_name(to_name)
-            folder._raise_changed(to_name)  # noqa: SLF001 - a folder like this one
+            folder._raise_changed(to_name)
         found = folder.fingerprint(to_name)
         if found is not None and not found.equals_ignoring_ctime(expected.with_inode(inode)):
             with suppress(OSError):
@@ -493,7 +493,7 @@ class Directory:
         """Delete a displaced entry that was found to be as expected."""
         try:
             files.remove(temp_name, self.handle)
-        except (FileInUseError, PermissionError):
+        except FileInUseError, PermissionError:
             if not self.settings.volume.has_mandatory_locks:
                 raise
             # A running program can be renamed but not deleted. A later pass deletes staged files.

@@ -62,20 +62,20 @@ class RootId(msgspec.Struct, frozen=True):
     folder_id: str = ""
 
     @classmethod
-    def parse(cls, text: str, folder_id: str = "") -> "RootId":
+    def parse(cls, text: str, folder_id: str = "") -> RootId:
         """Parse the output of `str`, which does not contain the folder ID."""
         inode, _, system = text.partition(":")
         return cls(int(inode), int(system), folder_id)
 
     @classmethod
-    def from_descriptor(cls, folder: int) -> "RootId":
+    def from_descriptor(cls, folder: int) -> RootId:
         """Return the identity of an open folder."""
         return cls(files.fstat(folder).st_ino, volumes.volume_id(folder), read_folder_id(folder))
 
     def __str__(self) -> str:
         return f"{self.inode}:{self.filesystem_id}"
 
-    def matches_folder(self, folder: int, found: "RootId") -> bool:
+    def matches_folder(self, folder: int, found: RootId) -> bool:
         """Whether an open folder with the identity ``found`` is this folder.
 
         See the table in the module docstring.

@@ -156,7 +156,7 @@ def find_long_name(folder: int, name: str) -> str | None:
         return None
     try:
         real = files.real_name(name, folder)
-    except (FileNotFoundError, ImpossibleNameError):
+    except FileNotFoundError, ImpossibleNameError:
         return None
     return None if fold_name(real) == fold_name(name) else real
 

@@ -44,7 +44,7 @@ def apply_case_renames(context: PassContext, plan: Plan) -> bool:
             continue
         try:
             done |= _rename(context, old, new, Kind(kind))
-        except (ParentGoneError, BadNameError):
+        except ParentGoneError, BadNameError:
             continue
         except StaleError:
             failures += [Wait(waits.RENAME_BUSY, old), Wait(waits.RENAME_BUSY, new)]

@@ -12,7 +12,7 @@ Blocking and thread-safe.
 """
 
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.folder.ledger.database import LedgerFile
 from aeorsync.folder.ledger.journal import Journal, Release
@@ -36,7 +36,7 @@ _ONLINE_AND_SHOWN: Final = (
     f"inode < 0 AND NOT EXISTS (SELECT 1 FROM unlinked WHERE unlinked.path = {_PATH})"  # noqa: S608
 )
 
-FileRow: TypeAlias = tuple[str, int, int, int, int, bytes, str]
+type FileRow = tuple[str, int, int, int, int, bytes, str]
 """A file's name, size, mtime, executable bit, restricted mode bits, content hash and version."""
 
 

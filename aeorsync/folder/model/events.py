@@ -13,7 +13,7 @@ were transferred, unless stated otherwise.
 
 from collections.abc import Callable
 from enum import Enum
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -315,8 +315,8 @@ class Paused(msgspec.Struct, frozen=True):
     until: int = 0
 
 
-Failure: TypeAlias = Offline | Blocked
-Event: TypeAlias = (
+type Failure = Offline | Blocked
+Event = (
     PassStarted
     | Progress
     | Uploaded
@@ -337,7 +337,7 @@ Event: TypeAlias = (
     | Resumed
     | Paused
 )
-Report: TypeAlias = Callable[[Event], None]
+type Report = Callable[[Event], None]
 
 
 def discard_event(_event: Event) -> None:

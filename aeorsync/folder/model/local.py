@@ -16,7 +16,7 @@ import sys
 from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
 from itertools import starmap
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -61,7 +61,7 @@ class Fingerprint(NamedTuple):
     executable: bool = False
 
     @classmethod
-    def from_stat(cls, stat_result: os.stat_result) -> "Fingerprint | None":
+    def from_stat(cls, stat_result: os.stat_result) -> Fingerprint | None:
         """Return the fingerprint for the result of a `stat`; None for a pipe, socket or device."""
         return cls.from_stat_fields(
             stat_result.st_mode,
@@ -74,7 +74,7 @@ class Fingerprint(NamedTuple):
     @classmethod
     def from_stat_fields(
         cls, mode: int, size: int, mtime_ns: int, ctime_ns: int, inode: int
-    ) -> "Fingerprint | None":
+    ) -> Fingerprint | None:
         """Return the fingerprint for the fields of a `stat`; None for a pipe, socket or device."""
         file_type = mode & _FILE_TYPE_MASK
         if file_type not in _KINDS:
@@ -90,11 +90,11 @@ class Fingerprint(NamedTuple):
         """Whether it stands for an online-only file (`folder.on_demand`)."""
         return self.inode == ONLINE_INODE
 
-    def equals_ignoring_ctime(self, other: "Fingerprint") -> bool:
+    def equals_ignoring_ctime(self, other: Fingerprint) -> bool:
         """Whether both are equal except for the ctime, which the client's own renames change."""
         return self[:3] == other[:3] and self[4:] == other[4:]
 
-    def with_inode(self, inode: int) -> "Fingerprint":
+    def with_inode(self, inode: int) -> Fingerprint:
         """Return the fingerprint with the inode that a rename gave the entry; 0 for no new one."""
         return self._replace(inode=inode & _MAX_INT64) if inode and self.inode else self
 
@@ -336,9 +336,9 @@ class LocalChange(msgspec.Struct, frozen=True):
 
 WHOLE_FOLDER: Final = ""
 """The path of the synced folder itself."""
-LocalMoves: TypeAlias = Mapping[str, str | None]
+type LocalMoves = Mapping[str, str | None]
 """The new paths of the items that the user has moved, by old path; None for a deleted one."""
-LocalChanges: TypeAlias = Mapping[str, LocalChange]
+type LocalChanges = Mapping[str, LocalChange]
 """The changes that a scan has found, by path."""
 
 

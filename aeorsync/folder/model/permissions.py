@@ -50,7 +50,7 @@ class Permissions(msgspec.Struct, frozen=True, array_like=True, gc=False):
         """Whether the current ``mode`` of the local copy differs from the recorded permissions."""
         return self.local is not None and missing_read_bits(mode) != self.local
 
-    def confirmed_on_disk(self, mode: int, allowed: int) -> "Permissions":
+    def confirmed_on_disk(self, mode: int, allowed: int) -> Permissions:
         """Return the permissions to record for a local copy that has ``mode``.
 
         ``allowed`` are the bits that the umask permits for new files. A restriction that the disk

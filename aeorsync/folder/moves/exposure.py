@@ -15,7 +15,7 @@ The message about a directory's waiting rename may name one of its subdirectorie
 
 from collections import defaultdict
 from collections.abc import Container, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.core.plurals import join_first
 from aeorsync.errors import NotFoundError
@@ -30,7 +30,7 @@ from aeorsync.folder.moves.records import PathMap
 from aeorsync.folder.plan.withheld import withheld_predicate
 from aeorsync.runtime import blocking, command_lines
 
-_UnsentWork: TypeAlias = Mapping[str, dict[str, str]]
+type _UnsentWork = Mapping[str, dict[str, str]]
 """The `ExposingMove.unsent` files at or below each path on the disk that has any."""
 
 _MAX_NAMED_FILES: Final = 3

@@ -41,7 +41,7 @@ async def warn_of_denials(
     }
     try:
         exposing = await context.server.find_exposing_moves(renames)
-    except (BadRequestError, DeniedError, NotFoundError):
+    except BadRequestError, DeniedError, NotFoundError:
         context.report(Noted("", _UNKNOWN_MESSAGE))
         return
     if denied := sorted(renames[path] for path in exposing & renames.keys()):

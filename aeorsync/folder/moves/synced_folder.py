@@ -46,14 +46,14 @@ class DiskId(NamedTuple):
     number: int
 
     @classmethod
-    def of_synced(cls, synced: SyncedState) -> "DiskId":
+    def of_synced(cls, synced: SyncedState) -> DiskId:
         """Return the ID that an entry had when it was synced."""
         if synced.is_folder:
             return cls.of_directory(directory_ids.stored_directory_id(synced))
         return cls(is_directory=False, number=synced.fingerprint.inode)
 
     @classmethod
-    def of_directory(cls, directory_id: int) -> "DiskId":
+    def of_directory(cls, directory_id: int) -> DiskId:
         """Return the ID of a directory, given its ID in one synced folder."""
         return cls(is_directory=True, number=directory_ids.with_prefix(directory_id, 0))
 
@@ -89,7 +89,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
     last_pass_ms: int = 0
 
     @classmethod
-    def of_pass(cls, pair: SyncPair, rules: Ignore) -> "SyncedFolder":
+    def of_pass(cls, pair: SyncPair, rules: Ignore) -> SyncedFolder:
         """Return the folder of a pass that may upload."""
         return cls(
             pair.root,
@@ -133,7 +133,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
             return None
         return match_file(self.root, old=old, new=(path, entry))
 
-    def has_unrelated_successor(self, path: str, target: "SyncedFolder", new_path: str) -> bool:
+    def has_unrelated_successor(self, path: str, target: SyncedFolder, new_path: str) -> bool:
         """Whether an unrelated entry has taken the path of a file that is now in a sibling.
 
         The entry is related if it is a save, of which the moved file is the backup.
@@ -146,7 +146,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
         moved = target.scope.absolute(new_path), entry
         return not is_backup(self.root, moved=moved, successor=(path, successor))
 
-    def syncs_path_of(self, other: "SyncedFolder", path: str, *, is_directory: bool) -> bool:
+    def syncs_path_of(self, other: SyncedFolder, path: str, *, is_directory: bool) -> bool:
         """Whether a path in another folder is also synced by this one."""
         top = Path(os.path.realpath(self.root.path))
         disk_path = Path(os.path.realpath(other.root.path), path)
@@ -173,7 +173,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
         return {DiskId.of_synced(synced): path for path, synced in states.items()}
 
     def find_moved(
-        self, old_paths: dict[DiskId, str], target: "SyncedFolder", new_paths: dict[DiskId, str]
+        self, old_paths: dict[DiskId, str], target: SyncedFolder, new_paths: dict[DiskId, str]
     ) -> dict[str, str]:
         """Return the new paths of synced entries, without files that only reuse an inode."""
         candidates = {old_paths[key]: new_paths[key] for key in old_paths.keys() & new_paths}
@@ -213,7 +213,7 @@ class SyncedFolder(msgspec.Struct, frozen=True):
             try:
                 entries = self.list_untracked(directory)
                 synced = self._list_synced_files(directory, _MAX_SYNCED_FILES - examined_synced)
-            except (AeorError, OSError):
+            except AeorError, OSError:
                 continue
             examined += len(entries)
             examined_synced += len(synced)

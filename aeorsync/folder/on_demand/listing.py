@@ -6,7 +6,6 @@ needs a decision becomes a pending change as usual, and `steps` makes it online-
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TypeAlias
 
 from aeorsync.core.private.seals import MarkedId
 from aeorsync.errors import AeorError
@@ -20,7 +19,7 @@ from aeorsync.folder.on_demand.state import LocalRules, MountBridge, is_online, 
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.runtime.system import volumes
 
-_Listings: TypeAlias = dict[str, frozenset[str] | None]
+type _Listings = dict[str, frozenset[str] | None]
 """The local names in directories; None for a directory about which the plan must decide."""
 
 

@@ -75,13 +75,13 @@ class DeletionCount(msgspec.Struct, frozen=True):
                 return moment
         return None
 
-    def of_each_owner(self, owners: Owners) -> list["DeletionCount"]:
+    def of_each_owner(self, owners: Owners) -> list[DeletionCount]:
         """Return the count of each owner who loses files in this pass."""
         earlier = group_pairs((owners.owner_at(gone.path), gone) for gone in self.earlier)
         planned = group_pairs((owners.owner_at(gone.path), gone) for gone in self.planned)
         return [DeletionCount(earlier.get(owner, []), planned[owner]) for owner in sorted(planned)]
 
-    def of_whole_folder(self, owners: Owners) -> "DeletionCount":
+    def of_whole_folder(self, owners: Owners) -> DeletionCount:
         """Return the count in which the total of each deletion includes the other owners' files.
 
         A deletion stores only the total of the file's own owner. The other owners' totals at that

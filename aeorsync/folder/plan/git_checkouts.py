@@ -96,6 +96,6 @@ def parse_index(data: bytes, *, needs_tree: bool = False) -> set[str] | None:
             at += _INDEX_EXTENSION.size
             has_tree |= name == b"TREE" and data.startswith(b"\0%d " % count, at)
             at += size
-    except (struct.error, ValueError):
+    except struct.error, ValueError:
         return None
     return paths if at == len(data) - _CHECKSUM_SIZE and (has_tree or not needs_tree) else None

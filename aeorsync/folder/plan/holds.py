@@ -57,7 +57,7 @@ class HeldPaths(msgspec.Struct, frozen=True):
         """The paths of both kinds."""
         return self.waiting | self.released
 
-    def with_released(self, paths: Iterable[str]) -> "HeldPaths":
+    def with_released(self, paths: Iterable[str]) -> HeldPaths:
         """Return the held paths after the release of some paths."""
         released = self.released.union(paths)
         return HeldPaths(self.waiting - released, released)

@@ -166,6 +166,6 @@ def _is_open_for_writing(parents: ParentDirectoryCache, path: str) -> bool:
 def _has_recent_lock_file(parents: ParentDirectoryCache, path: str, now_ns: int) -> bool:
     try:
         lock = parents.open_parent(path).stat(libreoffice_lock_name(local.name(path)))
-    except (AeorError, OSError):
+    except AeorError, OSError:
         return False
     return lock is not None and abs(now_ns - lock.st_mtime_ns) < _MAX_SAVE_NS

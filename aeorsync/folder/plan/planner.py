@@ -141,7 +141,7 @@ class Planner:
             self._plan.conflict_updates[path] = known
 
     def _decide(
-        self, path: str, states: "_PathStates", *, is_reported: bool, is_unseen: bool
+        self, path: str, states: _PathStates, *, is_reported: bool, is_unseen: bool
     ) -> tuple[Decision, bool]:
         """Return the decision for a path, and whether its remote version counts as deleted.
 
@@ -195,7 +195,7 @@ class Planner:
             return state._replace(executable=False)
         return state
 
-    def _needs_own_version(self, states: "_PathStates") -> bool:
+    def _needs_own_version(self, states: _PathStates) -> bool:
         """Whether a file that equals the restored server's was moved back, and must be uploaded.
 
         Without a version of its own, another client's lost one would replace this file.
@@ -285,7 +285,7 @@ class Planner:
         plan.uploads.sort(key=_path_sort_key)
         return plan
 
-    def _add_step(self, path: str, decision: Decision, states: "_PathStates") -> None:
+    def _add_step(self, path: str, decision: Decision, states: _PathStates) -> None:
         plan = self._plan
         match decision.verb:
             case Action.NOTHING | Action.RECORD:
@@ -335,7 +335,7 @@ def _was_deleted(
     return is_deletion(was_asked_for=was_asked_for, is_same_version=is_same_version)
 
 
-def _is_deletion_across_chmod(states: "_PathStates", remote_state: State | None) -> bool:
+def _is_deletion_across_chmod(states: _PathStates, remote_state: State | None) -> bool:
     """Whether the user deleted a file of which someone else has changed only the mode."""
     synced, change, reported = states.synced, states.change, states.reported
     if synced is None or reported is None or remote_state is None:

@@ -19,7 +19,7 @@ parent directory is deleted.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from collections.abc import Set as AbstractSet
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -39,7 +39,7 @@ from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME, Ignore
 from aeorsync.folder.scan.scan import Scan
 from aeorsync.runtime import command_lines
 
-IgnoreFileTexts: TypeAlias = Mapping[str, Sequence[str]]
+type IgnoreFileTexts = Mapping[str, Sequence[str]]
 """The versions of each directory's ignore file; there are several during a conflict."""
 
 _MESSAGE: Final = (

@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Callable, Container, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -12,7 +12,7 @@ from aeorsync.runtime.system import fuse
 
 _MAX_USED_PATHS: Final = 10_000
 
-FileVersion: TypeAlias = tuple[int, int]
+type FileVersion = tuple[int, int]
 """The mtime in nanoseconds and the size of a file."""
 
 

@@ -5,7 +5,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from collections.abc import Set as AbstractSet
 from itertools import groupby
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
 from msgspec.structs import replace
 
@@ -31,9 +31,9 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import MISSING_STAT, StatFields
 
-Row: TypeAlias = tuple[Any, ...]
+type Row = tuple[Any, ...]
 """A row of `Ledger.fingerprints_in_range` without its name."""
-RowsByName: TypeAlias = dict[str, Row]
+type RowsByName = dict[str, Row]
 
 
 class ScanState(Protocol):

@@ -77,10 +77,10 @@ class ExclusionTree(msgspec.Struct, frozen=True):
         children: The exclusions below each entry, by name. None if the entry itself is excluded.
     """
 
-    children: Mapping[str, "ExclusionTree | None"] = {}
+    children: Mapping[str, ExclusionTree | None] = {}
 
     @classmethod
-    def from_paths(cls, paths: Iterable[str]) -> "ExclusionTree":
+    def from_paths(cls, paths: Iterable[str]) -> ExclusionTree:
         """Build the tree from paths relative to the directory."""
         names: dict[str, list[str] | None] = {}
         for path in paths:
@@ -113,7 +113,7 @@ class _PatternLevel(msgspec.Struct, frozen=True):
         """Return True if an entry is ignored, False if re-included, None if nothing matches."""
         return self.patterns.verdict(self.relative_path, name, is_folder=is_folder)
 
-    def for_subdirectory(self, name: str) -> "_PatternLevel":
+    def for_subdirectory(self, name: str) -> _PatternLevel:
         """Return the same patterns for a folder in this one."""
         return _PatternLevel(self.patterns, f"{self.relative_path}{name}/")
 
@@ -203,11 +203,11 @@ class Ignore(msgspec.Struct, frozen=True):
         """Whether anything besides the default and temporary names may be ignored."""
         return bool(self.salt or self.exclusions.children)
 
-    def with_exclusions(self, paths: Iterable[str]) -> "Ignore":
+    def with_exclusions(self, paths: Iterable[str]) -> Ignore:
         """Return the root's rules with the given paths excluded."""
         return replace(self, exclusions=ExclusionTree.from_paths(paths))
 
-    def for_subdirectory(self, name: str, folder: Directory | None) -> "Ignore":
+    def for_subdirectory(self, name: str, folder: Directory | None) -> Ignore:
         """Return the rules of a subdirectory. ``folder`` is None if it does not exist locally."""
         is_in_git = self.is_in_git or name == program_files.GIT
         trash_prefix = _find_trash_prefix(f"/{self.trash_prefix}{name}/")
@@ -281,7 +281,7 @@ class Ignore(msgspec.Struct, frozen=True):
             return True
         return bool(self.included.verdict(name, is_folder=is_folder))
 
-    def with_ignore_file(self, folder: Directory) -> "Ignore":
+    def with_ignore_file(self, folder: Directory) -> Ignore:
         """Return the rules with those of the folder's own ignore file."""
         if folder.settings.volume.has_mandatory_locks and not self.has_windows_entries:
             return replace(self, has_windows_entries=True).with_ignore_file(folder)
@@ -319,7 +319,7 @@ class Ignore(msgspec.Struct, frozen=True):
         salt = content_hash(self.salt + where + digest + repr(only).encode())
         return replace(self, salt=salt, excluded=excluded, levels=levels, only_synced_name=only)
 
-    def with_texts(self, texts: Sequence[str]) -> "Ignore":
+    def with_texts(self, texts: Sequence[str]) -> Ignore:
         """Return the rules with those of an ignore file that was read earlier; see `texts`."""
         if not texts:
             return self

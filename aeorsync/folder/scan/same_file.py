@@ -11,7 +11,7 @@ Edits, deletions, links and shares follow only a certain move. Denials follow al
 """
 
 from enum import Enum, auto
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from aeorsync.core import temporary_names
 from aeorsync.core.versions import Kind
@@ -29,7 +29,7 @@ MAX_DUPLICATES: Final = 100
 BACKED_UP: Final = -1
 """The ctime in the synced state of a file whose inode is known to be a backup now."""
 
-FileAtPath: TypeAlias = tuple[str, Fingerprint]
+type FileAtPath = tuple[str, Fingerprint]
 
 
 class Match(Enum):

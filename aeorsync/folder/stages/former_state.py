@@ -117,7 +117,7 @@ class FormerStates:
         }
         unsent.withhold_work(self._context, self.local_changes, replaced)
 
-    async def _apply_renewal(self, server: "PrivateServer", *, writes: bool) -> None:
+    async def _apply_renewal(self, server: PrivateServer, *, writes: bool) -> None:
         # Imported here, because they load the ciphers.
         from aeorsync.core.private.seals import covers  # noqa: PLC0415
         from aeorsync.folder.local_checks import last_synced  # noqa: PLC0415

@@ -61,7 +61,7 @@ class CommitBatch(msgspec.Struct):
         """Return the deletion of a path, if it has one."""
         return next((delete for delete in self.deletes if delete.path == path), None)
 
-    def add(self, other: "CommitBatch") -> None:
+    def add(self, other: CommitBatch) -> None:
         """Add the changes of another one."""
         self.deletes += other.deletes
         self.uploads += other.uploads
@@ -69,7 +69,7 @@ class CommitBatch(msgspec.Struct):
         self.moves |= other.moves
         self.chunks += other.chunks
 
-    def without(self, *paths: str) -> "CommitBatch":
+    def without(self, *paths: str) -> CommitBatch:
         """Return the batch without some paths; a file that moves to one stays where it was."""
         if not paths:
             return self
@@ -82,7 +82,7 @@ class CommitBatch(msgspec.Struct):
             self.chunks,
         )
 
-    def with_contents(self, contents: Mapping[str, Content]) -> "CommitBatch":
+    def with_contents(self, contents: Mapping[str, Content]) -> CommitBatch:
         """Return the batch with the contents of files that were read meanwhile."""
         uploads = [upload.with_content(contents.get(upload.path)) for upload in self.uploads]
         return CommitBatch(self.deletes, uploads, self.size, self.moves, self.chunks)
@@ -253,7 +253,7 @@ def _make_commit_delete(path: str, delete: DeleteRemote) -> CommitDelete:
 
 
 def group_changes(
-    plan: Plan, moves: Mapping[str, DeleteRemote], large: "LargeUploadTracker"
+    plan: Plan, moves: Mapping[str, DeleteRemote], large: LargeUploadTracker
 ) -> Iterator[tuple[DeleteRemote | None, Upload | None, int]]:
     """Yield what belongs into the same commit, with the bytes to send.
 

@@ -32,7 +32,7 @@ class ScanInterval:
         seconds: The interval, or 0 while no cost is known.
     """
 
-    _watched: ClassVar[WeakSet["ScanInterval"]] = WeakSet()
+    _watched: ClassVar[WeakSet[ScanInterval]] = WeakSet()
     """The intervals of all folders that this process watches."""
 
     def __init__(self) -> None:

@@ -4,14 +4,13 @@ import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from aeorsync.errors import AeorError, BadRequestError
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import network
 from aeorsync.wire.router_messages import NO_ADDRESS, SSDP_GROUP
 
-T = TypeVar("T")
 Destination = tuple[str, int]
 
 LEASE_S: Final = 3600
@@ -96,7 +95,7 @@ def not_public_error(address: IPv4Address = NO_ADDRESS) -> NotPublicError:
     return NotPublicError(f"The router's external address {address} is not public.")
 
 
-class _ResponseReceiver(asyncio.DatagramProtocol, Generic[T]):
+class _ResponseReceiver[T](asyncio.DatagramProtocol):
     """Waits for the gateway's first valid response. It logs only the first invalid one."""
 
     def __init__(self, gateway: IPv4Address, parse: Callable[[bytes], T]) -> None:
@@ -127,7 +126,7 @@ class _ResponseReceiver(asyncio.DatagramProtocol, Generic[T]):
             log.info("router response ignored", sender=sender, reason=reason)
 
 
-async def exchange_datagrams(
+async def exchange_datagrams[T](
     gateway: Gateway,
     rounds: Sequence[Sequence[tuple[bytes, Destination]]],
     parse: Callable[[bytes], T],

@@ -71,7 +71,7 @@ async def remove_mapping(gateway: Gateway, request: MappingRequest) -> None:
 
 
 @contextlib.asynccontextmanager
-async def _open_connections(gateway: Gateway) -> AsyncIterator[list["WanConnection"]]:
+async def _open_connections(gateway: Gateway) -> AsyncIterator[list[WanConnection]]:
     """Find the gateway's UPnP server, and yield its connections to the internet."""
     searches = [encode_ssdp_search(version) for version in (1, 2)]
     unicast = [(search, (str(gateway.address), gateway.ssdp_port)) for search in searches]
@@ -88,8 +88,8 @@ async def _open_connections(gateway: Gateway) -> AsyncIterator[list["WanConnecti
 
 
 async def _find_public_connection(
-    connections: list["WanConnection"],
-) -> tuple["WanConnection", IPv4Address]:
+    connections: list[WanConnection],
+) -> tuple[WanConnection, IPv4Address]:
     """Return the first connection that has a public address. Routers also list unused ones."""
     found = NO_ADDRESS
     refusals = []
@@ -116,9 +116,7 @@ def _candidate_ports(preferred: int) -> list[int]:
     return [preferred, *range(first, first + _MAX_OTHER_PORTS)]
 
 
-async def _add_entry(
-    connection: "WanConnection", request: MappingRequest, port: int
-) -> int | None:
+async def _add_entry(connection: WanConnection, request: MappingRequest, port: int) -> int | None:
     """Add an entry to the router's table. Return its lifetime, or None if it is permanent."""
     add = partial(
         connection.call,
@@ -140,7 +138,7 @@ async def _add_entry(
 
 
 async def _read_own_entry(
-    connection: "WanConnection", request: MappingRequest, port: int
+    connection: WanConnection, request: MappingRequest, port: int
 ) -> dict[str, object] | None:
     """Return the router's entry for an external port, or None if it leads elsewhere."""
     entry = await connection.call("GetSpecificPortMappingEntry", **_entry_key(port))

@@ -15,22 +15,19 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 MAX_QUEUE = 1024  # maximum number of queued events per listener
 
 
 @dataclass(frozen=True, slots=True)
-class Batch(Generic[T]):
+class Batch[T]:
     """Events that a listener has not received yet."""
 
     events: list[T]
     lagged: bool  # whether others were dropped before these
 
 
-class Listener(Generic[T]):
+class Listener[T]:
     """Receives events for one task; iterating waits for the next batch."""
 
     def __init__(self, limit: int) -> None:
@@ -85,7 +82,7 @@ class Listener(Generic[T]):
         return batch
 
 
-class Bus(Generic[T]):
+class Bus[T]:
     """Publishes to all listeners; made, used and closed in one event loop.
 
     Only `publish_threadsafe` may be called from another thread.

@@ -13,12 +13,10 @@ import asyncio
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from aeorsync.runtime.blocking import Completion, ThreadCall
 from aeorsync.runtime.concurrency import threads
-
-T = TypeVar("T")
 
 STALL_S: Final = 0.02
 MIN_CALLS: Final = 10
@@ -116,7 +114,7 @@ class CallBatcher:
         self._next: _Batch | None = None
         self._is_running = False
 
-    async def run(self, function: Callable[[], T]) -> T:
+    async def run[T](self, function: Callable[[], T]) -> T:
         """Like `runtime.blocking.run`, for a call that usually takes less than a millisecond."""
         batch = self._next or self._create_batch()
         one = _BatchedCall(ThreadCall(function))
@@ -136,7 +134,7 @@ class CallBatcher:
                 one.error = None  # its traceback refers to this frame
         return one.result  # type: ignore[no-any-return]
 
-    def attempt(self, function: Callable[[], T]) -> asyncio.Future[T | None]:
+    def attempt[T](self, function: Callable[[], T]) -> asyncio.Future[T | None]:
         """Make a call that no task waits for. The result is None if the call raises."""
         future: asyncio.Future[T | None] = asyncio.Future()
         (self._next or self._create_batch()).waiting.append(_SubmittedCall(function, future))

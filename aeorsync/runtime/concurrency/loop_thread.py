@@ -14,9 +14,8 @@ import threading
 from collections.abc import Callable, Coroutine
 from concurrent.futures import CancelledError, Future, wait
 from queue import SimpleQueue
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
-T = TypeVar("T")
 CallbackQueue = SimpleQueue[Callable[[], object] | None]
 """Functions that a coroutine asks the waiting thread to call; None ends the queue."""
 
@@ -43,7 +42,7 @@ class LoopThread:
         """Prevent this portal and the objects that use it from being finalized in this process."""
         _inherited_objects.extend((self, *others))
 
-    def run(self, work: Coroutine[Any, Any, T], calls: CallbackQueue | None = None) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T], calls: CallbackQueue | None = None) -> T:
         """Run a coroutine and return its result.
 
         If the caller is interrupted while waiting (Ctrl-C), the coroutine is cancelled, and the
@@ -118,7 +117,7 @@ class LoopThread:
             return self._loop
 
 
-class _PendingCall(Generic[T]):
+class _PendingCall[T]:
     """A coroutine that another thread waits for."""
 
     def __init__(self, work: Coroutine[Any, Any, T], loop: asyncio.AbstractEventLoop) -> None:
@@ -142,7 +141,7 @@ class _PendingCall(Generic[T]):
         if self._task is not None:
             self._task.cancel()
 
-    def _copy_result(self, task: "asyncio.Task[T]") -> None:
+    def _copy_result(self, task: asyncio.Task[T]) -> None:
         if task.cancelled():
             self.result.set_exception(CancelledError())
         elif (error := task.exception()) is not None:

@@ -8,9 +8,7 @@ stopped just as its peer fails would then never stop.
 import asyncio
 from collections.abc import AsyncGenerator, Collection, Coroutine
 from contextlib import asynccontextmanager, suppress
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 
 async def task_group(*work: Coroutine[Any, Any, None]) -> None:
@@ -29,7 +27,7 @@ async def task_group(*work: Coroutine[Any, Any, None]) -> None:
         raise failure
 
 
-async def prefetch(items: AsyncGenerator[T, None]) -> AsyncGenerator[T, None]:
+async def prefetch[T](items: AsyncGenerator[T]) -> AsyncGenerator[T]:
     """Yield from ``items``, prefetching the next item while the caller uses the current one.
 
     The caller must close this generator, which closes ``items``. An error in producing an item is
@@ -72,7 +70,7 @@ async def cancel_and_wait(tasks: Collection[asyncio.Task[Any]]) -> None:
 
 
 @asynccontextmanager
-async def time_limit(seconds: float | None) -> AsyncGenerator[None, None]:
+async def time_limit(seconds: float | None) -> AsyncGenerator[None]:
     """Leave the block without an error after ``seconds``, if that is given."""
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):

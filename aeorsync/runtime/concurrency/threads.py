@@ -21,11 +21,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from functools import cached_property, partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from aeorsync.runtime.system import processes
-
-T = TypeVar("T")
 
 MAX_WORKING: Final = 16
 """Threads hash and compress without the interpreter lock; more would only compete for it."""
@@ -61,7 +59,7 @@ class QueueWorker(Protocol):
 class WorkerPool(Protocol):
     """Runs blocking work."""
 
-    def submit(self, call: Callable[[], T]) -> Future[T]:
+    def submit[T](self, call: Callable[[], T]) -> Future[T]:
         """Run a call as soon as a worker is free."""
 
     def serve_queue(
@@ -137,7 +135,7 @@ class ElasticThreadPool:
         self._pause = threading.Event()  # never set, so waiting on it is a sleep
         atexit.register(self._wait_at_exit)
 
-    def submit(self, call: Callable[[], T]) -> Future[T]:
+    def submit[T](self, call: Callable[[], T]) -> Future[T]:
         """Run a call as soon as a thread is free."""
         future: Future[T] = Future()
         with self._lock:
@@ -216,7 +214,7 @@ class ThreadWorkerPool:
     def _pool(self) -> ElasticThreadPool:
         return ElasticThreadPool("aeorsync")
 
-    def submit(self, call: Callable[[], T]) -> Future[T]:
+    def submit[T](self, call: Callable[[], T]) -> Future[T]:
         """Run the call in a thread of the shared pool."""
         return self._pool.submit(call)
 

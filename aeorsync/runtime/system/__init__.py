@@ -30,18 +30,18 @@ if TYPE_CHECKING:
     from aeorsync.runtime.system.interface.user import User
     from aeorsync.runtime.system.interface.volumes import Volumes
 
-changes: "Changes"
-clones: "Clones"
-desktop: "Desktop"
-files: "Files"
-fuse: "Fuse"
-locks: "Locks"
-network: "Network"
-processes: "Processes"
-services: "Services"
-terminal: "Terminal"
-user: "User"
-volumes: "Volumes"
+changes: Changes
+clones: Clones
+desktop: Desktop
+files: Files
+fuse: Fuse
+locks: Locks
+network: Network
+processes: Processes
+services: Services
+terminal: Terminal
+user: User
+volumes: Volumes
 
 _PARTS: Final = frozenset(
     {

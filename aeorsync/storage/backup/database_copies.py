@@ -9,13 +9,13 @@ import zlib
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.errors import StartupError
 from aeorsync.runtime.system import files
 from aeorsync.storage.data_folder import DATA_LOCKED
 
-FileStats: TypeAlias = dict[str, tuple[int, int]]
+type FileStats = dict[str, tuple[int, int]]
 """The size and modification time of a database and of its log, by name, if they exist."""
 _ATTEMPTS: Final = 20
 _BLOCK_BYTES: Final = 1 << 20

@@ -29,7 +29,7 @@ def _disk_ids(folder: Path) -> frozenset[str]:
         try:
             with FileDescriptor(files.open_directory(path)) as directory:
                 return volumes.disk_ids(directory)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except OSError:  # the copy reports this, if it matters
             break

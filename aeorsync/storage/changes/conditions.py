@@ -6,7 +6,7 @@ the client has seen all current versions.
 """
 
 from collections.abc import Callable
-from typing import Literal, TypeAlias
+from typing import Literal
 
 import msgspec
 
@@ -16,7 +16,7 @@ from aeorsync.core.versions import Entry, Vector, Version, covers
 from aeorsync.errors import BadRequestError, PreconditionError
 from aeorsync.storage.commit.draft import Draft
 
-EntityTags: TypeAlias = tuple[Vector | None, ...] | Literal["*"] | None
+type EntityTags = tuple[Vector | None, ...] | Literal["*"] | None
 """ETags of an If-Match or If-None-Match header, as contexts; None in the tuple matches nothing."""
 
 

@@ -7,7 +7,6 @@ entry in it (`storage.changes.permissions`).
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TypeAlias
 
 import msgspec
 from msgspec.structs import replace
@@ -78,7 +77,7 @@ from aeorsync.storage.tree.items import IMPLICIT
 from aeorsync.storage.tree.move_records import Move
 from aeorsync.storage.tree.views import View
 
-DeletedPath: TypeAlias = tuple[TreePath, Version]
+type DeletedPath = tuple[TreePath, Version]
 """A deleted path and the version that restoring it would bring back."""
 
 

@@ -23,7 +23,7 @@ that they are retained as usual when they are replaced later.
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -41,9 +41,9 @@ from aeorsync.storage.tree import move_records
 from aeorsync.storage.tree.snapshot_records import FORKS, HISTORY_PREFIXES, REPLACED
 from aeorsync.storage.tree.views import View, key_range_inside
 
-KeyedEntry: TypeAlias = tuple[bytes, Entry]
+type KeyedEntry = tuple[bytes, Entry]
 """A tree key and its entry."""
-PreservedVersions: TypeAlias = AbstractSet[Dot] | None
+type PreservedVersions = AbstractSet[Dot] | None
 """The versions that a purge of old versions preserves, or None for a full purge."""
 _ID: Final = re.compile(rb"([0-9a-f]{1,16})-([0-9a-f]{1,16})")
 

@@ -15,7 +15,7 @@ Most versions need no record, because `default_arrival` is correct for them.
 
 from collections.abc import Iterable, Iterator
 from itertools import groupby
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from aeorsync.core.dots import NO_AUTHOR
 from aeorsync.core.paths import MAX_PATH
@@ -46,7 +46,7 @@ class ArrivalTime(NamedTuple):
         return self.when_ms == version.updated and not self.is_first
 
 
-NewVersion: TypeAlias = tuple[bytes, Dot, ArrivalTime | None]
+type NewVersion = tuple[bytes, Dot, ArrivalTime | None]
 """The tree key and dot of a version, and the arrival to record; None if it needs no record."""
 
 

@@ -615,7 +615,7 @@ class Draft:
         )
         return self.built_commit
 
-    def _build_edit(self, key: bytes, entry: Entry, marks: "ConflictMarks") -> Edit | None:
+    def _build_edit(self, key: bytes, entry: Entry, marks: ConflictMarks) -> Edit | None:
         """Return the `Edit` for a new entry, or None if the entry is unchanged."""
         old = self._original_entry(key)
         if old == entry:

@@ -8,7 +8,7 @@ changes (`Call.intent`).
 
 from collections.abc import Callable, Mapping
 from itertools import islice
-from typing import Any, Final, NamedTuple, Protocol, TypeAlias
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -20,7 +20,7 @@ from aeorsync.storage.commit.file_sizes import check_file_sizes
 from aeorsync.storage.tree.views import is_system_key
 from aeorsync.wire.file_limit import FileLimit
 
-WriteCheck: TypeAlias = Callable[[TreePath], str | None]
+type WriteCheck = Callable[[TreePath], str | None]
 """Returns the reason why a file may not be changed, or None. Called by the writer thread."""
 
 

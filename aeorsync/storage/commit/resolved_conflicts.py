@@ -38,7 +38,7 @@ older node resolved the conflict. All nodes use the same names.
 
 import re
 from collections.abc import Callable, Iterator, Sequence
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 import msgspec
 from msgspec.structs import replace
@@ -64,10 +64,10 @@ from aeorsync.storage.commit.path_state import PathState, state_of
 from aeorsync.storage.tree.snapshot_records import DISCARDED, HISTORY_PREFIXES, RESOLVED
 from aeorsync.storage.tree.views import View, is_system_key
 
-Tombstone: TypeAlias = tuple[bytes | None, PathState]
+type Tombstone = tuple[bytes | None, PathState]
 """The key and state of a record. The key is None for a system path or a path that is too long."""
 
-EndReason: TypeAlias = Literal["replaced", "deleted", "given up", "in conflict"]
+type EndReason = Literal["replaced", "deleted", "given up", "in conflict"]
 """The reason why a version is not visible to readers."""
 
 _COPY: Final = "copy."

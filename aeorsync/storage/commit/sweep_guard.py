@@ -25,7 +25,6 @@ content, through a move, a copy or replication. The change is accepted, and
 """
 
 from collections.abc import Callable, Collection
-from typing import TypeVar
 
 from aeorsync.core.dicts import BoundedDict
 from aeorsync.core.versions import Content, Entry
@@ -37,7 +36,6 @@ from aeorsync.storage.content.missing_chunks import find_missing_chunks
 from aeorsync.storage.content.remote_chunks import ContentPlacement
 from aeorsync.storage.store.base import Store
 
-T = TypeVar("T")
 _MAX_EXEMPT_UPLOADS = 4096
 
 
@@ -67,7 +65,7 @@ class SweepGuard:
 
         return ended
 
-    def run_sweep(self, work: Callable[[], T]) -> T:
+    def run_sweep[T](self, work: Callable[[], T]) -> T:
         """Run ``work``, which removes chunks, and check every operation from now on.
 
         Afterward, no earlier upload is exempt from the check, even if ``work`` failed. Neither is

@@ -18,7 +18,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace
@@ -42,8 +42,7 @@ from aeorsync.storage.store.local_records import LocalRecord, LocalRecordMap, ms
 from aeorsync.storage.tree.snapshot_records import DAV_READS
 from aeorsync.storage.tree.views import NodeCache, View, is_system_key
 
-T = TypeVar("T")
-RecordWatcher: TypeAlias = Callable[[list[Change]], None]
+type RecordWatcher = Callable[[list[Change]], None]
 
 _MAX_GROUP_SIZE = 512
 """Maximum number of operations in one commit."""
@@ -67,7 +66,7 @@ class Committed(msgspec.Struct, frozen=True):
 
 class _Operation(msgspec.Struct, frozen=True):
     run: Callable[[Draft], Any]
-    future: "Future[Any]"
+    future: Future[Any]
     is_alone: bool
     by: Intent
 
@@ -196,9 +195,9 @@ class Writer:
         """Like `watch_records`, but call ``watcher`` when a private folder is added or removed."""
         self._private_folder_watchers = [*self._private_folder_watchers, watcher]
 
-    def submit(
+    def submit[T](
         self, run: Callable[[Draft], T], by: Intent = NODE_INTENT, *, alone: bool = False
-    ) -> "Future[T]":
+    ) -> Future[T]:
         """Run an operation on the draft of the next commit.
 
         The future returns the operation's result once the commit is durable, or raises the
@@ -217,7 +216,7 @@ class Writer:
         self._worker.notify()
         return future
 
-    def run_detached(
+    def run_detached[T](
         self, run: Callable[[Draft], T], by: Intent = NODE_INTENT
     ) -> Callable[[Draft], T]:
         """Run a long operation outside the writer, and return an operation that adds its edits.
@@ -465,7 +464,7 @@ class Writer:
         return value, None
 
 
-def _call_listener(callback: Callable[[T], None], event: T) -> None:
+def _call_listener[T](callback: Callable[[T], None], event: T) -> None:
     try:
         callback(event)
     except Exception as error:  # noqa: BLE001 - the commit is durable; call the others

@@ -9,16 +9,16 @@ they will be read.
 """
 
 from collections.abc import Callable, Collection, Iterator
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from aeorsync.core.chunks.manifest import check_piece, check_references
 from aeorsync.core.chunks.packed import fills_window
 from aeorsync.core.versions import Content
 from aeorsync.storage.content.files import FileReader
 
-FindMissing: TypeAlias = Callable[[Collection[bytes]], set[bytes]]
+type FindMissing = Callable[[Collection[bytes]], set[bytes]]
 """`Store.missing`, or `Store.touch` if the caller depends on the files."""
-_Piece: TypeAlias = tuple[int, bytes, int]
+type _Piece = tuple[int, bytes, int]
 """A manifest piece: the depth of the list that names it, its id, and the bytes that it covers."""
 
 

@@ -97,7 +97,7 @@ class RemoteChunkCache:
         with self._lock:
             return MAX_CACHED_BYTES - sum(len(chunk.data) for chunk in self._unread.values())
 
-    def when_read(self, name: bytes) -> "Future[None]":
+    def when_read(self, name: bytes) -> Future[None]:
         """Return a future that completes once a chunk has been read or is not borrowed."""
         with self._lock:
             if name in self._unread:

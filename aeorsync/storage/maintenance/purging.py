@@ -15,7 +15,7 @@ imported an older export.
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from aeorsync.core.batches import batched
 from aeorsync.core.paths import TreePath
@@ -56,7 +56,7 @@ _REMOVING_HISTORY: Final = "the version history is being removed"
 _REWRITING: Final = "the snapshots are being rewritten"
 _COLLECTING: Final = "the content is being removed"
 
-Record: TypeAlias = Snapshot | Fork
+type Record = Snapshot | Fork
 
 
 class _RemainingPurgedData(NamedTuple):

@@ -62,7 +62,7 @@ class AddedAddresses:
             children = islice(view.children(ADDED_ADDRESSES, system=True), _MAX_RECORDS)
             return self._read_all((child.path, child.visible) for child in children)
 
-    def add(self, record: AddressRecord, by: Intent) -> "Future[None]":
+    def add(self, record: AddressRecord, by: Intent) -> Future[None]:
         """Add an address. The future raises `ConflictError` if its node has too many."""
 
         def operation(draft: Draft) -> None:
@@ -79,7 +79,7 @@ class AddedAddresses:
 
         return self._repository.commit(operation, by)
 
-    def remove(self, url: str, by: Intent) -> "Future[AddressRecord]":
+    def remove(self, url: str, by: Intent) -> Future[AddressRecord]:
         """Remove an address. The future raises `NotFoundError` if it was not added."""
 
         def operation(draft: Draft) -> AddressRecord:

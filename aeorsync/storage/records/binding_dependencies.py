@@ -18,7 +18,6 @@ from aeorsync.core.versions import Entry
 from aeorsync.errors import CorruptError
 from aeorsync.storage.commit.writer import Committed
 from aeorsync.storage.records import bound_records
-from aeorsync.storage.records.bound_records import R
 from aeorsync.storage.records.json_records import RecordStore
 from aeorsync.storage.store.base import Change, Head
 from aeorsync.storage.tree.items import TreeReader
@@ -99,7 +98,7 @@ class Dependencies:
         with self._lock:
             return sorted(set().union(*self._dependents.values()))
 
-    def follow(self, record: R, tree: TreeReader) -> R:
+    def follow[R: (KeyRecord, UserRecord)](self, record: R, tree: TreeReader) -> R:
         """Call `bound_records.follow`, and note the entries on which the result depends."""
         if isinstance(record, KeyRecord):
             record_path = self._keys.schema.record_path(record.key_id)
@@ -115,7 +114,7 @@ class Dependencies:
             add_dependency(to_key(path))
         return followed
 
-    def follow_unless_unmoved(self, record: R, view: View) -> R:
+    def follow_unless_unmoved[R: (KeyRecord, UserRecord)](self, record: R, view: View) -> R:
         """Like `follow`, but skip a record if nothing that it depends on has changed."""
         head, unmoved = self._unmoved
         if head != view.head:

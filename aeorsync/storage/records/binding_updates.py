@@ -30,17 +30,18 @@ from collections.abc import Collection, Iterator
 
 from aeorsync.core import dots
 from aeorsync.core.auth.api_keys import BoundItem, KeyRecord, RuleList
+from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath, to_key
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records import bound_records, bound_rules
 from aeorsync.storage.records.binding_dependencies import Dependencies
-from aeorsync.storage.records.bound_records import R, map_link, map_rules
+from aeorsync.storage.records.bound_records import map_link, map_rules
 from aeorsync.storage.records.json_records import RecordStore
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.views import View
 
 
-def after_operation(
+def after_operation[R: (KeyRecord, UserRecord)](
     draft: Draft, record: R, dependencies: Dependencies, keys: RecordStore[KeyRecord]
 ) -> R:
     """Return a stored record as it must be after the draft's operation."""
@@ -60,14 +61,14 @@ def after_operation(
     return record
 
 
-def _bind_waiting_rules(record: R, before: View) -> R:
+def _bind_waiting_rules[R: (KeyRecord, UserRecord)](record: R, before: View) -> R:
     def bind(rules: RuleList) -> RuleList:
         return bound_rules.bind_newcomers(rules, before, bound_rules.lost_denials(rules, before))
 
     return map_rules(record, bind)
 
 
-def _find_lost_denials(record: R, before: View) -> set[BoundItem]:
+def _find_lost_denials[R: (KeyRecord, UserRecord)](record: R, before: View) -> set[BoundItem]:
     """Return the denied items that were replaced, and whose current paths are unknown.
 
     Their denials must not be bound to newcomers, because that would end the suspension (rule *a
@@ -77,29 +78,31 @@ def _find_lost_denials(record: R, before: View) -> set[BoundItem]:
     return {item for rules in lists for item in bound_rules.lost_denials(rules, before)}
 
 
-def _restart_history(record: R, draft: Draft) -> R:
+def _restart_history[R: (KeyRecord, UserRecord)](record: R, draft: Draft) -> R:
     return map_rules(record, lambda rules: bound_rules.restart_history(rules, draft))
 
 
-def _detach_from_merges(record: R, draft: Draft) -> R:
+def _detach_from_merges[R: (KeyRecord, UserRecord)](record: R, draft: Draft) -> R:
     record = map_rules(record, lambda rules: bound_rules.detach_merged_grants(rules, draft))
     return map_link(record, lambda link: bound_rules.detach_merged_link(link, draft))
 
 
-def _carry_vacant_denials(record: R, draft: Draft) -> R:
+def _carry_vacant_denials[R: (KeyRecord, UserRecord)](record: R, draft: Draft) -> R:
     before = draft.view
     return map_rules(record, lambda rules: bound_rules.carry_vacant_denials(rules, before, draft))
 
 
-def _bind_newcomers(record: R, draft: Draft, lost_denials: Collection[BoundItem]) -> R:
+def _bind_newcomers[R: (KeyRecord, UserRecord)](
+    record: R, draft: Draft, lost_denials: Collection[BoundItem]
+) -> R:
     return map_rules(record, lambda rules: bound_rules.bind_newcomers(rules, draft, lost_denials))
 
 
-def _retire_denials(record: R, draft: Draft) -> R:
+def _retire_denials[R: (KeyRecord, UserRecord)](record: R, draft: Draft) -> R:
     return map_rules(record, lambda rules: bound_rules.retire_denials(rules, draft))
 
 
-def _remember_deleted_content(record: R, draft: Draft) -> R:
+def _remember_deleted_content[R: (KeyRecord, UserRecord)](record: R, draft: Draft) -> R:
     return map_link(record, lambda link: bound_rules.remember_deleted(link, draft))
 
 

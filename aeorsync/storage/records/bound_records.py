@@ -1,7 +1,6 @@
 """Applies `bound_rules` to the whole record of a key or user: its rule lists and its link."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -15,15 +14,13 @@ from aeorsync.storage.records import bound_rules
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import TreeReader
 
-R = TypeVar("R", KeyRecord, UserRecord)
-
 
 def rule_lists(record: KeyRecord | UserRecord) -> tuple[RuleList, ...]:
     """Return a record's own rules, and then the lists that it has inherited."""
     return record.rules, *record.bounds
 
 
-def map_rules(record: R, change: Callable[[RuleList], RuleList]) -> R:
+def map_rules[R: (KeyRecord, UserRecord)](record: R, change: Callable[[RuleList], RuleList]) -> R:
     """Return a record with a change made to each of its rule lists."""
     lists = tuple(map(change, rule_lists(record)))
     if lists == rule_lists(record):
@@ -32,7 +29,9 @@ def map_rules(record: R, change: Callable[[RuleList], RuleList]) -> R:
     return replace(record, rules=own, bounds=tuple(merge_rule_lists(inherited)))
 
 
-def map_link(record: R, change: Callable[[PublicLink], PublicLink]) -> R:
+def map_link[R: (KeyRecord, UserRecord)](
+    record: R, change: Callable[[PublicLink], PublicLink]
+) -> R:
     """Return a record with a change made to its link, if it has one. The path must stay."""
     if isinstance(record, KeyRecord) and record.public_link:
         return replace(record, public_link=change(record.public_link))
@@ -59,12 +58,12 @@ def bound_paths(record: KeyRecord | UserRecord) -> set[TreePath]:
     return bound | shared_paths(record)
 
 
-def with_older_grant_bound(record: R) -> R:
+def with_older_grant_bound[R: (KeyRecord, UserRecord)](record: R) -> R:
     """Return a record in which a grant that an older node has written is bound."""
     return bound_rules.bind_older_grant(record) if isinstance(record, KeyRecord) else record
 
 
-def follow(record: R, tree: TreeReader) -> R:
+def follow[R: (KeyRecord, UserRecord)](record: R, tree: TreeReader) -> R:
     """Return a record with the paths that its items have in a tree."""
     followed = map_rules(record, lambda rules: bound_rules.follow_rules(rules, tree))
     if not isinstance(followed, KeyRecord):
@@ -78,7 +77,7 @@ def follow(record: R, tree: TreeReader) -> R:
     return followed
 
 
-def resume(draft: Draft, record: R, path: TreePath) -> R:
+def resume[R: (KeyRecord, UserRecord)](draft: Draft, record: R, path: TreePath) -> R:
     """Return a followed record whose rules and link for a path mean the item there now."""
     record = map_rules(record, lambda rules: bound_rules.resume(rules, path, draft))
     created = items.identity_at(draft, path)

@@ -19,7 +19,7 @@ its versions.
 import threading
 from base64 import b64decode, b64encode
 from collections.abc import Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -84,7 +84,7 @@ class ReadRecord(msgspec.Struct, frozen=True, array_like=True, gc=False):
     deletable: bytes = b""  # digest of unread contents that the client may delete nevertheless
 
 
-ReadBatch: TypeAlias = dict[tuple[bytes, bytes], tuple[ReadRecord, ...]]
+type ReadBatch = dict[tuple[bytes, bytes], tuple[ReadRecord, ...]]
 """Read records, indexed by table owner and path digest."""
 _decoder: Final = msgspec.msgpack.Decoder(list[ReadRecord])
 

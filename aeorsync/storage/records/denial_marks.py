@@ -16,10 +16,11 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from aeorsync.core.auth.api_keys import NO_IDENTITY, BoundItem, RuleList, without_marks
+from aeorsync.core.auth.api_keys import NO_IDENTITY, BoundItem, KeyRecord, RuleList, without_marks
+from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.paths import TreePath
 from aeorsync.core.temporary_names import is_temporary
-from aeorsync.storage.records.bound_records import R, rule_lists
+from aeorsync.storage.records.bound_records import rule_lists
 from aeorsync.storage.records.bound_rules import denial_rules, list_denials
 from aeorsync.storage.tree import items
 from aeorsync.storage.tree.items import Reference, TreeReader
@@ -81,7 +82,7 @@ def unmark(rules: RuleList, marks: Collection[BoundItem]) -> RuleList:
     return tuple(rule for rule in rules if not (rule.is_mark and rule.item in marks))
 
 
-def keep_marks(edited: R, previous: R) -> R:
+def keep_marks[R: (KeyRecord, UserRecord)](edited: R, previous: R) -> R:
     """Return an edited record that is still suspended, unless it has no rules left."""
     kept = {rule for rules in rule_lists(edited) for rule in rules}
     marks = (rule for rules in rule_lists(previous) for rule in rules if rule.is_mark)

@@ -12,7 +12,6 @@ a later change does not restore a revoked permission either.
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 from uuid import UUID
 
 from aeorsync.core.auth.api_keys import JsonRecord
@@ -25,15 +24,11 @@ from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.record_cache import delete_record, put_record
 
-T = TypeVar("T")
 _SUFFIX = ".json"
 
 
-R = TypeVar("R", bound=JsonRecord)
-
-
 @dataclass(frozen=True, slots=True)
-class RecordSchema(Generic[R]):
+class RecordSchema[R: JsonRecord]:
     """Describes the records of one folder."""
 
     folder: str
@@ -52,7 +47,7 @@ class RecordSchema(Generic[R]):
         return join(self.path, f"{record}{_SUFFIX}")
 
 
-class RecordStore(Generic[R]):
+class RecordStore[R: JsonRecord]:
     """The records in one folder. Blocking and thread-safe."""
 
     def __init__(self, repository: PlainRepository, schema: RecordSchema[R]) -> None:
@@ -99,9 +94,9 @@ class RecordStore(Generic[R]):
         with self.repository.view() as view:
             return not view.has_inside(to_key(self.schema.path))
 
-    def commit(
-        self, operation: Callable[["RecordEditor[R]"], T], by: Intent = NODE_INTENT
-    ) -> "Future[T]":
+    def commit[T](
+        self, operation: Callable[[RecordEditor[R]], T], by: Intent = NODE_INTENT
+    ) -> Future[T]:
         """Change records in one commit. The future completes when the commit is durable.
 
         The operation must have no side effects, because the writer may run it again on a newer
@@ -109,7 +104,7 @@ class RecordStore(Generic[R]):
         """
         return self.repository.commit(lambda draft: operation(self.edit(draft)), by)
 
-    def edit(self, draft: Draft) -> "RecordEditor[R]":
+    def edit(self, draft: Draft) -> RecordEditor[R]:
         """Return an editor for the records in a draft. Only the writer thread may call this."""
         return RecordEditor(self, draft)
 
@@ -134,7 +129,7 @@ class RecordStore(Generic[R]):
 
 
 @dataclass(frozen=True, slots=True)
-class RecordEditor(Generic[R]):
+class RecordEditor[R: JsonRecord]:
     """Reads and changes the records of one folder in a draft."""
 
     _store: RecordStore[R]

@@ -21,12 +21,12 @@ class KeyLookup:
         self._starting_with = starting_with
 
     @classmethod
-    def in_store(cls, keys: RecordStore[KeyRecord]) -> "KeyLookup":
+    def in_store(cls, keys: RecordStore[KeyRecord]) -> KeyLookup:
         """Return a lookup in the current tree."""
         return cls(keys.get, lambda start: (record for _, record in keys.all(start)))
 
     @classmethod
-    def in_draft(cls, keys: RecordEditor[KeyRecord]) -> "KeyLookup":
+    def in_draft(cls, keys: RecordEditor[KeyRecord]) -> KeyLookup:
         """Return a lookup in a draft."""
         return cls(keys.get, keys.all)
 

@@ -34,7 +34,7 @@ class LoginSessions:
 
     def begin(
         self, key_id: UUID, until_ms: int, *, in_browser: bool = False
-    ) -> "Future[RefreshToken]":
+    ) -> Future[RefreshToken]:
         """Start a login session, evicting the least recently refreshed one at the session limit.
 
         ``until_ms`` is the expiry time of the key. The future returns the first refresh token.
@@ -55,7 +55,7 @@ class LoginSessions:
 
     def rotate(
         self, token: RefreshToken, following: RefreshToken, until_ms: int
-    ) -> "Future[RefreshToken | None]":
+    ) -> Future[RefreshToken | None]:
         """Exchange a refresh token for the next one, or revoke the session if it was reused.
 
         For ``following``, see `core.auth.refresh_tokens.next_token`. ``until_ms`` is the expiry
@@ -79,7 +79,7 @@ class LoginSessions:
 
         return self.records.commit(operation)
 
-    def renew(self, token: RefreshToken, until_ms: int) -> "Future[None]":
+    def renew(self, token: RefreshToken, until_ms: int) -> Future[None]:
         """Extend a browser's login session if a renewal is due.
 
         The token must be valid. ``until_ms`` is the expiry time of the key.

@@ -17,7 +17,7 @@ import re
 from collections.abc import Collection
 from contextlib import suppress
 from functools import lru_cache
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 
@@ -231,12 +231,9 @@ class _NodeRecord(Protocol):
     def node_id(self) -> int: ...
 
 
-_R = TypeVar("_R", bound=_NodeRecord)
-
-
-def read_node_records(
-    repository: PlainRepository, view: View, folder: TreePath, kind: type[_R]
-) -> dict[int, _R]:
+def read_node_records[R: _NodeRecord](
+    repository: PlainRepository, view: View, folder: TreePath, kind: type[R]
+) -> dict[int, R]:
     """Return each node's record in a folder, unless it is in conflict or invalid."""
     records = {}
     for child in view.children(folder, system=True):

@@ -10,7 +10,7 @@ concurrent targets, the newest readable one counts. Concurrent lists of sent tro
 
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from blake3 import blake3
@@ -25,8 +25,6 @@ from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.commit.intent import NODE_INTENT, Intent
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.records.record_cache import delete_record, put_record, read_record
-
-T = TypeVar("T")
 
 _FOLDER: Final = join(SYSTEM, "notifications")
 _TARGET: Final = join(_FOLDER, "target.json")
@@ -88,17 +86,17 @@ class NotificationRecords:
         for record in self._read_versions(_TARGET, parse_sealed_record):
             try:
                 targets.append(parse_target(self._cipher.decrypt(record.sealed)))
-            except (CryptoError, BadRequestError):
+            except CryptoError, BadRequestError:
                 continue
         return max(targets, key=lambda one: (one.set_at, one.node_id), default=None)
 
-    def set_target(self, target: Target, by: Intent = NODE_INTENT) -> "Future[None]":
+    def set_target(self, target: Target, by: Intent = NODE_INTENT) -> Future[None]:
         """Store a target in place of any other."""
         nonce = randomness.token_bytes(Aead.NONCE_SIZE)
         sealed = bytes(self._cipher.encrypt(msgspec.json.encode(target), nonce=nonce))
         return self._put(_TARGET, SealedRecord(sealed), by)
 
-    def remove_target(self, by: Intent) -> "Future[None]":
+    def remove_target(self, by: Intent) -> Future[None]:
         """Remove the target, if there is one, and forget what was sent to it."""
 
         def operation(draft: Draft) -> None:
@@ -116,15 +114,15 @@ class NotificationRecords:
             for trouble in record.troubles
         }
 
-    def set_sent(self, target: Target, troubles: Iterable[Trouble]) -> "Future[None]":
+    def set_sent(self, target: Target, troubles: Iterable[Trouble]) -> Future[None]:
         """Store the result of `read_sent`."""
         return self._put(_SENT, SentRecord(target.set_at, list(troubles)), NODE_INTENT)
 
-    def _put(self, path: TreePath, record: msgspec.Struct, by: Intent) -> "Future[None]":
+    def _put(self, path: TreePath, record: msgspec.Struct, by: Intent) -> Future[None]:
         repository, data = self._repository, msgspec.json.encode(record)
         return repository.commit(lambda draft: put_record(repository, draft, path, data), by)
 
-    def _read_versions(self, path: TreePath, parse: Callable[[bytes], T]) -> Iterator[T]:
+    def _read_versions[T](self, path: TreePath, parse: Callable[[bytes], T]) -> Iterator[T]:
         with self._repository.view() as view:
             entry = view.live_entry(path)
         if entry is None:
@@ -156,7 +154,7 @@ def parse_sent_record(data: bytes) -> SentRecord:
     return _decode(data, SentRecord)
 
 
-def _decode(data: bytes, shape: type[T]) -> T:
+def _decode[T](data: bytes, shape: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=shape)
     except DECODE_ERRORS:

@@ -17,7 +17,7 @@ different times, and older nodes never do, so no node may rely on another one's 
 
 from collections.abc import Mapping
 from collections.abc import Set as AbstractSet
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from aeorsync.core.hashing import short_hash
 from aeorsync.core.paths import TreePath, from_key, to_key
@@ -46,7 +46,7 @@ _COMPLETE_DIGEST: Final = LocalRecord("placement", "whole", TEXT)
 """Local record of `Placement.complete_digest`, on a node that does not store all content."""
 _DIGITS: Final = 16
 _NO_NODES: Final = frozenset[int]()
-PlacementRule: TypeAlias = tuple[int | None, tuple[str, ...]]
+type PlacementRule = tuple[int | None, tuple[str, ...]]
 """A folder's number of copies (None for all nodes) and its zones (empty for any zone)."""
 EVERYWHERE: Final[PlacementRule] = (None, ())
 """The rule under which all nodes store the files."""
@@ -125,7 +125,7 @@ class Placement:
             return False
         return self._node_id in known.map_with_stand_ins(rule).holders(group.partition)
 
-    def _mark_partial(self, known: "_PlacementCache") -> None:
+    def _mark_partial(self, known: _PlacementCache) -> None:
         """Record, once per placement, that content may be skipped from now on.
 
         The placement may change back, and assign all content to this node, before the next check.
@@ -257,7 +257,7 @@ class Placement:
         known = self._current_cache()
         return known.compute_map(rule, without) if without else known.map(rule)
 
-    def _current_cache(self) -> "_PlacementCache":
+    def _current_cache(self) -> _PlacementCache:
         metadata, roles = self._metadata.all(), self.roles.all()
         failed, space, known = self.failed, self.space, self._known
         if known is None or not known.matches_inputs(metadata, failed, space, roles):

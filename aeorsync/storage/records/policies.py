@@ -120,7 +120,7 @@ class Policies:
 
     def update(
         self, folder: TreePath, values: dict[str, object], by: Intent = NODE_INTENT
-    ) -> "Future[Policy]":
+    ) -> Future[Policy]:
         """Update a folder's policy. Fields that are not in ``values`` are unchanged.
 
         The future raises `BadRequestError` if the writer restrictions cannot be expressed for peer
@@ -148,7 +148,7 @@ class Policies:
 
         return self._repository.commit(operation, by)
 
-    def remove(self, folder: TreePath, by: Intent = NODE_INTENT) -> "Future[None]":
+    def remove(self, folder: TreePath, by: Intent = NODE_INTENT) -> Future[None]:
         """Remove a folder's policy, so that the folder inherits from its parents.
 
         The future raises `NotFoundError` if the folder has no policy.

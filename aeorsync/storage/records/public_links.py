@@ -45,7 +45,7 @@ class LinkUsage(JsonRecord, frozen=True, kw_only=True):
     folders: int = 0
     last_used_at: int = 0  # time of last use, in ms since the Unix epoch; 0 if unused
 
-    def __add__(self, other: "LinkUsage") -> "LinkUsage":
+    def __add__(self, other: LinkUsage) -> LinkUsage:
         return LinkUsage(
             downloads=self.downloads + other.downloads,
             handed_in=self.handed_in + other.handed_in,
@@ -121,7 +121,7 @@ class PublicLinks:
         name = f"{record.key_id}-{node_id}"
         uses.put(name, (uses.get(name) or LinkUsage()) + use)
 
-    def commit_usage(self, record: KeyRecord, node_id: int, use: LinkUsage) -> "Future[None]":
+    def commit_usage(self, record: KeyRecord, node_id: int, use: LinkUsage) -> Future[None]:
         """Count a use of a link in a commit of its own; see `add_usage`."""
         return self._repository.commit(lambda draft: self.add_usage(draft, record, node_id, use))
 

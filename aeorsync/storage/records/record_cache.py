@@ -1,7 +1,7 @@
 """Reads and writes small records, and caches a folder's records until one changes."""
 
 from collections.abc import Callable, Iterable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from aeorsync.core.paths import TreePath
 from aeorsync.core.versions import Content
@@ -13,11 +13,10 @@ from aeorsync.storage.content.files import FileReader
 from aeorsync.storage.plain_repository import PlainRepository
 from aeorsync.storage.store.base import Change
 
-T = TypeVar("T")
 _MAX_RECORD: Final = 1 << 16
 
 
-class RecordCache(Generic[T]):
+class RecordCache[T]:
     """A cached value derived from the records in a folder. Blocking and thread-safe."""
 
     def __init__(
@@ -76,7 +75,7 @@ class RecordCache(Generic[T]):
         self._generation += 1
 
 
-def read_record(
+def read_record[T](
     repository: PlainRepository,
     content: Content,
     parse: Callable[[bytes], T],

@@ -22,7 +22,7 @@ from aeorsync.errors import ConflictError, NotFoundError
 from aeorsync.storage.commit.draft import Draft
 from aeorsync.storage.records import bound_records, bound_rules, denial_marks
 from aeorsync.storage.records.accounts import Accounts
-from aeorsync.storage.records.bound_records import R, map_rules, rule_lists
+from aeorsync.storage.records.bound_records import map_rules, rule_lists
 from aeorsync.storage.records.json_records import RecordEditor
 from aeorsync.storage.records.key_lookup import KeyLookup
 from aeorsync.storage.tree.views import View
@@ -62,7 +62,7 @@ def resume_path(accounts: Accounts, draft: Draft, record_id: UUID, path: TreePat
     """Bind the rules of a key, grant or user for a path to the item that is there now."""
     keys, users = accounts.keys.edit(draft), accounts.users.records.edit(draft)
 
-    def resume(records: RecordEditor[R], name: UUID, record: R) -> R:
+    def resume[R: (KeyRecord, UserRecord)](records: RecordEditor[R], name: UUID, record: R) -> R:
         resumed = bound_records.resume(draft, accounts.bindings.follow(draft, record), path)
         records.put(name, resumed)
         return resumed
@@ -88,7 +88,7 @@ def resume_lost(accounts: Accounts, draft: Draft, record_id: UUID, decision: Dec
     now_ms = max(draft.now_ms, draft.view.head.stamp >> TICK_BITS)
     denials = bound_rules.bind(decision.denials, decision.denied_paths, draft, now_ms)
 
-    def resume(records: RecordEditor[R], stored: R) -> R:
+    def resume[R: (KeyRecord, UserRecord)](records: RecordEditor[R], stored: R) -> R:
         reader = accounts.bindings.follow(draft, stored)
         lost = {item for item in find_lost(reader, draft.view) if item.path in decision.lost_paths}
         if not lost or decision.state not in {None, state_of(lost)}:

@@ -120,7 +120,7 @@ class Roles:
 
     def update(
         self, node_id: int, settings: dict[str, bool | None], by: Intent = NODE_INTENT
-    ) -> "Future[None]":
+    ) -> Future[None]:
         """Change a node's role. Fields not in ``settings`` are unchanged, and None clears a field.
 
         The future raises `ConflictError`, without changing anything, if the node's own settings

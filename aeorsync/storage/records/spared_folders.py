@@ -16,7 +16,7 @@ from aeorsync.core.auth.users import UserRecord
 from aeorsync.core.equivalent_paths import to_nfc_path
 from aeorsync.core.paths import TreePath, are_nested, is_inside, to_names
 from aeorsync.storage.records import bound_rules
-from aeorsync.storage.records.bound_records import R, granted_items, map_rules, rule_lists
+from aeorsync.storage.records.bound_records import granted_items, map_rules, rule_lists
 from aeorsync.storage.tree.views import View
 
 
@@ -40,7 +40,7 @@ def find_spared(
     return spared
 
 
-def confine(record: R, spared: Collection[TreePath], view: View) -> R:
+def confine[R: (KeyRecord, UserRecord)](record: R, spared: Collection[TreePath], view: View) -> R:
     """Return a followed record that allows nothing outside the ``spared`` folders."""
 
     def in_force(rules: RuleList) -> RuleList:

@@ -52,7 +52,7 @@ class SsoAccounts:
 
     def link(
         self, user_id: UUID, account_id: UUID | None, by: Intent, name: str | None
-    ) -> "Future[None]":
+    ) -> Future[None]:
         """Replace or remove the linked account of a user, and end the logins that it made."""
         accounts = self._accounts
 
@@ -88,7 +88,7 @@ class SsoAccounts:
         login: KeyRecord,
         folders: Sequence[GroupFolder],
         by: Intent,
-    ) -> "Future[list[TreePath]]":
+    ) -> Future[list[TreePath]]:
         """Write a login, its user if that is new, and the shares of the account's groups.
 
         The future returns the folders that were taken from the user or could not be shared.

@@ -14,7 +14,7 @@ import sqlite3
 import threading
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Final, Literal, TypeVar, get_args
+from typing import Final, Literal, get_args
 
 import msgspec
 
@@ -35,7 +35,6 @@ Status = Literal["running", "success", "partial", "failed"]
 DIRECTIONS: Final[tuple[Direction, ...]] = get_args(Direction)
 STATUSES: Final[tuple[Status, ...]] = get_args(Status)
 
-T = TypeVar("T")
 _log = get_logger(__name__)
 
 _PRUNE_EVERY_ROWS: Final = 10_000
@@ -229,7 +228,7 @@ class SyncHistory:
             self._db.close()
             self._is_silent = True
 
-    def _try_transaction(self, work: Callable[[sqlite3.Connection], T], otherwise: T) -> T:
+    def _try_transaction[T](self, work: Callable[[sqlite3.Connection], T], otherwise: T) -> T:
         """Run ``work`` in one transaction; return ``otherwise`` on a database error."""
         with self._lock:
             try:

@@ -38,7 +38,7 @@ class Users:
         records = [record for name, record in self.records.all() if name == str(record.user_id)]
         return sorted(records, key=lambda record: (record.created_at, record.user_id))
 
-    def add(self, record: UserRecord, by: Intent = NODE_INTENT) -> "Future[UserRecord]":
+    def add(self, record: UserRecord, by: Intent = NODE_INTENT) -> Future[UserRecord]:
         """Write a new user. The future raises `ConflictError` if another user has the name."""
         return self.records.commit(lambda editor: self.put_new(editor, record), by)
 
@@ -51,7 +51,7 @@ class Users:
 
     def update(
         self, user_id: UUID, change: Callable[[UserRecord], UserRecord], by: Intent = NODE_INTENT
-    ) -> "Future[UserRecord]":
+    ) -> Future[UserRecord]:
         """Apply ``change`` to the current record of a user, and store the result.
 
         The future raises `ConflictError` if another user has the name, and `NotFoundError` if the

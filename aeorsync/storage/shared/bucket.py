@@ -128,7 +128,7 @@ class Bucket:
         with self._request_slot():
             return bytes(obstore.get_range(self._objects, name, start=at, end=at + size))
 
-    def list(self, folder: str) -> "Iterator[ObjectMeta]":
+    def list(self, folder: str) -> Iterator[ObjectMeta]:
         """Yield the metadata of each object in a folder."""
         with self._request_slot():
             pages = iter(obstore.list(self._objects, prefix=folder))
@@ -213,7 +213,7 @@ def put_presigned(url: str, body: bytes | bytearray) -> None:
             # A response ends the wait early, except over TLS, where other records may come first.
             is_plain = not isinstance(connection.sock, ssl.SSLSocket)
             network.wait_until_sent(connection.sock, IDLE_TIMEOUT_S, ends_on_data=is_plain)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             pass  # the server may send its rejection before the body is complete
         response = connection.getresponse()
         message = response.read(_MAX_ERROR_BYTES).decode("utf-8", "replace")

@@ -293,7 +293,7 @@ class DatabaseLocation(msgspec.Struct, frozen=True, array_like=True):
     run: str
     addresses: tuple[str, ...]
 
-    def matches(self, found: "DatabaseLocation") -> bool:
+    def matches(self, found: DatabaseLocation) -> bool:
         """Return whether a detected location matches this recorded location."""
         is_known = self.run == found.run or set(found.addresses) <= set(self.addresses)
         return self.server == found.server and is_known

@@ -12,7 +12,7 @@ by side.
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import Any, Final
 
 import psycopg
 from psycopg import Connection, errors
@@ -29,9 +29,8 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.redact import redact
 
-T = TypeVar("T")
-Db: TypeAlias = Connection[tuple[Any, ...]]
-Values: TypeAlias = Sequence[object] | Mapping[str, object]
+type Db = Connection[tuple[Any, ...]]
+type Values = Sequence[object] | Mapping[str, object]
 
 POOL: Final = 8
 """Number of pooled connections, used for everything except commits."""
@@ -280,7 +279,7 @@ class Postgres:
             except psycopg.Error:
                 self._drop_writer()
 
-    def run_with_retries(self, work: Callable[[], T]) -> T:
+    def run_with_retries[T](self, work: Callable[[], T]) -> T:
         """Run ``work``, retrying for up to `RETRY_TIMEOUT_S` while the database is unavailable.
 
         Raises `UnavailableError` on timeout.

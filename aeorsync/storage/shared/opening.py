@@ -125,7 +125,7 @@ def create_bucket_client(settings: SharedStoreLocation) -> S3Store:
     )
 
 
-def _without_proxy(endpoint: str) -> "ClientConfig":
+def _without_proxy(endpoint: str) -> ClientConfig:
     """Return options that bypass environment proxies, which cannot reach a local host."""
     host = urlsplit(endpoint).hostname or ""
     if not is_local(host):
@@ -134,7 +134,7 @@ def _without_proxy(endpoint: str) -> "ClientConfig":
     return {"proxy_url": endpoint, "proxy_excludes": host}
 
 
-def _provide_credentials(path: Path) -> "S3Credential":
+def _provide_credentials(path: Path) -> S3Credential:
     """Return the credentials from a file, which may be replaced while the node runs."""
     keys = _read_credentials(path)
     return {

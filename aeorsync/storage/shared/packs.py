@@ -260,7 +260,7 @@ class ReadAhead:
             self._ends[pack, at + size] = None
         return is_sequential
 
-    def _get_or_fetch_block(self, pack: int, number: int, *, is_needed: bool = True) -> "_Block":
+    def _get_or_fetch_block(self, pack: int, number: int, *, is_needed: bool = True) -> _Block:
         with self._lock:
             found = self._blocks.get((pack, number))
             # Prefetching past the end of a pack fails, but no reader needs that block.

@@ -353,6 +353,7 @@ def write_packs(db: Db, sizes: Mapping[int, int]) -> None:
 def write_chunks(db: Db, synced: IndexBatch, now_ms: int) -> None:
     """Add chunks to the index, touched now."""
     write_packs(db, synced.packs)
+    rows: list[tuple[object, ...]]
     rows = [(name, 0, 0, len(c.data), c.size, c.codec) for name, c in synced.small.items()]
     rows += [(name, *msgspec.structs.astuple(at)) for name, at in synced.placed.items()]
     if rows:

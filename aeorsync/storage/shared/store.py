@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 import psycopg
 from obstore.store import ObjectStore
@@ -64,7 +64,7 @@ from aeorsync.storage.store.base import (
 )
 from aeorsync.storage.store.disk_space import StorageSpace
 
-QueryRunner: TypeAlias = Callable[[str, Values], Sequence[tuple[Any, ...]]]
+type QueryRunner = Callable[[str, Values], Sequence[tuple[Any, ...]]]
 """Returns the rows of a query."""
 _LOCK: Final = "BEGIN ISOLATION LEVEL READ COMMITTED; SELECT 1 FROM turn FOR UPDATE"
 _EPOCHS: Final = "SELECT epoch, seq FROM epochs ORDER BY number DESC LIMIT %s"

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from itertools import chain, islice
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -75,7 +75,7 @@ class _ReplacedVersion(msgspec.Struct, frozen=True, gc=False):
     key: bytes
 
 
-_ByDot: TypeAlias = defaultdict[int, list[_ReplacedVersion]]
+type _ByDot = defaultdict[int, list[_ReplacedVersion]]
 """The versions that entries replaced, by incarnation."""
 
 

@@ -6,7 +6,6 @@ The past versions include those that the file had under earlier names (`whereabo
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import chain
-from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -203,7 +202,7 @@ def discarded_versions(
     return (one for one in losing_versions(repository, view, path) if one.end == "given up")
 
 
-_Point: TypeAlias = tuple[Snapshot | None, int, Entry | None]
+type _Point = tuple[Snapshot | None, int, Entry | None]
 
 
 def _build_history_steps(points: list[_Point]) -> Iterator[HistoryStep]:

@@ -3,7 +3,7 @@
 from bisect import bisect_left
 from collections.abc import Iterator
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -34,7 +34,7 @@ _LAST_DOT: Final = (2**64 - 1, 2**64 - 1)
 _DIRECTORY: Final = int(Kind.DIRECTORY)
 _arrival_of: Final = attrgetter("arrived_ms")
 
-_Row: TypeAlias = tuple[bytes, bytes]
+type _Row = tuple[bytes, bytes]
 """The name and encoded entry of a tombstone that stores a replaced version."""
 
 

@@ -142,7 +142,7 @@ def _is_within_history(whereabouts: Whereabouts, state: PastState, when_ms: int)
 def _is_unchanged(view: View, key: bytes, state: PastState) -> bool:
     """Whether a key has the same item now, in the same state."""
     was, now = state.was, state.now
-    if len(was) != len(now) or not all(map(is_same_state, was, now)):
+    if len(was) != len(now) or not all(map(is_same_state, was, now, strict=True)):
         return False
     if not was or was[0].created == now[0].created:
         return True

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from itertools import chain, islice
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -47,7 +47,7 @@ from aeorsync.storage.tree.views import View, is_system_key
 
 MAX_COPIES: Final = 100
 """Maximum number of duplicate paths that are reported."""
-PurgeFilter: TypeAlias = Callable[[bytes, Entry], bool]
+type PurgeFilter = Callable[[bytes, Entry], bool]
 """A predicate for whether a purge applies to the entry at a key."""
 
 

@@ -13,7 +13,6 @@ Existing private folders are not changed (`storage.tree.private_folders`).
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -162,7 +161,7 @@ def _reject_if_folder(draft: Draft, path: TreePath) -> None:
         raise ConflictError(f"{path} is a folder now; move or delete it first")
 
 
-_Plan: TypeAlias = list[tuple[bytes, bytes | None]]
+type _Plan = list[tuple[bytes, bytes | None]]
 """Keys with the encoded entry to restore at each; None to delete the path."""
 
 

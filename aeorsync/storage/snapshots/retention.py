@@ -76,7 +76,7 @@ def read_lifecycle(repository: Repository) -> Lifecycle:
 
 def write_lifecycle(
     repository: Repository, change: Callable[[Lifecycle], Lifecycle], by: Intent
-) -> "Future[Lifecycle]":
+) -> Future[Lifecycle]:
     """Apply ``change`` to the current rules, and store the result for all nodes."""
 
     def operation(draft: Draft) -> Lifecycle:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from aeorsync.core.versions import Content
 from aeorsync.errors import BadRequestError, UnavailableError
@@ -12,8 +12,6 @@ from aeorsync.storage.repository import Repository
 from aeorsync.storage.snapshots.forks import ForkDraft, ForkView
 from aeorsync.storage.tree.snapshot_records import Fork
 from aeorsync.storage.tree.views import View
-
-T = TypeVar("T")
 
 
 class Revision(Protocol):
@@ -27,7 +25,7 @@ class Revision(Protocol):
     ) -> Iterator[bytes | memoryview]:
         """Yield the verified bytes of a file in this revision."""
 
-    def commit(self, operation: Callable[[Draft], T], by: Intent = NODE_INTENT) -> "Future[T]":
+    def commit[T](self, operation: Callable[[Draft], T], by: Intent = NODE_INTENT) -> Future[T]:
         """Run an operation on a draft of this revision."""
 
     def dry_run(self, operation: Callable[[Draft], object], by: Intent = NODE_INTENT) -> None:
@@ -58,7 +56,7 @@ class PastRevision:
             )
         return self._repository.read(content, start, stop)
 
-    def commit(self, operation: Callable[[Draft], T], by: Intent = NODE_INTENT) -> "Future[T]":
+    def commit[T](self, operation: Callable[[Draft], T], by: Intent = NODE_INTENT) -> Future[T]:
         return self._repository.commit(lambda draft: operation(self._draft(draft)), by)
 
     def dry_run(self, operation: Callable[[Draft], object], by: Intent = NODE_INTENT) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -42,8 +42,6 @@ from aeorsync.storage.tree.views import is_system_key
 
 __all__ = ("SNAPSHOTS", "Fork", "Snapshot")
 
-T = TypeVar("T")
-Record = TypeVar("Record", Snapshot, Fork)
 
 MAX_NAME = 255
 """Maximum length of a name, in bytes."""
@@ -65,7 +63,9 @@ def forks(repository: Repository) -> list[Fork]:
         return read_forks(view, repository.read)
 
 
-def find_record(records: Iterable[Record], text: str, what: str) -> Record:
+def find_record[Record: (Snapshot, Fork)](
+    records: Iterable[Record], text: str, what: str
+) -> Record:
     """Find a record by id, then by name, then by root (the latest record with that root).
 
     ``what`` names the kind of record in error messages. Raises `NotFoundError` if no record
@@ -281,12 +281,12 @@ def find_version(
     return None
 
 
-def commit(
+def commit[T](
     repository: Repository, operation: Callable[[Draft], T], by: Intent = NODE_INTENT
-) -> "Future[T]":
+) -> Future[T]:
     """Run an operation that may create snapshots or forks, in a separate commit."""
 
-    def report(future: "Future[T]") -> None:
+    def report(future: Future[T]) -> None:
         if future.exception() is not None:
             # The operation may have called `retain_all_nodes` for a record that was not written.
             repository.recheck_trees()

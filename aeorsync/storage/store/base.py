@@ -17,7 +17,7 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from itertools import takewhile
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 import msgspec
 
@@ -64,7 +64,7 @@ TOUCH_MS = 12 * 3_600_000
 """A chunk touched within this time is not touched again, which saves writes."""
 
 
-ChunkPosition: TypeAlias = tuple[int, int, bytes, int]
+type ChunkPosition = tuple[int, int, bytes, int]
 """The location of a durable chunk (pack number, offset, id) and its stored size in bytes."""
 BEFORE_ALL: Final[ChunkPosition] = (0, 0, b"", 0)
 
@@ -217,7 +217,7 @@ class Store(LocalRecordStore, Protocol):
         """The free disk space available for new files."""
 
     @property
-    def pins(self) -> "ViewPins":
+    def pins(self) -> ViewPins:
         """The open views, whose tree nodes must be retained."""
 
     def head(self) -> Head:

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import wraps
 from pathlib import Path
-from typing import Concatenate, Final, ParamSpec, Protocol, TypeVar
+from typing import Concatenate, Final, Protocol
 
 import msgspec
 
@@ -25,9 +25,6 @@ from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files, volumes
 from aeorsync.runtime.system.interface.files import FileDescriptor
-
-T = TypeVar("T")
-P = ParamSpec("P")
 
 MIN_FREE_BYTES: Final = 64 << 20
 """Bytes that files leave free; less on a small disk (`DiskUsage.cap_for_small_disk`)."""
@@ -91,7 +88,7 @@ class StorageSpace:
                 f"{no_space_message(size, available)}; {_ADVICE}; nothing was changed"
             )
 
-    def run_with_reserve(self, work: Callable[[], T]) -> T:
+    def run_with_reserve[T](self, work: Callable[[], T]) -> T:
         """Run ``work``, which writes to the database and changes nothing if it fails.
 
         On a full disk, `DiskSpace` runs it again with a part of the reserve.
@@ -188,7 +185,7 @@ class DiskSpace(StorageSpace):
             with self._lock:
                 self._reserve.grow()
 
-    def run_with_reserve(self, work: Callable[[], T]) -> T:
+    def run_with_reserve[T](self, work: Callable[[], T]) -> T:
         """Run ``work``. While the disk is full, release part of the reserve and retry."""
         while True:
             try:
@@ -225,10 +222,9 @@ class _HasSpace(Protocol):
     def disk_space(self) -> StorageSpace: ...
 
 
-S = TypeVar("S", bound=_HasSpace)
-
-
-def may_use_reserve(method: Callable[Concatenate[S, P], T]) -> Callable[Concatenate[S, P], T]:
+def may_use_reserve[S: _HasSpace, **P, T](
+    method: Callable[Concatenate[S, P], T],
+) -> Callable[Concatenate[S, P], T]:
     """Let a store method use the reserve. The method must change nothing if it fails."""
 
     @wraps(method)
@@ -269,7 +265,7 @@ class DiskUsage(msgspec.Struct, frozen=True):
     free: int
 
     @classmethod
-    def for_folder(cls, folder: Path) -> "DiskUsage":
+    def for_folder(cls, folder: Path) -> DiskUsage:
         """Return the file system of a folder."""
         try:
             found = volumes.space(folder)

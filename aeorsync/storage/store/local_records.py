@@ -12,11 +12,9 @@ neither may change. The database table that holds them is called ``notes``.
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
-
-T = TypeVar("T")
 
 
 class LocalRecordStore(Protocol):
@@ -33,7 +31,7 @@ class LocalRecordStore(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class RecordEncoding(Generic[T]):
+class RecordEncoding[T]:
     """The functions that encode and decode a value."""
 
     encode: Callable[[T], bytes]
@@ -49,18 +47,18 @@ FLAG: Final[RecordEncoding[bool]] = RecordEncoding(lambda _: b"1", lambda _: Tru
 """The encoding of a record whose presence is its only information."""
 
 
-def msgpack_encoding(shape: type[T]) -> RecordEncoding[T]:
+def msgpack_encoding[T](shape: type[T]) -> RecordEncoding[T]:
     """Return the MessagePack encoding for values of a type."""
     return RecordEncoding(msgspec.msgpack.encode, msgspec.msgpack.Decoder(shape).decode)
 
 
-def as_json(shape: type[T]) -> RecordEncoding[T]:
+def as_json[T](shape: type[T]) -> RecordEncoding[T]:
     """Return the JSON encoding for values of a type."""
     return RecordEncoding(msgspec.json.encode, msgspec.json.Decoder(shape).decode)
 
 
 @dataclass(frozen=True, slots=True)
-class LocalRecord(Generic[T]):
+class LocalRecord[T]:
     """A local record. Blocking; safe from any thread."""
 
     space: str
@@ -91,7 +89,7 @@ class LocalRecord(Generic[T]):
 
 
 @dataclass(frozen=True, slots=True)
-class LocalRecordMap(Generic[T]):
+class LocalRecordMap[T]:
     """Local records of one kind, each with a name of its own."""
 
     space: str

@@ -15,7 +15,7 @@ import sqlite3
 import struct
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Self, TypeAlias
+from typing import Self
 
 import msgspec
 from blake3 import blake3
@@ -39,7 +39,7 @@ _CHECK = 16
 _HEAD = struct.Struct(">BI")
 _MAX_FRAME = 64 << 20
 
-Items: TypeAlias = list[tuple[bytes, bytes]]
+type Items = list[tuple[bytes, bytes]]
 """(Key, encoded entry) pairs."""
 
 

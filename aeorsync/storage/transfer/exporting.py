@@ -102,7 +102,7 @@ def stream_archive(
     snapshot: str | None = None,
     base: str | None = None,
     borrow: Callable[[Collection[bytes]], object] = len,
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Yield the bytes of an archive; see `export` for the other arguments and errors. Blocking.
 
     ``borrow`` is called with chunks that this node lacks, and may fetch them from other nodes.

@@ -124,7 +124,9 @@ def _moves_below(view: View, node_id: bytes) -> tuple[Move, ...]:
         children = map(child_id, node.values[first : last + 1])
         moves = [move for child in children for move in _moves_below(view, child)]
     else:
-        records = map(parse_forwarding, node.keys[first:last], node.values[first:last])
+        records = map(
+            parse_forwarding, node.keys[first:last], node.values[first:last], strict=False
+        )
         moves = [move for move in records if move is not None and not move.is_file]
     outermost = tuple(_without_carried(moves))
     cached[node_id] = outermost

@@ -10,7 +10,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from heapq import heappop, heappush
 from operator import itemgetter
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.core.auth.access import Access, Op
 from aeorsync.core.hlc import TICK_BITS
@@ -24,9 +24,9 @@ ALWAYS_RECENT: Final = sys.maxsize
 _MAX_PENDING: Final = 200_000
 """Entries in memory beyond which a node that was read for its time is dropped again."""
 
-TimedEntry: TypeAlias = tuple[int, bytes, bytes]
+type TimedEntry = tuple[int, bytes, bytes]
 """The time of an entry in milliseconds since the Unix epoch, its key and its encoding."""
-KeyRange: TypeAlias = tuple[bytes, bytes | None]
+type KeyRange = tuple[bytes, bytes | None]
 
 _time_of: Final = itemgetter(0)
 

@@ -22,7 +22,6 @@ kept.
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import TypeVar
 
 import msgspec
 
@@ -57,7 +56,7 @@ _PURGES = to_key(PURGES) + b"\0"
 _EMPTY = EMPTY_ROOT.hex()
 
 _MAX_PARSED = 4096
-_parsed: dict[bytes, "Snapshot | Fork"] = BoundedDict(_MAX_PARSED)
+_parsed: dict[bytes, Snapshot | Fork] = BoundedDict(_MAX_PARSED)
 """Cached records by the content hash of their file; all repositories of this process share it."""
 
 ReadContent = Callable[[Content], Iterator[bytes | memoryview]]
@@ -118,9 +117,6 @@ class Fork(msgspec.Struct, frozen=True, kw_only=True):
         return bytes.fromhex(self.root), bytes.fromhex(self.graves)
 
 
-Record = TypeVar("Record", Snapshot, Fork)
-
-
 def is_record_key(key: bytes) -> bool:
     """Whether a key is that of a record, not of a change inside a fork."""
     return any(key.startswith(folder) and b"\0" not in key[len(folder) :] for folder in _FOLDERS)
@@ -176,7 +172,7 @@ def read_snapshots_and_forks(view: View, read: ReadContent) -> list[Snapshot | F
     return [*snapshots, *forks]
 
 
-def parse(data: bytes, shape: type[Record]) -> Record | None:
+def parse[Record: (Snapshot, Fork)](data: bytes, shape: type[Record]) -> Record | None:
     """Decode an untrusted record, or return None if it is invalid."""
     try:
         record = msgspec.json.decode(data, type=shape)
@@ -188,7 +184,9 @@ def parse(data: bytes, shape: type[Record]) -> Record | None:
     return None
 
 
-def read_record(content: Content, read: ReadContent, shape: type[Record]) -> Record | None:
+def read_record[Record: (Snapshot, Fork)](
+    content: Content, read: ReadContent, shape: type[Record]
+) -> Record | None:
     """Return the record in a file, or None if it is invalid or its content is missing."""
     with suppress(AeorError):
         return _read_record(content, read, shape)
@@ -205,7 +203,9 @@ def read_trees(key: bytes, data: bytes, read: ReadContent) -> tuple[bytes, bytes
     return None if snapshot is None else snapshot.trees
 
 
-def _read_record(content: Content, read: ReadContent, shape: type[Record]) -> Record | None:
+def _read_record[Record: (Snapshot, Fork)](
+    content: Content, read: ReadContent, shape: type[Record]
+) -> Record | None:
     """Return the record in a file, or None if it is invalid.
 
     Raises `AeorError` if its content is missing on this node.
@@ -221,7 +221,7 @@ def _read_record(content: Content, read: ReadContent, shape: type[Record]) -> Re
     return record
 
 
-def _read_all(
+def _read_all[Record: (Snapshot, Fork)](
     view: View, read: ReadContent, folder: TreePath, shape: type[Record]
 ) -> tuple[list[Record], bool]:
     """Return all records of a kind, oldest first, and whether all could be read."""

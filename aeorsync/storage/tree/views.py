@@ -105,7 +105,7 @@ class NodeCache:
             return known[0]
         return decode_node(verify_node_bytes(name, self._store.node(name, following())))
 
-    def view(self) -> "View":
+    def view(self) -> View:
         """Open a consistent view of the current trees; use it in a ``with`` block."""
         pins = self._store.pins
         return View(pins.acquire(self._store.head), self, pins.release)
@@ -222,7 +222,7 @@ class View:
         """Close the view, so that tree nodes only it needed can be removed."""
         self._release(self.head.seq)
 
-    def for_trees(self, root: bytes, tombstone_root: bytes = EMPTY_ROOT) -> "View":
+    def for_trees(self, root: bytes, tombstone_root: bytes = EMPTY_ROOT) -> View:
         """Return a view of historical trees. Close either that view or this one, not both."""
         head = replace(self.head, root=root, tombstone_root=tombstone_root)
         return View(head, self.cache, self._release)

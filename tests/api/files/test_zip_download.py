@@ -218,7 +218,7 @@ def test_backslashes_and_drive_colons_are_replaced_in_names() -> None:
 def test_no_name_leaves_the_folder_it_is_unpacked_into(parts: list[str]) -> None:
     try:
         path = parse("/".join(parts))
-    except (BadRequestError, NotFoundError):
+    except BadRequestError, NotFoundError:
         return
     name = safe_name(path.lstrip("/"))
     for kind in (PurePosixPath, PureWindowsPath):

@@ -62,7 +62,7 @@ class FakeFolderSync:
 
     play: Play
     current_status = Status()
-    instances: list["FakeFolderSync"]
+    instances: list[FakeFolderSync]
 
     def __init__(
         self, root: Path, _: object, path: str, options: Options, ledger: Path, **more: object

@@ -19,7 +19,7 @@ async def start_times(durations: list[float], urgent_at: float | None = None) ->
 
     if urgent_at is not None:
         asyncio.get_running_loop().call_later(urgent_at, events[-1].set)
-    return await asyncio.gather(*map(pull, durations, events))
+    return await asyncio.gather(*map(pull, durations, events, strict=True))
 
 
 async def test_three_pulls_run_at_a_time() -> None:

@@ -24,7 +24,9 @@ PRIVATE = Ed25519PrivateKey.from_private_bytes(KEY.seed)
 
 
 def _sign(claims: object, headers: dict[str, Any] | None = None) -> str:
-    return jwt.PyJWS().encode(json.dumps(claims).encode(), PRIVATE, "EdDSA", headers)
+    return jwt.PyJWS().encode(
+        json.dumps(claims).encode(), jwt.Key.load(PRIVATE, "EdDSA"), headers=headers
+    )
 
 
 WRONG = {
@@ -118,7 +120,7 @@ _HEAD, _BODY, _SIGNATURE = _sign(CLAIMS).split(".")
         f"{_part([])}.{_BODY}.{_SIGNATURE}",
         _sign(CLAIMS, {"crit": ["b64"], "b64": False}),
         tokens.mint(OTHER, ROOT, issued=NOW, expires=NOW + 300),  # of another cluster
-        jwt.encode(CLAIMS, PRIVATE.public_key().public_bytes_raw(), algorithm="HS256"),
+        jwt.encode(CLAIMS, jwt.Key.from_secret(PRIVATE.public_key().public_bytes_raw())),
         "é.é.é",
         "\ud800.a.b",
         "aeor_k_0123456789abcdef_" + "0" * 64,

@@ -36,7 +36,7 @@ class Client(AsyncClient):
 
     async def chunks(
         self, ids: Sequence[bytes], bases: DeltaBases | None = None, *, checked: bool = False
-    ) -> AsyncGenerator[Chunk, None]:
+    ) -> AsyncGenerator[Chunk]:
         fault = self.spoiled.get(len(self.requested))
         self.requested += ids
         if fault == "lost":

@@ -59,7 +59,7 @@ async def test_a_cancellation_that_meets_a_failure_is_not_lost() -> None:
 async def test_prefetch_stays_exactly_one_item_ahead() -> None:
     made: list[int] = []
 
-    async def items() -> AsyncGenerator[int, None]:
+    async def items() -> AsyncGenerator[int]:
         for number in range(5):
             await asyncio.sleep(0)
             made.append(number)
@@ -76,7 +76,7 @@ async def test_prefetch_stays_exactly_one_item_ahead() -> None:
 
 
 async def test_prefetch_raises_an_error_after_yielding_earlier_items() -> None:
-    async def items() -> AsyncGenerator[int, None]:
+    async def items() -> AsyncGenerator[int]:
         yield 1
         raise UnavailableError("no")
 
@@ -96,7 +96,7 @@ async def test_prefetch_raises_an_error_after_yielding_earlier_items() -> None:
 async def test_closing_prefetch_early_cancels_the_pending_item() -> None:
     ended: list[str] = []
 
-    async def items() -> AsyncGenerator[int, None]:
+    async def items() -> AsyncGenerator[int]:
         try:
             yield 1
             await asyncio.Event().wait()

@@ -115,7 +115,7 @@ def test_bucket_rejection_outage_and_missing_pack_are_distinguished(
 class StalledPool(threads.ThreadWorkerPool):
     """A worker pool that never starts its jobs."""
 
-    def submit(self, call: Callable[[], Any]) -> "Future[Any]":
+    def submit(self, call: Callable[[], Any]) -> Future[Any]:
         del call
         return Future()
 

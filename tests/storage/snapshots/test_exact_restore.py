@@ -6,7 +6,6 @@ recorded times are changes like all others, so later restores go back across the
 
 import random
 from contextlib import closing, suppress
-from typing import TypeAlias
 
 import pytest
 
@@ -31,7 +30,7 @@ from tests.storage.shortcuts import commit_alone, snapshot
 from tests.support.clock import FakeClock
 from tests.support.repositories import commit_operation, entry_at, exchange, memory_repository, put
 
-Tree: TypeAlias = dict[str, tuple[bytes, ...]]
+type Tree = dict[str, tuple[bytes, ...]]
 """The content hashes of the live versions at each path, best first; a directory has b""."""
 
 STEPS = 60

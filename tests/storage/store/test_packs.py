@@ -44,7 +44,7 @@ def test_long_upload_starts_writeback_before_it_ends(pack_store: Packs) -> None:
     assert len(first) > 1
     assert all(size >= 10_000 for _, size in asked)
     assert [at for at, _ in first] == [0, *(at + size for at, size in first[:-1])]
-    assert list(map(pack_store.read, ids(make_chunks(40)), places)) == make_chunks(40)
+    assert list(map(pack_store.read, ids(make_chunks(40)), places, strict=True)) == make_chunks(40)
 
 
 def test_leftover_pack_from_a_failed_write_does_not_block_later_writes(pack_store: Packs) -> None:

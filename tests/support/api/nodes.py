@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 from unittest.mock import patch
 from urllib.parse import unquote
 
@@ -66,8 +66,6 @@ from tests.support.guarantees import standalone_guarantees
 from tests.support.repositories import open_repository
 from tests.support.seeded import seeded_uuid
 from tests.support.versionless import versionless_peers
-
-T = TypeVar("T")
 
 EACH_STORE = pytest.mark.parametrize(
     "kept_in",
@@ -177,7 +175,7 @@ class StandaloneMember:
         return []
 
     @property
-    def content_fetcher(self) -> "StandaloneMember":
+    def content_fetcher(self) -> StandaloneMember:
         return self
 
     async def fetch_chunks(self, chunks: Collection[bytes], *_: object) -> bool:
@@ -354,7 +352,7 @@ class NodeClient:
         assert reply.status_code in {200, 404}, reply.text
         return reply.content if reply.status_code == 200 else None
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Run something in the event loop of the node."""
         return self._runner.get_loop().run_until_complete(work)
 

@@ -41,7 +41,7 @@ class Login:
     def unshare(self, path: str, person: str) -> httpx.Response:
         return self("DELETE", "/auth/shares", params={"path": path, "person": person})
 
-    def invite(self, name: str = "laptop", **terms: Any) -> "Login":
+    def invite(self, name: str = "laptop", **terms: Any) -> Login:
         """Return a computer that has redeemed a code of this one."""
         return Login(self.call, self.json("POST", "/invitations", json=terms)["code"], name)
 

@@ -59,7 +59,7 @@ class Machine:
         environment: The variables of its commands. Discovery is on, as it is for users.
     """
 
-    def __init__(self, name: str, home: Path, switch: "Machine | None" = None) -> None:
+    def __init__(self, name: str, home: Path, switch: Machine | None = None) -> None:
         self.name = name
         self.home = home
         self._switch = switch

@@ -70,7 +70,7 @@ class ServerState:
     wall_ms: int
 
     @classmethod
-    def of(cls, store: MemoryStore, wall: FakeClock) -> "ServerState":
+    def of(cls, store: MemoryStore, wall: FakeClock) -> ServerState:
         """What a server has now."""
         fields = {
             name: copy.copy(value) for name, value in vars(store).items() if name not in _SHARED
@@ -78,7 +78,7 @@ class ServerState:
         fields["_records"] = {space: dict(notes) for space, notes in fields["_records"].items()}
         return cls(fields, wall.now)
 
-    def open(self) -> "Server":
+    def open(self) -> Server:
         """A server that has all that."""
         wall = FakeClock(self.wall_ms)
         store = MemoryStore(first_head(NODE), wall)

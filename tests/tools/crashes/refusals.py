@@ -82,7 +82,7 @@ class RefusingStore(Store):
         self.told: list[Seen] = []
         try:
             super().__init__(disk)
-        except (AeorError, OSError):
+        except AeorError, OSError:
             assert refuser.was
             refuser.is_mended = True
             super().__init__(disk)

@@ -138,7 +138,7 @@ class Body:
     mtime_ns: int = 0
     attributes: dict[str, bytes] = field(default_factory=dict)
 
-    def copy(self) -> "Body":
+    def copy(self) -> Body:
         """A copy that lives on its own."""
         return Body(bytearray(self.data), self.mode, self.mtime_ns, dict(self.attributes))
 
@@ -169,7 +169,7 @@ class State:
     bodies: dict[int, Body] = field(default_factory=dict)
     names: dict[Name, int] = field(default_factory=dict)
 
-    def copy(self, touched: set[int]) -> "State":
+    def copy(self, touched: set[int]) -> State:
         """A copy, in which only the things in ``touched`` may be changed."""
         bodies = {n: body.copy() if n in touched else body for n, body in self.bodies.items()}
         return State(bodies, dict(self.names))

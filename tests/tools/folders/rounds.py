@@ -354,7 +354,7 @@ def look_at(server: NodeProcess) -> Seen:
     with server.client() as client:
         try:
             return look_at_server(client, TOP)
-        except (httpx.HTTPError, AssertionError):
+        except httpx.HTTPError, AssertionError:
             # Somebody deleted a folder while it was listed.
             return Seen({f"(not to be read just now: {server.data.name})": FOLDER}, {}, [])
 

@@ -78,7 +78,7 @@ def leaf_at(path: Path | str) -> Leaf | None:
             return None
         with open(path, "rb", buffering=0) as file:  # noqa: PTH123
             body = file.read()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     return Leaf("file", digest(body), bool(found.st_mode & 0o100), found.st_mtime_ns)
 

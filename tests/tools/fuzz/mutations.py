@@ -105,7 +105,7 @@ class Mutator:
         """Change one value of a msgpack document, or how it is spelled."""
         try:
             value = msgspec.msgpack.decode(data)
-        except (msgspec.MsgspecError, ValueError, RecursionError, TypeError):
+        except msgspec.MsgspecError, ValueError, RecursionError, TypeError:
             return self.from_bytes(data)
         try:
             return _Spelling(self.random).spell(self._changed(value))
@@ -116,7 +116,7 @@ class Mutator:
         """Change one value of a JSON document, or repeat a member."""
         try:
             value = json.loads(data)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return self.from_bytes(data)
         try:
             text = json.dumps(self._changed(value), default=lambda odd: odd.decode("latin-1"))
@@ -200,7 +200,7 @@ class _Spelling:
             try:
                 if not isinstance(value, list | tuple | dict):
                     return msgspec.msgpack.encode(value)
-            except (OverflowError, ValueError, TypeError):
+            except OverflowError, ValueError, TypeError:
                 return b"\xc0"
         match value:
             case bool() | None | float():

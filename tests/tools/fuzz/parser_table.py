@@ -645,12 +645,12 @@ def spelled(parse: Callable[[str], Any]) -> Callable[[bytes], Any]:
 
 def token(**changed: object) -> bytes:
     claims = {"sub": str(NAME), "iss": "aeordb", "iat": 1, "exp": 1 << 33, **changed}
-    return jwt.encode(claims, PRIVATE, algorithm="EdDSA").encode()
+    return jwt.encode(claims, jwt.Key.load(PRIVATE, "EdDSA")).encode()
 
 
 def claims(data: bytes) -> object:
     """Claims that we signed ourselves, whatever they are."""
-    payload = jwt.api_jws.PyJWS().encode(data, PRIVATE, algorithm="EdDSA")
+    payload = jwt.api_jws.PyJWS().encode(data, jwt.Key.load(PRIVATE, "EdDSA"))
     return tokens.verify(KEY, payload, 100)
 
 

@@ -35,7 +35,7 @@ from collections.abc import Awaitable, Callable, Iterator, Sequence
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, Self, TypeAlias
+from typing import Any, Final, Self
 
 import httpx
 
@@ -59,7 +59,7 @@ from tests.tools.histories.steps import FOLDERS, SERVERS, Step
 
 _ROUNDS: Final = 12
 TEN_MINUTES_MS: Final = HOUR_MS // 6
-Place: TypeAlias = tuple[str, str]
+type Place = tuple[str, str]
 """A content and its path."""
 
 
@@ -248,7 +248,7 @@ def _kept(host: Host) -> Iterator[tuple[Place, PastVersion]]:
 class Folder:
     """One synced folder with its users and its client."""
 
-    def __init__(self, base: Path, number: int, host: Host, world: "World") -> None:
+    def __init__(self, base: Path, number: int, host: Host, world: World) -> None:
         self.number = number
         self.path = base / f"folder{number}"
         self.aside = base / f"aside{number}"
@@ -358,7 +358,7 @@ def _end_with(task: asyncio.Task[Any], act: Callable[[], None]) -> None:
 class Link(StandaloneMember):
     """A stand-in for a server's peer connection, which reports and pulls pending changes."""
 
-    def __init__(self, world: "World", number: int) -> None:
+    def __init__(self, world: World, number: int) -> None:
         self._world = world
         self._number = number
 

@@ -2,14 +2,14 @@
 
 import random
 from collections.abc import Callable
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 FOLDERS: Final = 3
 SERVERS: Final = 2
 MOMENTS: Final = 14
 """Of a pass: before and after each request."""
-Step: TypeAlias = list[Any]
-History: TypeAlias = list[Step]
+type Step = list[Any]
+type History = list[Step]
 
 
 def make(seed: int, paths: int, length: int = 24, *, goes_back: bool = False) -> History:

@@ -194,7 +194,7 @@ class Laptop:
     def mode_of(self, path: str) -> str | None:
         try:
             return f"{(self.folder / path).stat().st_mode & 0o777:o}"
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
 
     def write(self, path: str, body: bytes, *, is_renamed: bool = False) -> None:

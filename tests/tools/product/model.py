@@ -10,12 +10,12 @@ import re
 from collections import defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
 from tests.tools.folders.trees import Seen, digest, original_of
 from tests.tools.product.scripts import is_within, moved, parent_of, touches
 
-Placed: TypeAlias = tuple[str, str]
+type Placed = tuple[str, str]
 """The hash of a content, and the path of the file that has it as one of its versions."""
 
 DRAFT_LINES: Final = 4

@@ -131,7 +131,7 @@ def _list_recursively(directory: Path | str) -> Iterator[os.DirEntry[str]]:
     """Unlike `os.walk`, raise any error other than that of a concurrent deletion."""
     try:
         entries = list(os.scandir(directory))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return
     for entry in entries:
         yield entry
@@ -142,5 +142,5 @@ def _list_recursively(directory: Path | str) -> Iterator[os.DirEntry[str]]:
 def _is_executable(entry: os.DirEntry[str]) -> bool:
     try:
         return bool(entry.stat(follow_symlinks=False).st_mode & 0o100)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False

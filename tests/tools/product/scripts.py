@@ -13,11 +13,11 @@ import shlex
 import unicodedata
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from typing import Final, Self, TypeAlias
+from typing import Final, Self
 
 from tests.tools.histories.steps import shorten
 
-Step: TypeAlias = list[str]
+type Step = list[str]
 
 TOP: Final = "/docs"
 """The server directory that all laptops sync."""

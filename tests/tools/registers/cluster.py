@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from tests.support.network import Network, address
 from tests.support.nodes import NodeProcess, is_active, root_of, wait_until
@@ -11,7 +11,6 @@ from tests.support.ports import free_port
 
 SIZE: Final = 3
 _QUIET_S: Final = 120.0
-T = TypeVar("T")
 
 
 class Cluster:
@@ -51,7 +50,7 @@ class Cluster:
         """Be where a node can be reached."""
         return self._host(self.nodes.index(node))
 
-    def ask(self, question: Callable[[NodeProcess], T]) -> set[T]:
+    def ask[T](self, question: Callable[[NodeProcess], T]) -> set[T]:
         """What all nodes say, each answer once."""
         answers = set()
         for node in self.nodes:

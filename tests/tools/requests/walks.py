@@ -61,7 +61,7 @@ class Outcome:
         """Requests."""
         return self.statuses.total()
 
-    def add(self, other: "Outcome") -> None:
+    def add(self, other: Outcome) -> None:
         """Add what came of another walk."""
         self.wrong = (self.wrong + other.wrong)[:100]
         self.statuses += other.statuses

@@ -84,7 +84,7 @@ class State:
         with self._lock:
             self._since = [self.now, *self._since[-1:]] if self._is_begun else [self.now]
 
-    def inherit(self, source: "State") -> None:
+    def inherit(self, source: State) -> None:
         """Accept what a failover may have restored at the source of a move to this path."""
         with self._lock:
             self._since += source._since

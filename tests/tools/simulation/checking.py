@@ -23,7 +23,7 @@ _DAY_MS = 24 * _HOUR_MS
 _ONE_OF_EACH = ((_DAY_MS, _HOUR_MS // 6), (7 * _DAY_MS, _HOUR_MS))
 
 
-def check(run: "Small") -> None:
+def check(run: Small) -> None:
     """All of it.
 
     Raises:
@@ -54,7 +54,7 @@ def check(run: "Small") -> None:
                 _check_saved_over(run, node)
 
 
-def _check_saved_over(run: "Small", node: Node) -> None:
+def _check_saved_over(run: Small, node: Node) -> None:
     """What was saved over is in the list of each node, unless thinning lets it go."""
     for key, version, until in run.history.saved_over:
         with node.repository.view() as view:
@@ -71,7 +71,7 @@ def _check_saved_over(run: "Small", node: Node) -> None:
         )
 
 
-def _check_past(run: "Small", nodes: list[Node]) -> None:
+def _check_past(run: Small, nodes: list[Node]) -> None:
     """What was replaced and is kept can be read on some node, unless somebody threw it away."""
     with nodes[0].repository.view() as view:
         rows = list(view.tombstones(REPLACED_PATH, system=True))
@@ -89,7 +89,7 @@ def _check_past(run: "Small", nodes: list[Node]) -> None:
             there[0].history.check_bytes(version, data)
 
 
-def _check_files(run: "Small", node: Node, entries: dict[bytes, Entry]) -> None:
+def _check_files(run: Small, node: Node, entries: dict[bytes, Entry]) -> None:
     """Every file that can be read is all here, and right."""
     looked: set[bytes] = set()
     for entry in entries.values():
@@ -136,7 +136,7 @@ def _check_conflicts(node: Node, sights: dict[bytes, VisibleVersions]) -> None:
     )
 
 
-def _check_snapshots(run: "Small", node: Node) -> None:
+def _check_snapshots(run: Small, node: Node) -> None:
     """Every snapshot that is all here shows what was there when it was made."""
     if not run.snapshots:
         return
@@ -158,7 +158,7 @@ def _check_snapshots(run: "Small", node: Node) -> None:
             )
 
 
-def live(items: "object") -> dict[bytes, bytes]:
+def live(items: object) -> dict[bytes, bytes]:
     """The paths of a tree that are no records, and the content of each."""
     pairs: dict[bytes, bytes] = dict(items)  # type: ignore[call-overload]
     return {

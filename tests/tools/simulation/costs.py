@@ -90,7 +90,7 @@ class _Usage:
     traffic: Counter[tuple[int, int, str]]
     disk_writes: int
 
-    def since(self, earlier: "_Usage") -> "_Usage":
+    def since(self, earlier: _Usage) -> _Usage:
         return _Usage(self.traffic - earlier.traffic, self.disk_writes - earlier.disk_writes)
 
     def by_sender(self, *, to: int | None = None) -> Counter[int]:

@@ -25,7 +25,7 @@ class Unheard:
 
     positions = SimpleNamespace(filter_generation=None, nodes_with_write=lambda *_: frozenset())
 
-    def __init__(self, node: "PlacedNode") -> None:
+    def __init__(self, node: PlacedNode) -> None:
         self._node = node
 
     async def voters(self) -> Voters:
@@ -37,7 +37,7 @@ class Unheard:
         raise QuorumError("nobody has said how far it is")
 
 
-def make_leaving(node: "PlacedNode") -> Departure:
+def make_leaving(node: PlacedNode) -> Departure:
     """What lets a node leave."""
     site: Any = SimpleNamespace(
         repository=node.repository, node_id=node.id, rights=UNRESTRICTED_WRITE_RIGHTS, dial=None
@@ -46,7 +46,7 @@ def make_leaving(node: "PlacedNode") -> Departure:
     return Departure(site, node.holdings, peers, SnapshotTreeFetcher(node.repository, node.source))
 
 
-async def depart(run: "Placed", node: "PlacedNode") -> bool:
+async def depart(run: Placed, node: PlacedNode) -> bool:
     """Switch a node off if it says that it may be; return whether it is."""
     if node not in run.up() or not node.placement.is_leaving:
         return False
@@ -60,14 +60,14 @@ async def depart(run: "Placed", node: "PlacedNode") -> bool:
     return True
 
 
-def _versions(run: "Placed") -> dict[bytes, set[Any]]:
+def _versions(run: Placed) -> dict[bytes, set[Any]]:
     """All versions of files that nobody has replaced."""
     held = set().union(*(node.past.held for node in run.up()))
     found = run.history.maximal(held)
     return {key: dots for key, dots in found.items() if dots and not is_system_key(key)}
 
 
-async def end_leaving(run: "Placed") -> None:
+async def end_leaving(run: Placed) -> None:
     """Whoever is leaving may be switched off now, unless the others became too few."""
     for node in run.up():
         if not node.placement.is_leaving:
@@ -87,27 +87,27 @@ async def end_leaving(run: "Placed") -> None:
 
 
 @step("leave", DEPARTING)
-async def _leave(run: "Placed", at: int) -> None:
+async def _leave(run: Placed, at: int) -> None:
     """A node is to leave."""
     if run.placed(at) in run.up():
         await run.placed(at).leaving.begin()
 
 
 @step("stay", DEPARTING)
-async def _stay(run: "Placed", at: int) -> None:
+async def _stay(run: Placed, at: int) -> None:
     """It stays after all."""
     await run.placed(at).leaving.cancel()
 
 
 @step("depart", DEPARTING)
-async def _depart(run: "Placed", at: int, later: list[tuple[int, Step]]) -> None:
+async def _depart(run: Placed, at: int, later: list[tuple[int, Step]]) -> None:
     """A node that is leaving asks whether it may be switched off, while other things happen."""
     run.later += [(left, what) for left, what in later]
     await depart(run, run.placed(at))
 
 
 @step("take over", DEPARTING)
-async def _take_over(run: "Placed", at: int) -> None:
+async def _take_over(run: Placed, at: int) -> None:
     """Another process looks after a node; the one before stands still, and may go on later."""
     node = run.placed(at)
     node.disk.is_shared = True

@@ -19,7 +19,7 @@ _DICTS = ("_chunks", "_touched", "_nodes", "_node_seqs", "_roots")
 class CrashedError(BaseException):
     """The node's machine has crashed. The node's code must not catch this."""
 
-    def __init__(self, disk: "Disk") -> None:
+    def __init__(self, disk: Disk) -> None:
         super().__init__("crashed")
         self.disk = disk
 

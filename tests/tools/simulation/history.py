@@ -50,7 +50,7 @@ class Past:
     stamp: int = 0
     fresh: list[int] = field(default_factory=list)
 
-    def copy(self) -> "Past":
+    def copy(self) -> Past:
         return Past(set(self.held), self.stamp)
 
 
@@ -85,7 +85,7 @@ class History:
         self.broken: BrokenError | None = None
         self.trace = blake2b(digest_size=16)
 
-    def copy(self) -> "History":
+    def copy(self) -> History:
         """The same past, for another run."""
         other = History()
         other.known = dict(self.known)

@@ -71,7 +71,7 @@ class Exchange:
 
     asker: Place
     server: Place
-    pieces: "asyncio.Queue[Any]" = field(default_factory=asyncio.Queue)
+    pieces: asyncio.Queue[Any] = field(default_factory=asyncio.Queue)
     gone: asyncio.Event = field(default_factory=asyncio.Event)
     arrives_at: float = 0.0
 

@@ -128,7 +128,7 @@ class Node:
         self.graves = TombstoneCollector(self.repository, self.clock, RETENTION_S)
         self.offers = PushReceiver()
 
-    def copy(self, clock: Clock, history: History) -> "Node":
+    def copy(self, clock: Clock, history: History) -> Node:
         """The same node in another world."""
         other = copy(self)
         other.clock, other.history = clock, history

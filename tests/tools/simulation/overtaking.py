@@ -56,7 +56,7 @@ Reply = dict[str, Any]
 class ObservedLive(Live):
     """A running node that carries out purges, and whose readers are checked at each commit."""
 
-    def __init__(self, run: "Overtaken", node: Node) -> None:
+    def __init__(self, run: Overtaken, node: Node) -> None:
         super().__init__(node, run.network, run.settings)
         self._run = run
 
@@ -199,7 +199,7 @@ class Overtaken(Whole):
         ]
 
     async def _check_holders(
-        self, work: "asyncio.Task[httpx.Response]", written: list[Known]
+        self, work: asyncio.Task[httpx.Response], written: list[Known]
     ) -> None:
         try:
             named = _acknowledging_nodes(await work)

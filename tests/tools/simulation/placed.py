@@ -79,7 +79,7 @@ PLACED: dict[str, StepRun] = dict(DEPARTING)
 class PlacedNode(Node):
     """A node with the placement components needed to store only some files."""
 
-    cluster: "Placed | None" = None
+    cluster: Placed | None = None
     fullness: dict[int, bool] = field(default_factory=dict)  # what the nodes have reported to it
     placement: Placement = field(init=False)
     holdings: StorageConfirmations = field(init=False)
@@ -154,7 +154,7 @@ def _is_whole(content: Content, source: ChunkSource) -> bool:
 class PlacedWire(Wire):
     """A connection between two nodes that also supports the placement requests."""
 
-    def __init__(self, run: "Placed", asker: PlacedNode, server: PlacedNode, fault: Any) -> None:
+    def __init__(self, run: Placed, asker: PlacedNode, server: PlacedNode, fault: Any) -> None:
         super().__init__(asker.disk, server.repository, server.offers, PushPolicy(), fault)
         self.address = f"http://{server.id}"
         self.connection = self

@@ -42,7 +42,7 @@ def _versions(draft: Draft, key: bytes) -> list[Version]:
 
 
 def _claim(history: History, key: bytes, future: list[Version], written: list[Version]) -> None:
-    if len(future) != len(written) or not all(map(is_same_state, future, written)):
+    if len(future) != len(written) or not all(map(is_same_state, future, written, strict=True)):
         # The node would only log an exception, so the run fails at the end of the step instead.
         error = BrokenError(f"the future versions of {key!r} were not rewritten as they were")
         history.broken = history.broken or error

@@ -51,7 +51,7 @@ _MEETING_S: Final = 20
 class RotatingLive(Live):
     """A running node that takes its key from its folder, and follows rotations."""
 
-    def __init__(self, run: "Rotating", node: Node, *, is_restart: bool) -> None:
+    def __init__(self, run: Rotating, node: Node, *, is_restart: bool) -> None:
         super().__init__(node, run.network, run.settings)
         self._run = run
         self._is_restart = is_restart

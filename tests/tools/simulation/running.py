@@ -13,7 +13,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from functools import partial
 from random import Random
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from unittest.mock import patch
 
 import msgspec
@@ -40,10 +40,6 @@ from tests.tools.simulation.steps import STEPS
 from tests.tools.simulation.thresholds import use_thresholds
 from tests.tools.simulation.varying import vary
 from tests.tools.simulation.whole import Whole
-
-Driven = TypeVar("Driven", bound=Small)
-Complete = TypeVar("Complete", bound=Whole)
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,7 +119,7 @@ def run_small(schedule: Schedule) -> Small:
     return act(schedule, _DRIVEN[schedule.size], lambda run: run.run(STEPS))
 
 
-def act(
+def act[Driven: Small](
     schedule: Schedule, kind: type[Driven], story: Callable[[Driven], Coroutine[Any, Any, None]]
 ) -> Driven:
     """Have the nodes of a little cluster do something, to its end."""
@@ -152,7 +148,7 @@ def run_whole(schedule: Schedule) -> Whole:
         return run_complete_nodes(schedule.seed, partial(kind, schedule), story)
 
 
-def run_complete_nodes(
+def run_complete_nodes[Complete: Whole, T](
     seed: int,
     create: Callable[[Loop, Random], Complete],
     story: Callable[[Complete], Coroutine[Any, Any, T]],

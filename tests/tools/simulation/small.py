@@ -105,11 +105,11 @@ class Small:
         return nullcontext()
 
     @classmethod
-    def founder(cls) -> "type[Small]":
+    def founder(cls) -> type[Small]:
         """The kind of run in which such nodes meet first."""
         return Small
 
-    def _begin_like(self, other: "Small") -> None:
+    def _begin_like(self, other: Small) -> None:
         """Begin with copies of the nodes of another run."""
         self.world.now = other.world.now
         self.history = other.history.copy()
@@ -128,7 +128,7 @@ class Small:
         """A hash of all that was committed so far."""
         return self.history.trace.hexdigest()
 
-    async def run(self, steps: "dict[str, StepRun]") -> None:
+    async def run(self, steps: dict[str, StepRun]) -> None:
         """The steps, healing, checking.
 
         Raises:
@@ -139,7 +139,7 @@ class Small:
         await self.heal()
         check(self)
 
-    async def perform(self, steps: "dict[str, StepRun]", step: Step) -> None:
+    async def perform(self, steps: dict[str, StepRun], step: Step) -> None:
         """One step, and the restart of whoever died in it."""
         self.world.now += _TICK_MS
         name, *arguments = step

@@ -10,7 +10,7 @@ fault:
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 
@@ -36,7 +36,6 @@ from aeorsync.wire.sync import DiffEnd, DiffHeader, pack
 from aeorsync.wire.tree_nodes import MAX_RESPONSE_BYTES, NodesHeader
 from tests.tools.simulation.disk import CrashedError, Disk
 
-T = TypeVar("T")
 _decode = msgspec.msgpack.decode
 
 
@@ -66,7 +65,7 @@ class Wire:
         self._given = PeerScope(stance.sync_paths, stance.excludes)
         self._fault, self._left = fault or ("", 0)
 
-    def _carry(self, answer: Callable[[], T]) -> T:
+    def _carry[T](self, answer: Callable[[], T]) -> T:
         fault = self._meet_fault()
         self._before(fault)
         try:
@@ -214,7 +213,7 @@ class Wire:
         body = b"".join((first, *chunks, last))
         return await self._push(lambda: self._offers.receive_chunks(self._server, _frames(body)))
 
-    async def _push(self, answer: Callable[[], Awaitable[T]]) -> T:
+    async def _push[T](self, answer: Callable[[], Awaitable[T]]) -> T:
         fault = self._meet_fault()
         self._before(fault)
         try:

@@ -182,7 +182,7 @@ def new_session() -> aiohttp.ClientSession:
     )
 
 
-async def stopped(task: "asyncio.Task[None]") -> None:
+async def stopped(task: asyncio.Task[None]) -> None:
     """End a task, and wait for it."""
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)

@@ -90,7 +90,7 @@ def main() -> int:
     report = {"settings": dataclasses.asdict(settings), "machine": machine()}
     try:
         report |= asyncio.run(interruptible(Run(work, settings, say)))
-    except (asyncio.CancelledError, KeyboardInterrupt):
+    except asyncio.CancelledError, KeyboardInterrupt:
         say("interrupted; everything was ended")
         remove(work, options)
         return 130

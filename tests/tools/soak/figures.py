@@ -42,7 +42,7 @@ class Latencies:
                 return min(self.most, _LEAST_S * math.exp((bucket + 1) * _STEP))
         return self.most
 
-    def join(self, other: "Latencies") -> None:
+    def join(self, other: Latencies) -> None:
         """Count those of another, too."""
         self.count += other.count
         self.most = max(self.most, other.most)
@@ -63,7 +63,7 @@ class Latencies:
         return [self.count, self.most, sorted(self._buckets.items())]
 
     @classmethod
-    def unpacked(cls, packed: Sequence[object]) -> "Latencies":
+    def unpacked(cls, packed: Sequence[object]) -> Latencies:
         """What `packed` returned."""
         count, most, buckets = packed
         assert isinstance(count, int)

@@ -65,7 +65,7 @@ class Keys:
             await stopped(stream)
 
     async def _revoke(
-        self, key_id: str, key: dict[str, str], revoker: int, stream: "asyncio.Task[None]"
+        self, key_id: str, key: dict[str, str], revoker: int, stream: asyncio.Task[None]
     ) -> None:
         was_calm, turn = self._weather.is_calm, self._weather.turn
         request = f"DELETE /auth/keys/{key_id}"
@@ -122,7 +122,7 @@ class Keys:
                 async for line in answer.content:
                     if b'"/load/hot/' in line or b'"/team/' in line:
                         self._complain(node, f"an event told of what it must not: {line[:500]!r}")
-        except (aiohttp.ClientError, ConnectionError, TimeoutError):
+        except aiohttp.ClientError, ConnectionError, TimeoutError:
             return
 
     def _complain(self, node: int, text: str) -> None:

@@ -126,7 +126,7 @@ class Place:
 
     alive: dict[int, Write] = field(default_factory=dict)
     doubts: dict[int, Sent] = field(default_factory=dict)
-    ended: "OrderedDict[int, tuple[Write, set[int]]]" = field(default_factory=OrderedDict)
+    ended: OrderedDict[int, tuple[Write, set[int]]] = field(default_factory=OrderedDict)
     told: dict[int, set[int]] = field(default_factory=dict)
     token: Token | None = None
     is_taken: bool = False

@@ -19,7 +19,7 @@ import traceback
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from tests.tools.folders.rounds import TOP
 from tests.tools.soak.calls import Caller, Tally, Weather, new_session, stopped
@@ -331,10 +331,9 @@ class Run:
                 self.tally.complain("growth", str(row["name"]), f"memory: {found}")
 
 
-_Started = TypeVar("_Started", Ring, Folders)
-
-
-async def _started(stack: contextlib.AsyncExitStack, start: Callable[[], _Started]) -> _Started:
+async def _started[Started: (Ring, Folders)](
+    stack: contextlib.AsyncExitStack, start: Callable[[], Started]
+) -> Started:
     """Start processes, which are ended with the stack; also when cancelled meanwhile."""
     starting = asyncio.create_task(asyncio.to_thread(start))
     try:

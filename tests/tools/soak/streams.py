@@ -178,7 +178,7 @@ class Stream:
         if self._answer is not None:
             self._answer.close()
 
-    async def run(self, session: aiohttp.ClientSession, calm: "Calm") -> None:
+    async def run(self, session: aiohttp.ClientSession, calm: Calm) -> None:
         """Hold it until cancelled."""
         while True:
             try:
@@ -191,7 +191,7 @@ class Stream:
                 self._answer = None
             await asyncio.sleep(self._random.uniform(0.1, 1.0))
 
-    async def _listen(self, session: aiohttp.ClientSession, calm: "Calm") -> None:
+    async def _listen(self, session: aiohttp.ClientSession, calm: Calm) -> None:
         headers = {"Last-Event-ID": self.hearer.mark} if self.hearer.mark else {}
         parameters = {"events": _KINDS}
         if self.hearer.folder:
@@ -213,7 +213,7 @@ class Stream:
                     self.is_open = self.is_open or bool(self.hearer.mark)
                 self._measure(calm)
 
-    def _measure(self, calm: "Calm") -> None:
+    def _measure(self, calm: Calm) -> None:
         now_ms = time.time() * 1000
         for entry in self.hearer.news:
             if calm.is_calm and entry.updated_at > max(self._connected_ms, calm.since_ms):

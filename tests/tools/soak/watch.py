@@ -137,7 +137,7 @@ def _measure(pid: int | None, data: Path | None) -> dict[str, float]:
             "handles": _count(at / "fd"),
             "threads": _count(at / "task"),
         }
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return {}
     if data is not None:
         values["disk"] = size_of(data) / _MIB

@@ -360,7 +360,7 @@ class Writers:
         return [path for path, place in places if not (place.is_taken or place.is_muddled)]
 
     @contextmanager
-    def _a_path(self, paths: "tuple[str, ...] | list[str] | None" = None) -> Iterator[str | None]:
+    def _a_path(self, paths: tuple[str, ...] | list[str] | None = None) -> Iterator[str | None]:
         """Take a path, so that nobody else writes there meanwhile; None when all are taken."""
         free = self._free(tuple(paths if paths is not None else self._paths.own))
         if not free:

@@ -14,7 +14,7 @@ import shutil
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, TypeAlias
+from typing import Final
 
 from aeorsync.storage.data_folder import DataFolder
 from tests.support.locales import locale
@@ -26,7 +26,7 @@ from tests.tools.worlds.people import TOP, Person
 from tests.tools.worlds.servers import CLUSTER
 from tests.tools.worlds.world import World
 
-Happening: TypeAlias = Callable[[World, Person], Iterator[None]]
+type Happening = Callable[[World, Person], Iterator[None]]
 
 _LONG_AGO: Final = 1_600_000_000
 

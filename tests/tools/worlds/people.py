@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, redirect_stderr, redirect_stdo
 from functools import cache, partial
 from io import StringIO
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 from unittest.mock import patch
 
 from typer.main import get_command, get_group
@@ -33,9 +33,9 @@ _MADE_ONCE: Final = {"get_group": cache(get_group), "get_command": cache(get_com
 SIDES: Final = {"local": "here", "remote": "on the server"}
 GONE: Final = (Exit.MASS_DELETION, Exit.FOLDER_GONE)
 """Exit codes that ask the user to decide: many deletions, or not the folder it was."""
-Event: TypeAlias = dict[str, Any]
+type Event = dict[str, Any]
 """One line of what ``aeorsync sync --json`` prints."""
-Tell: TypeAlias = Callable[[str], None]
+type Tell = Callable[[str], None]
 
 
 class Person:

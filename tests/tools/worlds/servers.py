@@ -10,7 +10,7 @@ import threading
 from collections.abc import Coroutine
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 import uvicorn
 from starlette.types import Receive, Scope, Send
@@ -30,7 +30,6 @@ from tests.support.hosts import HookedTransport, Host
 from tests.tools.histories.histories import Link
 from tests.tools.worlds.truth import Place, file_text, link_text
 
-T = TypeVar("T")
 CLUSTER: Final = 2
 """Nodes that belong together; there is an address for one more."""
 _PATIENCE_S: Final = 60.0
@@ -62,7 +61,7 @@ class Addresses:
         """Where a node answers."""
         return f"http://127.0.0.1:{self._sockets[number].getsockname()[1]}"
 
-    def run(self, work: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Do something in the event loop of the nodes."""
         return asyncio.run_coroutine_threadsafe(work, self.loop).result(_PATIENCE_S)
 
@@ -87,7 +86,7 @@ class Addresses:
 class Member(Link):
     """A node's view of the other node, including the paths that the other node may write."""
 
-    def __init__(self, servers: "Servers", number: int) -> None:
+    def __init__(self, servers: Servers, number: int) -> None:
         super().__init__(servers, number)  # type: ignore[arg-type]  # it has what a link asks for
         self.node_id = number + 1
         self._servers = servers

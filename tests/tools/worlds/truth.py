@@ -11,9 +11,9 @@ names, and end the renamed version.
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from typing import Final, TypeAlias
+from typing import Final
 
-Place: TypeAlias = tuple[str, str]
+type Place = tuple[str, str]
 """A content, as text, and its path below the shared folder."""
 _LONGEST: Final = 60
 

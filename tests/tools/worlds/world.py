@@ -3,13 +3,12 @@
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from tests.tools.worlds.people import GONE, TOP, Person
 from tests.tools.worlds.servers import Servers
 from tests.tools.worlds.truth import Place, Truth
 
-T = TypeVar("T")
 NAMES: Final = ("Ada", "Bob", "Cy")
 
 
@@ -84,7 +83,7 @@ class World:
         if not all({*paths} <= {*one.files} for one in self.others(me)):
             self.sync(me, *self.others(me))
 
-    def until_the_end(self, context: AbstractContextManager[T]) -> T:
+    def until_the_end[T](self, context: AbstractContextManager[T]) -> T:
         """Enter something that lasts until all is judged."""
         return self.stack.enter_context(context)
 

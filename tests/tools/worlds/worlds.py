@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from tests.tools.histories.steps import shorten
 from tests.tools.worlds.kinds import KINDS
@@ -29,7 +29,7 @@ from tests.tools.worlds.servers import Addresses, Servers
 from tests.tools.worlds.truth import Place
 from tests.tools.worlds.world import NAMES, ViolationError, World
 
-Step: TypeAlias = list[Any]
+type Step = list[Any]
 FILES: Final = (
     "plan.txt",
     "straße.txt",

@@ -107,7 +107,7 @@ def check_boot_id(_: Path) -> None:
 
 
 @contextmanager
-def _run_worker(source: str) -> Iterator["Popen[bytes]"]:
+def _run_worker(source: str) -> Iterator[Popen[bytes]]:
     worker, stderr = processes.start_worker([sys.executable, "-P", "-c", _PRELUDE + source])
     try:
         yield worker
@@ -117,7 +117,7 @@ def _run_worker(source: str) -> Iterator["Popen[bytes]"]:
         os.close(stderr)
 
 
-def _read_word(worker: "Popen[bytes]") -> str:
+def _read_word(worker: Popen[bytes]) -> str:
     """Return the worker's next report, or "" if it has exited."""
     word = b""
     while (byte := processes.read_from_worker(worker, 1, _TIMEOUT_S)).strip():

@@ -54,7 +54,7 @@ def check_closed_pipe(_folder: Path) -> None:
     require(code == 7, f"the writer ended with code {code}")  # noqa: PLR2004  # as above
 
 
-def _run_prepared(source: str, stdout: int) -> "subprocess.CompletedProcess[bytes]":
+def _run_prepared(source: str, stdout: int) -> subprocess.CompletedProcess[bytes]:
     """Run Python source in a prepared process, whose input is the null device."""
     return subprocess.run(  # noqa: S603  # our own source
         [sys.executable, "-P", "-c", _PREPARE + source],

@@ -15,7 +15,7 @@ that the top of the tree was renamed.
 import os
 from collections.abc import Iterable
 from enum import Enum
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 
 class FileChange(Enum):
@@ -28,7 +28,7 @@ class FileChange(Enum):
     EVERYTHING = "events were lost, or something happened to the top of the tree"
 
 
-PathEvent: TypeAlias = tuple[FileChange, str]
+type PathEvent = tuple[FileChange, str]
 
 
 class WatchedTree(Protocol):

@@ -15,10 +15,10 @@ All functions block, and are safe from any thread.
 import os
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
-from typing import BinaryIO, Final, NamedTuple, Protocol, TypeAlias
+from typing import BinaryIO, Final, NamedTuple, Protocol
 
-StrPath: TypeAlias = str | Path
-StatFields: TypeAlias = tuple[int, int, int, int, int]
+type StrPath = str | Path
+type StatFields = tuple[int, int, int, int, int]
 """The `stat` fields that a scan compares: mode, size, mtime and ctime in nanoseconds, inode."""
 
 MISSING_STAT: Final[StatFields] = (0, 0, 0, 0, 0)

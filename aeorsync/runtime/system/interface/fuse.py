@@ -15,12 +15,11 @@ When a mount ends, the kernel does not release its remaining handles or forget i
 
 from collections.abc import Awaitable, Iterator
 from pathlib import Path
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 
-T = TypeVar("T")
-Result: TypeAlias = T | Awaitable[T]
+type Result[T] = T | Awaitable[T]
 
 ROOT_NODE: Final = 1
 CACHE_SECONDS: Final = 0.5

@@ -48,15 +48,15 @@ class Network(Protocol):
     """Opens TCP connections and describes this machine's networks."""
 
     async def connect(
-        self, family: "socket.AddressFamily", address: tuple[Any, ...]
-    ) -> "socket.socket":
+        self, family: socket.AddressFamily, address: tuple[Any, ...]
+    ) -> socket.socket:
         """Connect to a numeric address, and return a non-blocking socket with keepalive.
 
         Raises `OSError` with a portable ``errno`` and a ``strerror`` that users can read.
         """
 
     def prepare_listener(
-        self, listener: "socket.socket", address: tuple[Any, ...], *, is_dual_stack: bool
+        self, listener: socket.socket, address: tuple[Any, ...], *, is_dual_stack: bool
     ) -> None:
         """Set the options of a TCP socket, and bind it.
 
@@ -64,9 +64,7 @@ class Network(Protocol):
         An IPv6 socket also accepts IPv4 connections only with ``is_dual_stack``.
         """
 
-    def accept_connections(
-        self, listener: "socket.socket"
-    ) -> "AsyncGenerator[socket.socket, None]":
+    def accept_connections(self, listener: socket.socket) -> AsyncGenerator[socket.socket]:
         """Yield the connections of a non-blocking listener, and continue after failed accepts.
 
         Close the generator before the listener. Another event loop can then use the listener.
@@ -74,29 +72,29 @@ class Network(Protocol):
 
     async def serve(
         self,
-        listener: "socket.socket",
-        protocol_factory: "Callable[[], asyncio.Protocol]",
+        listener: socket.socket,
+        protocol_factory: Callable[[], asyncio.Protocol],
         backlog: int,
-    ) -> "Callable[[], object]":
+    ) -> Callable[[], object]:
         """Give each connection of a listener to a new protocol, and continue after failed accepts.
 
         Returns a function that stops accepting and closes the listener.
         """
 
-    def set_reset_on_close(self, sock: "socket.socket", *, resets: bool) -> None:
+    def set_reset_on_close(self, sock: socket.socket, *, resets: bool) -> None:
         """Set whether a connection ends with a TCP reset, even if this process is killed."""
 
-    def delivery_status(self, sock: "socket.socket") -> DeliveryStatus:
+    def delivery_status(self, sock: socket.socket) -> DeliveryStatus:
         """Return how much of the sent data has arrived, as far as the system reports it."""
 
-    def ignore_closed_ports(self, sock: "socket.socket") -> None:
+    def ignore_closed_ports(self, sock: socket.socket) -> None:
         """Keep an unconnected UDP socket receiving after it has sent to a closed port."""
 
     def can_monitor_sockets(self) -> bool:
         """Whether `wait_until_sent` works, and the event loop can watch a library's sockets."""
 
     def wait_until_sent(
-        self, sock: "socket.socket", idle_timeout_s: float, *, ends_on_data: bool
+        self, sock: socket.socket, idle_timeout_s: float, *, ends_on_data: bool
     ) -> None:
         """Block until the other machine has acknowledged the whole send buffer.
 
@@ -107,13 +105,13 @@ class Network(Protocol):
             TimeoutError: Nothing was acknowledged for ``idle_timeout_s``.
         """
 
-    def duplicate_for_thread(self, descriptor: int) -> "socket.socket | None":
+    def duplicate_for_thread(self, descriptor: int) -> socket.socket | None:
         """Return a copy of an event loop's socket, to which another thread may write.
 
         Returns None if the event loop does not allow that.
         """
 
-    def send_file(self, sock: "socket.socket", head: bytes, file: int, at: int, size: int) -> int:
+    def send_file(self, sock: socket.socket, head: bytes, file: int, at: int, size: int) -> int:
         """Send ``head`` and a range of a file to a result of `duplicate_for_thread`.
 
         Returns the total number of bytes sent, and never blocks. The count is short if the socket
@@ -123,10 +121,10 @@ class Network(Protocol):
     def interface_status(self, name: str, index: int | None) -> InterfaceStatus:
         """Describe a network interface, given its name and index from ``ifaddr``. Blocking."""
 
-    def find_default_gateway(self) -> "IPv4Address | None":
+    def find_default_gateway(self) -> IPv4Address | None:
         """Return the default IPv4 gateway, if any, without sending a packet. Blocking."""
 
-    def find_routed_addresses(self) -> "list[IPv4Address]":
+    def find_routed_addresses(self) -> list[IPv4Address]:
         """Return this machine's IPv4 addresses, for a process that may not list its interfaces.
 
         Tunnels are left out. The list is empty on systems that have no such restriction. Blocking.

@@ -1,14 +1,12 @@
 """The ``processes`` part: the event loop, signals, child processes and resource limits."""
 
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
     from contextlib import AbstractContextManager
     from subprocess import Popen
-
-T = TypeVar("T")
 
 
 class Signal(Enum):
@@ -25,10 +23,10 @@ class Signal(Enum):
 class Processes(Protocol):
     """Controls this process and others. Only the main thread may change signal handlers."""
 
-    def run(self, main: "Coroutine[Any, Any, T]") -> T:
+    def run[T](self, main: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine like `asyncio.run`, on the fastest event loop of this system."""
 
-    def add_signal_handler(self, signal: Signal, callback: "Callable[[], object]") -> None:
+    def add_signal_handler(self, signal: Signal, callback: Callable[[], object]) -> None:
         """Call ``callback`` in the running event loop on each signal, until that loop closes."""
 
     def reset_signal_handler(self, signal: Signal) -> None:
@@ -41,14 +39,14 @@ class Processes(Protocol):
         """Whether a signal is ignored, as `Signal.RELOAD` is under ``nohup``."""
 
     def handle_signal(
-        self, signal: Signal, callback: "Callable[[], object]"
-    ) -> "AbstractContextManager[None]":
+        self, signal: Signal, callback: Callable[[], object]
+    ) -> AbstractContextManager[None]:
         """Call ``callback`` on each signal within a block that runs no event loop.
 
         The callback may run in any thread.
         """
 
-    def preserve_signal_handlers(self) -> "AbstractContextManager[None]":
+    def preserve_signal_handlers(self) -> AbstractContextManager[None]:
         """Restore all signal handlers at the end of a block."""
 
     def send_signal(self, pid: int, signal: Signal) -> None:
@@ -66,22 +64,22 @@ class Processes(Protocol):
     def format_kill_command(self, pid: int) -> str:
         """Return the command with which a user ends a process that does not respond."""
 
-    def call_after_fork(self, callback: "Callable[[], object]") -> None:
+    def call_after_fork(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` in each forked child, if the system can fork."""
 
-    def start_detached(self, command: "Sequence[str]") -> int:
+    def start_detached(self, command: Sequence[str]) -> int:
         """Start a program that outlives this process and its terminal, and return its id.
 
         The program has no window and no input, and its output is discarded.
         """
 
-    def stop_child(self, child: "Popen[bytes]") -> None:
+    def stop_child(self, child: Popen[bytes]) -> None:
         """Send `Signal.TERMINATE` to a child, which ends at once if it has no handler yet.
 
         Use this instead of ``Popen.terminate``, which kills the process on Windows.
         """
 
-    def start_worker(self, command: "Sequence[str]") -> "tuple[Popen[bytes], int]":
+    def start_worker(self, command: Sequence[str]) -> tuple[Popen[bytes], int]:
         """Start a child with unbuffered pipes for its input and output.
 
         Also returns the descriptor of a pipe with its error output, which the caller closes.
@@ -89,7 +87,7 @@ class Processes(Protocol):
         input, so that it does not outlive this process.
         """
 
-    def read_from_worker(self, worker: "Popen[bytes]", size: int, timeout_s: float) -> bytes:
+    def read_from_worker(self, worker: Popen[bytes], size: int, timeout_s: float) -> bytes:
         """Read up to ``size`` bytes of a worker's output. An empty result means that it exited.
 
         Raises:

@@ -24,7 +24,7 @@ class Terminal(Protocol):
     def can_prompt(self) -> bool:
         """Whether a hidden prompt reaches the user, even if standard input is redirected."""
 
-    def may_block(self, file: "FileIO") -> bool:
+    def may_block(self, file: FileIO) -> bool:
         """Whether a read can wait for another program, as with a pipe in blocking mode."""
 
     def wait_for_input(self, descriptor: int, timeout_s: float) -> bool:

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Literal, Protocol, TypeAlias
+from typing import Literal, Protocol
 
-DirectoryKind: TypeAlias = Literal["config", "data", "state"]
+type DirectoryKind = Literal["config", "data", "state"]
 """The purpose of a directory: settings and logins, a node's data, or sync records and caches."""
 
 

@@ -16,7 +16,7 @@ _USER_ATTRIBUTES: Final = "user."
 def get_attribute(target: StrPath | int, name: str) -> bytes | None:
     try:
         return os.getxattr(target, name)
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return None
 
 
@@ -33,7 +33,7 @@ def remove_attribute(target: StrPath | int, name: str) -> None:
 def list_attributes(target: StrPath | int) -> list[str]:
     try:
         return os.listxattr(target)
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         return []
 
 

@@ -75,7 +75,7 @@ class Session:
         for _ in range(REQUESTS_PER_TURN):
             try:
                 size = os.readv(self._descriptor, (self._buffer,))
-            except (BlockingIOError, FileNotFoundError):  # the latter: a request was withdrawn
+            except BlockingIOError, FileNotFoundError:  # the latter: a request was withdrawn
                 return
             except OSError as error:
                 self._failure = None if error.errno in _DISCONNECTED else error

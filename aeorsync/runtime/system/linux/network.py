@@ -50,7 +50,7 @@ def delivery_status(sock: socket.socket) -> DeliveryStatus:
     try:
         info = sock.getsockopt(socket.IPPROTO_TCP, _TCP_INFO, _INFO.size)
         retransmits, unacked, silent_ms, acked_bytes, unsent = _INFO.unpack(info)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return DeliveryStatus()
     return DeliveryStatus(
         acked_bytes,
@@ -117,7 +117,7 @@ def find_default_gateway() -> IPv4Address | None:
         return posix.find_default_gateway()
     try:
         return gateway_in_linux_routes(_ROUTES.read_text("ascii", errors="replace"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -67,7 +67,7 @@ def _syncfs(descriptor: int) -> int:
 
 
 @cache
-def _find_libc_function(name: str) -> "_NamedFuncPointer | None":
+def _find_libc_function(name: str) -> _NamedFuncPointer | None:
     """Return a system call that Python does not offer; None where the system lacks it."""
     call: _NamedFuncPointer | None = getattr(ctypes.CDLL(None, use_errno=True), name, None)
     if call is None:

@@ -161,7 +161,7 @@ def _install_handler(wait: Callable[[str], None]) -> _SignalAction:
     """
     previous = _SignalAction()
 
-    def handle(number: int, info: "ctypes._Pointer[_SignalInfo]", _context: int) -> None:
+    def handle(number: int, info: ctypes._Pointer[_SignalInfo], _context: int) -> None:
         try:
             path = _find_blocked_index(info.contents)
             if path is None:

@@ -47,7 +47,7 @@ def delivery_status(sock: socket.socket) -> DeliveryStatus:
     try:
         info = sock.getsockopt(socket.IPPROTO_TCP, _TCP_CONNECTION_INFO, _INFO.size)
         buffered, sent, sent_again = _INFO.unpack(info)
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return DeliveryStatus()
     if sent_again > sent:
         fallbacks.record("TCP_CONNECTION_INFO", "its counters contradict each other")

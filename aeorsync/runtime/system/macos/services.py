@@ -143,7 +143,7 @@ def _set_launch_agent_command(file: Path, command: list[str]) -> bool:
         is_ours = service_commands.normalize_command(
             service_commands.unit_command_line(agent["ProgramArguments"])
         ) == service_commands.normalize_command(service_commands.unit_command_line(command))
-    except (ExpatError, ValueError, LookupError, TypeError, AttributeError):
+    except ExpatError, ValueError, LookupError, TypeError, AttributeError:
         agent, is_ours = {}, False
     if is_ours and agent["ProgramArguments"] != command:
         service_commands.write_keeping_mode(

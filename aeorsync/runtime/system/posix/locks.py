@@ -30,7 +30,7 @@ class _RecordLocks:
     def try_lock(self, offset: int) -> bool:
         try:
             fcntl.lockf(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, offset)
-        except (PermissionError, BlockingIOError):
+        except PermissionError, BlockingIOError:
             return False
         return True
 
@@ -66,7 +66,7 @@ def is_byte_locked(descriptor: int, offset: int, *, or_later: bool = False) -> b
     os.lseek(descriptor, offset, os.SEEK_SET)
     try:
         os.lockf(descriptor, os.F_TEST, _TO_END_OF_FILE if or_later else 1)
-    except (PermissionError, BlockingIOError):
+    except PermissionError, BlockingIOError:
         return True
     return False
 

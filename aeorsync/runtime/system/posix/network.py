@@ -73,7 +73,7 @@ def prepare_listener(
     listener.bind(address)
 
 
-async def accept_connections(listener: socket.socket) -> AsyncGenerator[socket.socket, None]:
+async def accept_connections(listener: socket.socket) -> AsyncGenerator[socket.socket]:
     loop = asyncio.get_running_loop()
     while True:
         try:
@@ -131,7 +131,7 @@ def find_default_gateway() -> IPv4Address | None:
             _ROUTE_COMMAND, capture_output=True, text=True, check=False, timeout=5
         )
         return gateway_in_bsd_route(result.stdout)
-    except (OSError, ValueError, subprocess.TimeoutExpired):
+    except OSError, ValueError, subprocess.TimeoutExpired:
         return None
 
 

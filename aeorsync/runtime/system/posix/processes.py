@@ -9,14 +9,13 @@ import select
 import signal as signals
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from aeorsync.runtime.system.interface.processes import Signal
 
 if TYPE_CHECKING:
     from subprocess import Popen
 
-T = TypeVar("T")
 
 _NUMBERS: Final = {
     Signal.INTERRUPT: signals.SIGINT,
@@ -28,7 +27,7 @@ _WORKER_NICENESS: Final = 10
 a busy machine."""
 
 
-def run(main: Coroutine[Any, Any, T]) -> T:
+def run[T](main: Coroutine[Any, Any, T]) -> T:
     import uvloop  # noqa: PLC0415
 
     return uvloop.run(main)
@@ -109,11 +108,11 @@ def start_detached(command: Sequence[str]) -> int:
     ).pid
 
 
-def stop_child(child: "Popen[bytes]") -> None:
+def stop_child(child: Popen[bytes]) -> None:
     child.terminate()
 
 
-def start_worker(command: Sequence[str]) -> "tuple[Popen[bytes], int]":
+def start_worker(command: Sequence[str]) -> tuple[Popen[bytes], int]:
     from subprocess import PIPE, Popen  # noqa: PLC0415
 
     reader, writer = os.pipe()
@@ -127,7 +126,7 @@ def start_worker(command: Sequence[str]) -> "tuple[Popen[bytes], int]":
         os.close(writer)
 
 
-def read_from_worker(worker: "Popen[bytes]", size: int, timeout_s: float) -> bytes:
+def read_from_worker(worker: Popen[bytes], size: int, timeout_s: float) -> bytes:
     assert worker.stdout is not None  # noqa: S101  # for the type checker
     source = worker.stdout.fileno()
     waiting = select.poll()

@@ -104,7 +104,7 @@ def require_success(*words: str, given: str = "") -> None:
         raise ServiceError(f"{words[0]} failed: {message}")
 
 
-def run_program(*words: str, given: str = "") -> "subprocess.CompletedProcess[str] | None":
+def run_program(*words: str, given: str = "") -> subprocess.CompletedProcess[str] | None:
     """Run a system program. Returns None if it is missing or times out."""
     program = shutil.which(words[0])
     if program is None:
@@ -119,7 +119,7 @@ def run_program(*words: str, given: str = "") -> "subprocess.CompletedProcess[st
             timeout=_COMMAND_TIMEOUT_S,
             check=False,
         )
-    except (OSError, subprocess.SubprocessError):
+    except OSError, subprocess.SubprocessError:
         return None
 
 

@@ -25,7 +25,7 @@ def name_of(user_id: int) -> str | None:
 
     try:
         return pwd.getpwuid(user_id).pw_name
-    except (KeyError, OverflowError):
+    except KeyError, OverflowError:
         return None
 
 
@@ -53,7 +53,7 @@ def has_display(environment: Mapping[str, str]) -> bool:
 
 
 def default_directory(
-    kind: "DirectoryKind", environment: Mapping[str, str] | None = None
+    kind: DirectoryKind, environment: Mapping[str, str] | None = None
 ) -> Path | None:
     try:
         home = Path.home() if environment is None else environment.get("HOME")

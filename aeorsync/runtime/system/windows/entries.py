@@ -153,7 +153,7 @@ def stat_path(
     try:
         with handles.open_raw(location, 0, handles.NO_FOLLOW | handles.NO_RECALL) as handle:
             found = stat_handle(handle)
-    except (PermissionError, FileInUseError):
+    except PermissionError, FileInUseError:
         # Some entries cannot be opened at all, such as the paging file.
         listed = _stat_from_listing(location)
         if listed is None:

@@ -16,7 +16,7 @@ import sys
 import time
 from collections.abc import Callable
 from ctypes import wintypes
-from typing import Final, NamedTuple, Self, TypeVar
+from typing import Final, NamedTuple, Self
 
 from aeorsync.runtime.system.interface.files import FileInUseError, ImpossibleNameError, StrPath
 from aeorsync.runtime.system.windows import native
@@ -24,7 +24,6 @@ from aeorsync.runtime.system.windows.names import name_error
 
 assert sys.platform == "win32"  # noqa: S101 - for the type checker
 
-T = TypeVar("T")
 
 # Access rights. For a directory, the first three mean listing, adding files and adding folders.
 READ_DATA: Final = 0x1
@@ -200,7 +199,7 @@ def _require_possible(names: list[str], path: str) -> None:
             raise ImpossibleNameError(errno.EINVAL, message, path)
 
 
-def retry_in_use(attempt: Callable[[], T]) -> T:
+def retry_in_use[T](attempt: Callable[[], T]) -> T:
     """Repeat a call for a second while its file is in use. Virus scanners hold new files."""
     for seconds in _RETRY_PAUSES_S:
         try:
@@ -272,7 +271,7 @@ def open_data(
     return served
 
 
-def with_access(handle: int, access: int, use: Callable[[int], T]) -> T:
+def with_access[T](handle: int, access: int, use: Callable[[int], T]) -> T:
     """Call ``use`` with a handle, or with a second one for the file if it lacks a right."""
     try:
         return use(handle)

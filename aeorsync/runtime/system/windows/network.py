@@ -136,7 +136,7 @@ def prepare_listener(
         listener.bind(address)
 
 
-async def accept_connections(listener: socket.socket) -> AsyncGenerator[socket.socket, None]:
+async def accept_connections(listener: socket.socket) -> AsyncGenerator[socket.socket]:
     loop = asyncio.get_running_loop()
     stopped, stop = socket.socketpair()
     # Closing ``stop`` ends the thread's wait, and then the executor joins the thread.

@@ -37,8 +37,6 @@ from aeorsync.runtime.system.windows.signals import (
 assert sys.platform == "win32"  # noqa: S101 - for the type checker
 
 
-T = TypeVar("T")
-
 _MAX_DESCRIPTORS: Final = 8192
 """The fixed limit of the C runtime. Sockets do not count toward it."""
 _STDERR_PIPE_SIZE: Final = 64 << 10
@@ -108,7 +106,7 @@ class _ProcessEntry(ctypes.Structure):
 _worker_limits: Final = _JobLimits()
 
 
-def run(main: Coroutine[Any, Any, T]) -> T:
+def run[T](main: Coroutine[Any, Any, T]) -> T:
     return asyncio.run(main)
 
 
@@ -141,7 +139,7 @@ def start_detached(command: Sequence[str]) -> int:
         return start(creationflags=flags).pid
 
 
-def stop_child(child: "Popen[bytes]") -> None:
+def stop_child(child: Popen[bytes]) -> None:
     if child.poll() is not None:
         return
     pids = [child.pid]
@@ -194,7 +192,7 @@ def _open_process(pid: int, access: int) -> Iterator[int]:
         _winapi.CloseHandle(process)
 
 
-def start_worker(command: Sequence[str]) -> "tuple[Popen[bytes], int]":
+def start_worker(command: Sequence[str]) -> tuple[Popen[bytes], int]:
     read_handle, write_handle = _winapi.CreatePipe(None, _STDERR_PIPE_SIZE)
     reader = msvcrt.open_osfhandle(read_handle, os.O_RDONLY | os.O_NOINHERIT)
     writer = msvcrt.open_osfhandle(write_handle, os.O_WRONLY | os.O_NOINHERIT)
@@ -243,7 +241,7 @@ def _set_limits(job: int | None, limits: _JobLimits) -> None:
     _set_job_information(job, _EXTENDED_LIMIT_INFORMATION, ctypes.byref(limits), size)
 
 
-def read_from_worker(worker: "Popen[bytes]", size: int, timeout_s: float) -> bytes:
+def read_from_worker(worker: Popen[bytes], size: int, timeout_s: float) -> bytes:
     assert worker.stdout is not None  # noqa: S101 - for the type checker
     timed_out = threading.Event()
 

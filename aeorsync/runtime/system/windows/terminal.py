@@ -48,7 +48,7 @@ class _RedirectedStream(io.FileIO):
     def isatty(self) -> bool:
         return False
 
-    def write(self, data: "ReadableBuffer", /) -> int:
+    def write(self, data: ReadableBuffer, /) -> int:
         try:
             return super().write(data)
         except OSError as error:

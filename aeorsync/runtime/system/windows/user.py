@@ -76,7 +76,7 @@ def has_display(environment: Mapping[str, str]) -> bool:
 
 
 def default_directory(
-    kind: "DirectoryKind", environment: Mapping[str, str] | None = None
+    kind: DirectoryKind, environment: Mapping[str, str] | None = None
 ) -> Path | None:
     # Not the roaming profile: sync records and sealed keys belong to one machine.
     variables = os.environ if environment is None else environment

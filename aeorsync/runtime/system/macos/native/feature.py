@@ -15,7 +15,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from functools import cache
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from aeorsync.runtime.system import fallbacks
 from aeorsync.runtime.system.interface.files import FileDescriptor, posix_error
@@ -25,25 +25,23 @@ _TRANSIENT_ERRNOS: Final = frozenset(
     (errno.EDQUOT, errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOSPC)
 )
 
-_Calls = TypeVar("_Calls")
-
 
 class SelfCheckError(Exception):
     """A native function is missing, or did not behave as documented."""
 
 
-class NativeFeature(Generic[_Calls]):
+class NativeFeature[Calls]:
     """A group of native calls that is used only after its self-check has passed."""
 
-    def __init__(self, name: str, load_and_check: Callable[[], _Calls]) -> None:
+    def __init__(self, name: str, load_and_check: Callable[[], Calls]) -> None:
         """Declare a feature. Nothing is loaded before the first call of `load`."""
         self.name = name
         self._load_and_check = load_and_check
-        self._calls: _Calls | None = None
+        self._calls: Calls | None = None
         self._is_decided = False
         self._lock = threading.Lock()
 
-    def load(self) -> _Calls | None:
+    def load(self) -> Calls | None:
         """Return the checked calls, or None if the caller must use its fallback."""
         if not self._is_decided:
             with self._lock:
@@ -81,7 +79,7 @@ def bind(
     """Return a C function with the given signature. Fail the self-check if it is missing."""
     try:
         function = load_library(library)[name]
-    except (OSError, AttributeError):
+    except OSError, AttributeError:
         raise SelfCheckError(f"the system lacks {name}") from None
     function.restype = result
     function.argtypes = parameters

@@ -10,7 +10,7 @@ from ctypes import POINTER, c_char_p, c_double, c_long, c_size_t, c_ubyte, c_uin
 from ctypes import c_void_p as pointer
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from aeorsync.runtime.system.macos.native.feature import (
     NativeFeature,
@@ -53,7 +53,7 @@ class Event(NamedTuple):
     is_write: bool
 
 
-Listener: TypeAlias = Callable[[list[Event]], None]
+type Listener = Callable[[list[Event]], None]
 _listeners: Final[dict[int, Listener]] = {}
 
 
