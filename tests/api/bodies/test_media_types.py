@@ -39,6 +39,23 @@ def test_missing_or_generic_media_type_is_guessed_from_the_file_name(
     assert content_type(stated, name, b"\0") == kept
 
 
+@pytest.mark.parametrize(
+    ("name", "kept"),
+    [
+        ("a.ai", "application/postscript"),
+        ("a.avi", "video/x-msvideo"),
+        ("a.exe", UNKNOWN),
+        ("a.js", "application/javascript"),
+        ("a.wav", "audio/x-wav"),
+        ("a.toml", "text/plain"),
+        ("a.yaml", "text/plain"),
+    ],
+)
+def test_the_version_of_python_causes_no_false_conflict(name: str, kept: str) -> None:
+    """Equal uploads to two nodes are in conflict if the nodes guess different types."""
+    assert content_type(None, name, b"text") == kept
+
+
 def test_first_bytes_distinguish_text_from_binary_without_type_or_extension() -> None:
     full = b"a" * HEAD_SIZE
     cut = [full[at:] + "😀".encode() for at in (1, 2, 3)]
