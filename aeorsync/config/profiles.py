@@ -29,7 +29,7 @@ from aeorsync.core.auth.fingerprints import STORED_AUTHORITIES
 from aeorsync.core.regexes import lazy_regex
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError, StartupError
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, presence
 from aeorsync.runtime.system import files, user
 
 DEFAULT_PROFILE: Final = "default"
@@ -146,7 +146,7 @@ class Profiles:
             raise config_error(
                 f"cannot store the login because the home folder is unknown; set {HOME_VARIABLE}"
             )
-        for stored in sorted(self._ca_directory.glob("*.pem")):
+        for stored in sorted(presence.glob(self._ca_directory, "*.pem")):
             if _fingerprint_in(stored) == fingerprint:
                 return stored
         file = self._ca_directory / f"{fingerprint}.pem"

@@ -19,7 +19,7 @@ from aeorsync.config.values import Exit, RawValue, config_error
 from aeorsync.core.reconcile import Direction
 from aeorsync.core.text import decode_text
 from aeorsync.errors import BusyError, NotFoundError, StartupError
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, presence
 
 Document = MutableMapping[str, Any]
 _ATTEMPTS: Final = 3
@@ -161,7 +161,7 @@ def edit(change: Callable[[Document], None], file: Path | None = None) -> None:
 def _write(file: Path, content: bytes) -> None:
     try:
         durable.make_private_parent(file)
-        mode = file.stat().st_mode & 0o777 if file.exists() else 0o600
+        mode = file.stat().st_mode & 0o777 if presence.exists(file) else 0o600
         durable.write_atomically(file, content, mode=mode)
     except OSError as error:
         text = f"{file}: cannot be written: {error.strerror}; nothing was changed"

@@ -15,7 +15,7 @@ from aeorsync.core.modes import READ_BITS, missing_read_bits, restrict_mode
 from aeorsync.errors import AeorError, DeniedError, NotFoundError
 from aeorsync.folder.disk.root import RootGoneError, SafeRoot
 from aeorsync.folder.model.remote import RemoteScope, Server
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, presence
 from aeorsync.runtime.system import files
 from aeorsync.wire.blobs import CommitFolder, CommitRequest
 from aeorsync.wire.headers import format_mode
@@ -45,7 +45,7 @@ def create_local_top(folder: Path, closed: int) -> None:
     try:
         files.make_directory(folder, mode=mode, private=closed == READ_BITS)
     except FileExistsError:
-        if not folder.is_dir():
+        if not presence.is_dir(folder):
             raise
 
 

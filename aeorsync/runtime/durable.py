@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from aeorsync.runtime import randomness
+from aeorsync.runtime import presence, randomness
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import FileDescriptor, ModesUnsupportedError
 
@@ -37,14 +37,14 @@ def make_folders(path: Path, mode: int = 0o777) -> None:
 
     Nothing happens if it exists. ``mode`` is for the folder itself, and reduced by the umask.
     """
-    if path.is_dir():
+    if presence.is_dir(path):
         return
     if path.parent != path:  # a missing drive is its own parent
         make_folders(path.parent)
     try:
         files.make_directory(path, mode=mode, private=_is_private(mode))
     except OSError:
-        if not path.is_dir():
+        if not presence.is_dir(path):
             raise
     sync_folder(path.parent)
 

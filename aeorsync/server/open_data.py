@@ -46,7 +46,7 @@ from aeorsync.errors import (
     UnauthorizedError,
 )
 from aeorsync.remote.trust import load_trust
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, presence
 from aeorsync.runtime.clock import SystemClock, WallClock
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.progress import Progress
@@ -163,7 +163,7 @@ async def _open_folder(
         keys = await blocking.run(load_or_create_identity, settings, None)
         if settings.join:
             settings, dial = await _prepare_join(settings, settings.join, dial)
-        existed = folder.path.exists()
+        existed = presence.exists(folder.path)
         folder.create()
         try:
             granted = await _join_as_new_node(settings, folder, gate, port, dial)

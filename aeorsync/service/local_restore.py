@@ -55,7 +55,7 @@ from aeorsync.folder.model.remote import decode, is_folder
 from aeorsync.folder.plan import holds
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.session import FolderSync
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, presence
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.system import volumes
 from aeorsync.service.failures import sync_command
@@ -166,7 +166,7 @@ class LocalFolder:
     def inner_folders(self) -> list[Path]:
         """Return the other synced folders inside the restored path."""
         known = {Path(stored.local) for _, stored in user_registry().all()}
-        return sorted(one for one in known if self.path in one.parents and one.is_dir())
+        return sorted(one for one in known if self.path in one.parents and presence.is_dir(one))
 
     def read_hold(self, side: Side) -> tuple[set[str], set[str]]:
         """Return the files of a side's hold in the restored path, and all other held files."""
@@ -283,7 +283,9 @@ class LocalFolder:
         path = self._restored_path
         if not path:
             return False
-        is_directory = self.path.is_dir() or is_folder(decode(ledger.pending_at(path) or b""))
+        is_directory = presence.is_dir(self.path) or is_folder(
+            decode(ledger.pending_at(path) or b"")
+        )
         rules = Ignore.parse(self.folder.include, self.folder.exclude)
         with SafeRoot(self.folder.local, ledger.journal.tag or "") as root:
             return PathFilter(root, rules).ignores(path, is_folder=is_directory)

@@ -36,7 +36,7 @@ from aeorsync.folder.ledger.registry import (
     StatusRecord,
     exclude_from_syncing,
 )
-from aeorsync.runtime import command_lines, durable, state_files
+from aeorsync.runtime import command_lines, durable, presence, state_files
 from aeorsync.runtime.command_lines import MountNames
 from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import locks
@@ -190,7 +190,7 @@ class MountPoint:
     def states(self) -> list[MountState]:
         """Return what has been mounted here, the latest first."""
         found = []
-        for file in self._folder.glob(f"*/{_SETTINGS_FILE}"):
+        for file in presence.glob(self._folder, f"*/{_SETTINGS_FILE}"):
             try:
                 if settings := state_files.read_json(file, MountSettings):
                     found.append(MountState(file.parent, settings))
@@ -208,7 +208,7 @@ class MountPoint:
 
 def mount_points(home: Path) -> list[MountPoint]:
     """Return all mount points in a state directory."""
-    return [MountPoint(lock.parent) for lock in home.glob(f"{_MOUNTS}/*/{_LOCK_FILE}")]
+    return [MountPoint(lock.parent) for lock in presence.glob(home, f"{_MOUNTS}/*/{_LOCK_FILE}")]
 
 
 def mount_states(home: Path) -> list[MountState]:
@@ -268,7 +268,7 @@ def remove_tree(directory: Path) -> None:
 
     for parent, names, _ in os.walk(directory):
         for inner in (Path(parent, name) for name in names):
-            if not inner.is_symlink():
+            if not presence.is_symlink(inner):
                 inner.chmod(_DIRECTORY_MODE)
     with suppress(FileNotFoundError):
         shutil.rmtree(directory)

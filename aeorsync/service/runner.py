@@ -49,7 +49,7 @@ from aeorsync.folder.plan.holds import MassDeletionError
 from aeorsync.folder.session import FolderSync
 from aeorsync.folder.top_directory import create_local_top, fetch_closed_bits
 from aeorsync.remote.bandwidth import BandwidthLimit
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, presence
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.concurrency.task_group import task_group
 from aeorsync.runtime.system import files
@@ -335,7 +335,7 @@ class FolderRunner:
                     await blocking.run(self._mark_folder_private)
                 # Before the first pass, which drops the records that a warning is based on.
                 for inner in self._inner_private:
-                    if await blocking.run(inner.is_dir):
+                    if await blocking.run(presence.is_dir, inner):
                         await blocking.run(self._write_private_marker, inner)
                 # Before checking for overlaps, so that one of two concurrent starts sees the
                 # other.
@@ -532,7 +532,7 @@ class FolderRunner:
 
     def _must_create_folder(self) -> bool:
         # Only before the first sync: later, a missing folder means an unmounted disk.
-        return not (self._record.has_ledger or self._folder.local.is_dir())
+        return not (self._record.has_ledger or presence.is_dir(self._folder.local))
 
     def _create_folder_and_record(self, closed: int) -> None:
         """Create the folder and its record before the first sync."""
@@ -542,7 +542,7 @@ class FolderRunner:
                 self._folder.local.parent.mkdir(parents=True, exist_ok=True)
                 create_local_top(self._folder.local, closed)
         except FileExistsError as error:
-            if self._folder.local.is_symlink() and not self._folder.local.exists():
+            if presence.is_symlink(self._folder.local) and not presence.exists(self._folder.local):
                 target = self._folder.local.readlink()
                 text = (
                     f"{self._folder.local} points to {target}, which does not exist: is its "

@@ -22,7 +22,7 @@ from aeorsync.core.merge import visible_versions
 from aeorsync.core.paths import ROOT, TreePath, from_key, to_key
 from aeorsync.core.versions import Content, contents_of, decode_entry
 from aeorsync.errors import CorruptError
-from aeorsync.runtime import databases
+from aeorsync.runtime import databases, presence
 from aeorsync.runtime.clock import WallClock
 from aeorsync.runtime.system import files
 from aeorsync.storage.repository import Repository
@@ -109,7 +109,9 @@ class ChunkIndex:
 
     def exists(self) -> bool:
         """Whether the index has been created."""
-        return self._database is not None or (self._path is not None and self._path.exists())
+        return self._database is not None or (
+            self._path is not None and presence.exists(self._path)
+        )
 
     def filter_readable(
         self, access: Access, ids: Sequence[bytes], now_ms: int

@@ -29,7 +29,7 @@ from aeorsync.errors import (
     StartupError,
     UnavailableError,
 )
-from aeorsync.runtime import command_lines, randomness, state_files
+from aeorsync.runtime import command_lines, presence, randomness, state_files
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import sync_folder, write_atomically
 from aeorsync.runtime.progress import Progress, ignore_progress
@@ -104,13 +104,13 @@ class DataFolder:
     @property
     def is_new(self) -> bool:
         """Whether no node has used this folder yet."""
-        return not (self.path / _DATABASE).exists()
+        return not presence.exists(self.path / _DATABASE)
 
     @property
     def is_backup(self) -> bool:
         """Whether this is a backup of any format, or an unfinished restore or move."""
         marker = self.path / BACKUP_MARKER
-        if not marker.is_file():
+        if not presence.is_file(marker):
             return False
         with marker.open("rb") as file:  # it may be a large file of the user's
             return file.read(16) == b"aeorsync backup "
@@ -170,14 +170,14 @@ class DataFolder:
         is_there = self._exists()
         for link in (path, path / "packs"):
             with suppress(OSError):  # access errors are reported below
-                if os.path.lexists(link) and not link.exists():  # a symlink or a junction
+                if os.path.lexists(link) and not presence.exists(link):  # a symlink or a junction
                     raise _not_ready_error(
                         f"{link} points to {link.readlink()}, which does not exist; nothing "
                         "was changed. Connect and mount its disk. If the data is lost, use "
                         "`aeorsync backup restore`, or create that folder to start without it"
                     )
         if not is_there:
-            if not path.parent.is_dir():
+            if not presence.is_dir(path.parent):
                 raise _not_ready_error(
                     f"{path.parent} does not exist; create it, mount its disk, or choose "
                     "another folder"
@@ -185,7 +185,7 @@ class DataFolder:
             if not os.access(path.parent, os.W_OK | os.X_OK):
                 raise _unusable_data_error(f"{path.parent} cannot be written to by this user")
             return
-        if not path.is_dir():
+        if not presence.is_dir(path):
             raise _unusable_data_error(f"{path} is not a folder; choose another with -D")
         if volumes.space(path).is_read_only:
             raise _not_ready_error(f"{path} is on a read-only file system")
@@ -207,7 +207,7 @@ class DataFolder:
 
     def _exists(self) -> bool:
         try:
-            return self.path.exists()
+            return presence.exists(self.path)
         except OSError as error:
             raise _not_ready_error(f"{self.path} cannot be accessed: {error.strerror}") from error
 
@@ -216,7 +216,7 @@ class DataFolder:
         with suppress(PermissionError):  # `check_usable` reports it
             if self.is_new:
                 self._check_database_present()
-                if (self.path / "ledger.sqlite3").exists():
+                if presence.exists(self.path / "ledger.sqlite3"):
                     raise self.shared_store_error()
                 raise _unusable_data_error(
                     f"no node has its data in {self.path}; nothing was changed. Specify the "
@@ -235,7 +235,7 @@ class DataFolder:
     def _check_database_present(self) -> None:
         """Check that the database is not missing or empty while there are packs with chunks."""
         database, packs = self.path / _DATABASE, self.path / "packs"
-        if database.exists() and database.stat().st_size:
+        if presence.exists(database) and database.stat().st_size:
             return
         try:
             location = state_files.read(self.path / _MOVED, bytes.decode)
@@ -249,8 +249,8 @@ class DataFolder:
                 f"the data that was in {self.path} has been moved to {location}; start the "
                 "node there, and specify another folder with -D"
             )
-        if any(pack.stat().st_size > len(MAGIC) for pack in packs.glob("*.pack")):
-            word = "empty" if database.exists() else "gone"
+        if any(pack.stat().st_size > len(MAGIC) for pack in presence.glob(packs, "*.pack")):
+            word = "empty" if presence.exists(database) else "gone"
             raise _unusable_data_error(
                 f"{database} is {word}, but the folder contains a node's data; {REMEDY}"
             )
@@ -279,7 +279,7 @@ class DataFolder:
     @property
     def has_key(self) -> bool:
         """Whether this folder has a signing key."""
-        return (self.path / "signing.key").exists()
+        return presence.exists(self.path / "signing.key")
 
     def read_signing_key(self) -> SigningKey:
         """Return the signing key in this folder."""

@@ -17,7 +17,7 @@ import msgspec
 
 from aeorsync.core.auth.rotation import NODE_KEY_SIZE, Cleanup, Rotation
 from aeorsync.errors import StartupError
-from aeorsync.runtime import randomness, state_files
+from aeorsync.runtime import presence, randomness, state_files
 from aeorsync.runtime.durable import sync_folder, write_atomically
 from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import files
@@ -185,7 +185,7 @@ class RotationFiles:
             self._remove(self._folder / name)
 
     def _remove(self, path: Path) -> None:
-        if path.exists():
+        if presence.exists(path):
             files.remove(path)
             sync_folder(self._folder)
 

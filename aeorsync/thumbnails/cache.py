@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.errors import UnavailableError
+from aeorsync.runtime import presence
 
 FOLDER_NAME: Final = "thumbnails"
 MAX_BYTES: Final = 1_000_000_000
@@ -63,7 +64,9 @@ class ThumbnailCache:
 
     def keep_only(self, content_hashes: Iterable[str]) -> None:
         """Remove the thumbnails of all other contents. An empty cache does not read the hashes."""
-        hashes = {path: path.name.partition("-")[0] for path in self._folder.glob("*.jpg")}
+        hashes = {
+            path: path.name.partition("-")[0] for path in presence.glob(self._folder, "*.jpg")
+        }
         if unused := set(hashes.values()):
             unused.difference_update(content_hashes)
             with self._lock:
@@ -78,7 +81,7 @@ class ThumbnailCache:
             self.generation += 1
             self._sizes = None
             shutil.rmtree(self._folder, ignore_errors=True)
-            if self._folder.exists():
+            if presence.exists(self._folder):
                 raise UnavailableError(f"the thumbnails in {self._folder} cannot be removed")
 
     def _load_sizes(self) -> OrderedDict[str, int]:

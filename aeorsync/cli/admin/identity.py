@@ -22,7 +22,7 @@ from aeorsync.cli.setting_option import DataFolderOption, setting_option
 from aeorsync.config.settings import Exit, load
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import StartupError
-from aeorsync.runtime import command_lines
+from aeorsync.runtime import command_lines, presence
 
 commands = Commands()
 _OwnDataOption = Annotated[
@@ -127,7 +127,7 @@ def export_key(
         print(exported.to_json() if as_json else exported.to_text())  # noqa: T201
         return
     target = Path(output)
-    if target.exists():
+    if presence.exists(target):
         raise UsageError(f"{target} exists; choose a new name")
     try:
         write_atomically(target, exported.to_text().encode() + b"\n", mode=0o600)

@@ -24,6 +24,7 @@ from aeorsync.core.labels import name_choices
 from aeorsync.core.plurals import format_count, join_first
 from aeorsync.core.times import utc_datetime
 from aeorsync.errors import AeorError
+from aeorsync.runtime import presence
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import files
@@ -154,7 +155,7 @@ def render_root_key(root_key: str) -> list[Text]:
 
 def replace_root_key_file(folder: DataFolder, root_key: str) -> None:
     """Write a new root key to ``root.key``, unless the owner has removed that file."""
-    if folder.root_key_path.exists():
+    if presence.exists(folder.root_key_path):
         write_atomically(folder.root_key_path, f"{root_key}\n".encode())
         files.restore_ownership(folder.path, [folder.root_key_path])
 

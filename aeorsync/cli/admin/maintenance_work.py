@@ -26,7 +26,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.paths import SYSTEM
 from aeorsync.core.plurals import format_count
 from aeorsync.errors import BadRequestError, CorruptError, NotFoundError, StartupError
-from aeorsync.runtime import log
+from aeorsync.runtime import log, presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.progress import Progress as Tell
@@ -193,7 +193,7 @@ def _open_repository(folder: DataFolder, *, importing: bool = False) -> Iterator
         repair_marker(folder.path)
     else:
         folder.check_initialized()
-    was_there = folder.path.exists()
+    was_there = presence.exists(folder.path)
     folder.create()
     try:
         with closing(_open_unlocked_repository(folder)) as repository:

@@ -14,7 +14,7 @@ from aeorsync.config.settings import Exit, Settings
 from aeorsync.config.values import config_error
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, BusyError, StartupError
-from aeorsync.runtime import command_lines, log
+from aeorsync.runtime import command_lines, log, presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.shared_location import SharedStoreLocation
 from aeorsync.server.open_shared import open_shared_store, require_shared_store_support
@@ -157,7 +157,7 @@ def _require_accepted_signing_key(source: MovableStore, key: SigningKey, file: P
 
 def _create_identity_file(file: Path, key: SigningKey) -> str | None:
     """Write the identity file if there is none; return the root key that was made for it."""
-    if file.exists():
+    if presence.exists(file):
         return None
     text, record = new_root_key(SystemClock().now_ms())
     write_identity(file, Identity(key.to_text(), record))

@@ -36,7 +36,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.api_keys import KeyRecord
 from aeorsync.errors import CorruptError, DiskFullError, StartupError
-from aeorsync.runtime import log
+from aeorsync.runtime import log, presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.durable import make_folders, sync_folder, write_atomically
@@ -150,7 +150,7 @@ def _plan_restore(
 ) -> _RestorePlan:
     candidates = Path(origin.path).resolve(), default, new
     originals = {path for path in candidates if startable_database(path) == origin.database}
-    is_occupied = (new / "packs").exists() and not is_backup(new)
+    is_occupied = presence.exists(new / "packs") and not is_backup(new)
     # The service and the default location are never taken from another node. They are used if
     # they belong to this node, if an interrupted restore has retired the node that was there, or
     # if a service is wanted and no node can start there.
@@ -378,7 +378,7 @@ def _resolve_parents(path: Path) -> Path:
 
 def _is_abandoned(folder: Path, node: Path) -> bool:
     """Whether a folder was retired, and contains neither the node nor its backup."""
-    is_retired = DataFolder(folder).is_new and (folder / "meta.sqlite3.moved").is_file()
+    is_retired = DataFolder(folder).is_new and presence.is_file(folder / "meta.sqlite3.moved")
     if not is_retired or node.is_relative_to(folder):
         return False
     try:
@@ -496,7 +496,7 @@ def _make_default(new: Path) -> None:
     link = app_directory("XDG_DATA_HOME")
     if link.resolve() == new:
         return
-    is_real_folder = link.exists() and link.resolve() == _resolve_parents(link)
+    is_real_folder = presence.exists(link) and link.resolve() == _resolve_parents(link)
     if is_real_folder:
         _set_aside(link)
     switch_data_link(new)

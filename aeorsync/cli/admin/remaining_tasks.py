@@ -8,6 +8,7 @@ from typing import Final
 
 from rich.text import Text
 
+from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.storage.data_folder import DataFolder
@@ -69,7 +70,7 @@ def list_tasks(
     tasks.append(
         "Have weak passwords and passphrases changed, because the lost data lets them be guessed."
     )
-    if folder.certificate_path.exists():
+    if presence.exists(folder.certificate_path):
         tasks.append("Remove the old certificate authority from browsers and phones that have it.")
     return [*tasks, "Make a new backup. Restoring an older one brings the old key back."]
 

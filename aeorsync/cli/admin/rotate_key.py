@@ -32,7 +32,7 @@ from aeorsync.core.auth.rotation import (
 )
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import AeorError, StartupError, UnavailableError
-from aeorsync.runtime import log, randomness
+from aeorsync.runtime import log, presence, randomness
 from aeorsync.runtime.clock import SystemClock, sleep
 from aeorsync.runtime.command_lines import command_line
 from aeorsync.runtime.redact import escape_unprintable
@@ -86,7 +86,7 @@ def rotate_key(data: Path, options: RotateOptions) -> None:
     log.set_up("pretty", level=logging.WARNING)  # else it would go to standard output
     folder, files = DataFolder(data), RotationFiles(data)
     # Every node creates ledger.sqlite3 when it starts, wherever its key and its store are.
-    if not folder.has_key and (data / "ledger.sqlite3").exists():
+    if not folder.has_key and presence.exists(data / "ledger.sqlite3"):
         raise StartupError(_KEY_ELSEWHERE_MESSAGE.format(data=data), Exit.DATA_UNUSABLE)
     folder.check_initialized()
     old = folder.read_signing_key()
@@ -247,7 +247,7 @@ def _refresh_known_nodes(
 ) -> KnownNodes:
     """Return what a node knows of the others. For a stopped node, update that record first."""
     files = RotationFiles(folder.path)
-    if files.pending_path.exists():
+    if presence.exists(files.pending_path):
         raise _unfinished_rotation_error()
     known = files.read_known_nodes()
     if repository is not None:

@@ -20,6 +20,7 @@ from aeorsync.cli.server_options import ServerOptions
 from aeorsync.cli.synced_paths import find_local_path
 from aeorsync.client.model import ConflictVersion
 from aeorsync.core.paths import ROOT, parse
+from aeorsync.runtime import presence
 from aeorsync.runtime.system import files
 
 
@@ -43,7 +44,7 @@ def resolve_conflict_path(text: str, server: ServerOptions) -> ServerPath:
         return resolve_path(text, server)
     node = server_of_synced_folder(found.status, server)
     path = parse(found.path)
-    if found.status.scope.is_home and not found.local.is_file():
+    if found.status.scope.is_home and not presence.is_file(found.local):
         node = replace(node, is_home=True)
         if path == found.status.current_path:
             path = ROOT
@@ -63,9 +64,9 @@ def version_in_local_file(
 
 
 def _content_hash_or_target(file: Path) -> str | None:
-    if file.is_symlink():
+    if presence.is_symlink(file):
         return str(file.readlink())
-    if not file.is_file():
+    if not presence.is_file(file):
         return None
     with files.open_reader(file) as opened:
         return hash_open_file(opened).hex()

@@ -37,6 +37,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.core.auth.codes import InvitationCode
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.errors import StartupError, UnauthorizedError
+from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import join
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.server.open_data import join_before_first_start
@@ -105,7 +106,7 @@ def _node_settings(request: ServerRequest, redeemed: RedeemedCode | None = None)
 def _check_computer(folder: DataFolder, request: ServerRequest, *, is_repeated: bool) -> None:
     """Check what can be checked before the code is used up."""
     settings = _node_settings(request)
-    is_finished = folder.root_key_path.exists() and not is_repeated
+    is_finished = presence.exists(folder.root_key_path) and not is_repeated
     if is_finished and not folder.is_new:
         raise _existing_server_error(folder, "The code was not sent")
     has_begun = not folder.is_new or folder.reserved_node_id() is not None

@@ -16,7 +16,7 @@ from aeorsync.config.folders import parse_local
 from aeorsync.config.settings import Exit
 from aeorsync.config.values import CommandError, RawValue
 from aeorsync.config.xdg import app_directory, data_variable
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, presence
 from aeorsync.runtime.system import user, volumes
 from aeorsync.storage.data_folder import DataFolder
 
@@ -36,7 +36,7 @@ def choose_data_folder(
     default = app_directory("XDG_DATA_HOME")
     durable.make_private_parent(default)
     text = requested or data_variable()
-    if not text and may_ask and not default.exists():
+    if not text and may_ask and not presence.exists(default):
         free = format_size(volumes.space(default.parent).free)
         question = f"Where should the server keep its data?\n[{default}, {free} free]"
         text = typer.prompt(question, default="", show_default=False, err=True).strip()

@@ -14,6 +14,7 @@ from aeorsync.core.paths import TreePath
 from aeorsync.errors import DeniedError, NotFoundError
 from aeorsync.folder.local_checks.linked_folders import find_linked_folder
 from aeorsync.folder.model.remote import RemoteScope
+from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import command_line
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ def replacing_link(local: Path, node: TargetNode, path: TreePath) -> Iterator[No
         CommandError: Another symlink has that path, or ``local`` may lead through the link.
     """
     link = _find_local_link(local, node, path)
-    if link is not None and local.is_symlink():
+    if link is not None and presence.is_symlink(local):
         raise UsageError(
             f"{local} is a symlink, and the folder would replace the link {link}; nothing was "
             f"sent. Add the folder itself: {command_line('add', local.resolve(), path)}"
@@ -53,7 +54,7 @@ def replacing_link(local: Path, node: TargetNode, path: TreePath) -> Iterator[No
     yield
     if link is not None:
         with suppress(OSError):  # a running client also deletes it
-            if link.is_symlink():
+            if presence.is_symlink(link):
                 link.unlink()
         print_notice(f"{local} takes the place of the link {link}.")
 

@@ -29,6 +29,7 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.scan.ignore import Ignore, PathFilter
 from aeorsync.folder.scan.scan import Scan
+from aeorsync.runtime import presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.compression import compress
 from aeorsync.wire.clones import MIN_PIECE_BYTES
@@ -48,7 +49,7 @@ class SizedFile(NamedTuple):
 
 def list_local_files(local: Path) -> list[SizedFile]:
     """Return the files that a first sync would look at. Blocking; changes nothing."""
-    if not local.is_dir():
+    if not presence.is_dir(local):
         return []
     with (
         TemporaryDirectory(prefix="aeorsync-plan-") as scratch,
@@ -103,7 +104,7 @@ def find_downloads(
         for file in remote
         if not any(is_inside(TreePath(file.path), TreePath(other)) for other in inner)
     ]
-    if not local.is_dir():
+    if not presence.is_dir(local):
         return files
     with SafeRoot(local, _NO_TAG) as root:
         rules = PathFilter(root, Ignore.parse())

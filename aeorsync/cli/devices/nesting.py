@@ -31,7 +31,7 @@ from aeorsync.errors import AeorError
 from aeorsync.folder.disk.identity import is_same_folder_at_new_path
 from aeorsync.folder.download.free_space import KeptFile
 from aeorsync.folder.model.remote import RemoteScope
-from aeorsync.runtime import clock
+from aeorsync.runtime import clock, presence
 from aeorsync.service.free_space import create_client, free_space
 from aeorsync.service.moved_paths import read_origin
 from aeorsync.service.selection import exclusion_pattern, select_subfolder
@@ -122,7 +122,7 @@ def relist_if_renamed(local: Path) -> SyncFolder | None:
     """If a path is the new name of a listed folder, list that folder by it and return it."""
     for folder in configured_folders():
         ledger = find_folder_record(folder).ledger
-        is_missing = ledger.exists() and not os.path.lexists(folder.local)
+        is_missing = presence.exists(ledger) and not os.path.lexists(folder.local)
         if is_missing and is_same_folder_at_new_path(ledger, folder.local, local):
             folders.require_no_overlap(folders.find_config_file(), local)
             settings_file.update(None, folder.local, local=str(local))
@@ -220,9 +220,11 @@ def separating(folder: SyncFolder) -> Iterator[set[Path]]:
     nested = list(find_nested(folder))
     for _, subfolder in nested:
         subfolder.select(is_synced=False)
-    copies = [(inner, subfolder) for inner, subfolder in nested if subfolder.local.exists()]
+    copies = [
+        (inner, subfolder) for inner, subfolder in nested if presence.exists(subfolder.local)
+    ]
     for inner, subfolder in copies:
-        if any(subfolder.local.glob("*")):
+        if any(presence.glob(subfolder.local, "*")):
             print_notice(f"{inner.local} takes the place of {subfolder.local}.")
     yield {subfolder.outer.local for _, subfolder in nested} - {folder.local}
     for _, subfolder in copies:

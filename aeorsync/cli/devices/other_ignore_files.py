@@ -28,6 +28,7 @@ from aeorsync.core.text import decode_text
 from aeorsync.errors import BadRequestError
 from aeorsync.folder.scan import patterns
 from aeorsync.folder.scan.ignore import IGNORE_FILE_NAME
+from aeorsync.runtime import presence
 from aeorsync.runtime.durable import write_atomically
 
 _UNTRANSLATABLE: Final = {
@@ -67,7 +68,7 @@ def _offer(source: Path, name: str, target: Path, *, assume_yes: bool) -> None:
     ``name`` is the key of the other tool's file in `_UNTRANSLATABLE`.
     """
     heading = f"# From {name}"
-    own_rules = decode_text(target.read_bytes()) if target.exists() else ""
+    own_rules = decode_text(target.read_bytes()) if presence.exists(target) else ""
     if heading in own_rules:  # the rules were taken over before
         return
     rules = list(_read_rules(source, name, target.parent, set()))

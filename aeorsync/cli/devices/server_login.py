@@ -19,7 +19,7 @@ from aeorsync.core.addresses import is_loopback_url
 from aeorsync.core.auth import tokens
 from aeorsync.core.auth.cluster_ca import get_cluster_ca
 from aeorsync.core.auth.fingerprints import fingerprint
-from aeorsync.runtime import state_files
+from aeorsync.runtime import presence, state_files
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.state_files import StateFileError
@@ -58,7 +58,7 @@ def sign_in_on_server(url: str, folder: DataFolder, *, name: str | None = None) 
 
 
 def _has_valid_root_key(url: str, folder: DataFolder, authority: Path | None) -> bool:
-    if not folder.root_key_path.exists():
+    if not presence.exists(folder.root_key_path):
         return False
     node = TargetNode(url, _read_root_key(url, folder), authority).at_exact_url()
     try:

@@ -16,7 +16,7 @@ from aeorsync.config import service_environment
 from aeorsync.config.services import location_variables
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
-from aeorsync.runtime import durable, state_files
+from aeorsync.runtime import durable, presence, state_files
 from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import services, user
 from aeorsync.runtime.system.interface.services import (
@@ -84,7 +84,7 @@ class MountService(msgspec.Struct, frozen=True):
 def mount_services() -> list[MountService]:
     """Return the services of all mounts, ordered by mount point."""
     found = []
-    for file in _mount_services_folder().glob("aeorsync-mount-*.json"):
+    for file in presence.glob(_mount_services_folder(), "aeorsync-mount-*.json"):
         try:
             if service := state_files.read_json(file, MountService):
                 found.append(service)
@@ -104,7 +104,7 @@ def _define_client(
     name: str, arguments: tuple[str, ...], codes: tuple[int, ...]
 ) -> ServiceDefinition:
     service = _define(name, arguments, codes)
-    if not (file := service_environment.file_path()).exists():
+    if not presence.exists(file := service_environment.file_path()):
         return service
     variables = (*service.variables, f"{service_environment.FILE_VARIABLE}={file}")
     return service._replace(variables=variables)

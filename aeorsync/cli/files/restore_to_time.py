@@ -33,6 +33,7 @@ from aeorsync.config.values import CommandError
 from aeorsync.core.plurals import format_count
 from aeorsync.core.reconcile import Direction
 from aeorsync.folder.model.events import ProblemReason
+from aeorsync.runtime import presence
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.service.local_restore import LEFT_OUT_REASON
 from aeorsync.wire.limits import MAX_RESTORE_PAGE
@@ -51,7 +52,7 @@ def restore_to_time(
 ) -> None:
     """Restore a file or folder to an earlier time. Asks for confirmation for a folder."""
     # A directory that was not there then is usually synced by now: do not advise to sync it.
-    is_directory = where.local is not None and where.local.is_dir()
+    is_directory = where.local is not None and presence.is_dir(where.local)
     named = dataclasses.replace(where, local=None) if is_directory else where
     on_server = run_on_paths(
         [named], lambda client: _preview_on_server(client, where, moment), PrivateCheck.MARKER

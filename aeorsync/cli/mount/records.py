@@ -25,7 +25,7 @@ from aeorsync.folder.model.events import Side
 from aeorsync.folder.on_demand.lost import recover_from_cache
 from aeorsync.folder.plan import holds
 from aeorsync.mount.cached_files import read_cached_file
-from aeorsync.runtime import command_lines
+from aeorsync.runtime import command_lines, presence
 from aeorsync.runtime.clock import format_exact_time
 from aeorsync.runtime.redact import redact
 from aeorsync.runtime.system import fuse
@@ -95,7 +95,7 @@ def forget(text: str, *, may_discard: bool, keeps_files: bool, as_json: bool) ->
     """Delete the state of all that was mounted at a directory."""
     directory = parse_real_path(text, "DIR")
     point = MountPoint.at(app_directory("XDG_STATE_HOME"), directory)
-    states = point.states() if point.scratch.exists() else _mounts_at(text)
+    states = point.states() if presence.exists(point.scratch) else _mounts_at(text)
     if MountService.find(directory) is not None:
         remove = command_lines.command_line("service", "remove", directory)
         reason = f"a service mounts {directory}. Nothing was forgotten. First run `{remove}`"

@@ -36,7 +36,7 @@ from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.private_key import PrivateKey, read_key
 from aeorsync.folder.ledger.registry import FolderRecord, FolderRegistry, StatusRecord
-from aeorsync.runtime import blocking, command_lines, private_marker, randomness
+from aeorsync.runtime import blocking, command_lines, presence, private_marker, randomness
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.service.mounts import folders_and_mounts
 from aeorsync.service.private import store_key
@@ -67,7 +67,7 @@ def convert_folder(
     where = replace(where, node=at_living_node(where.node))
     root, registry = where.path, user_registry()
     local = registry.recorded_spelling(local)
-    if local.exists() and not local.is_dir():
+    if presence.exists(local) and not presence.is_dir(local):
         raise UsageError(f"{local} is a file, not a folder; nothing was changed")
     is_new = run_with_client(
         where.node, lambda client: _make_silent_conversion(client, root).check_convertible()

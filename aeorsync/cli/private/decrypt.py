@@ -38,7 +38,7 @@ from aeorsync.core.private.seals import Seal
 from aeorsync.core.private.slots import KeySlot
 from aeorsync.errors import DECODE_ERRORS, AeorError, ConflictError, CorruptError, ForgedError
 from aeorsync.folder.disk import names
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, presence
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import FileDescriptor
 from aeorsync.wire.limits import MIB
@@ -81,7 +81,7 @@ def _unlock(store: Path) -> FolderKey:
     name = str(store).removesuffix(layout.SUFFIX)
     kdf = vault.parse_kdf(name, _read_small_file(store / layout.KDF_FILE))
     members = []
-    for file in sorted((store / layout.KEYS_DIR).glob("*.json")):
+    for file in sorted(presence.glob(store / layout.KEYS_DIR, "*.json")):
         with suppress(OSError, ForgedError, *DECODE_ERRORS):
             members.append(
                 vault.StoredSlot("", "", msgspec.json.decode(_read_small_file(file), type=KeySlot))

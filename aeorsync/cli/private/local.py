@@ -12,7 +12,7 @@ from pathlib import Path
 from aeorsync.config.settings import Exit
 from aeorsync.config.xdg import app_directory
 from aeorsync.errors import StartupError
-from aeorsync.runtime import command_lines, private_marker
+from aeorsync.runtime import command_lines, presence, private_marker
 from aeorsync.runtime.redact import escape_unprintable
 
 
@@ -20,7 +20,7 @@ def make_private_folder_predicate() -> Callable[[Path], bool]:
     """Return a function that says whether a directory itself is a private folder."""
     with suppress(StartupError):  # a service has no home directory
         state = app_directory("XDG_STATE_HOME")
-        if any(state.glob("folders/*/private.key")):
+        if any(presence.glob(state, "folders/*/private.key")):
             from aeorsync.folder.local_checks.private_folders import PrivateFolders  # noqa: PLC0415
 
             return PrivateFolders(state).is_private

@@ -22,6 +22,7 @@ from aeorsync.errors import (
     NotFoundError,
 )
 from aeorsync.remote.connection import Connection
+from aeorsync.runtime import presence
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.wire.limits import MAX_PAGE
@@ -153,7 +154,7 @@ def _synced_private_folders() -> Iterator[tuple[StatusRecord, PrivateKey]]:
     """Yield the private folders that this machine syncs or mounts."""
     state = app_directory("XDG_STATE_HOME")
     records = ("folders/*", "mounts/*/*/record")
-    if not any(any(state.glob(f"{pattern}/private.key")) for pattern in records):
+    if not any(any(presence.glob(state, f"{pattern}/private.key")) for pattern in records):
         return
     # Imported here: they take a while to load.
     from aeorsync.folder.ledger.private_key import read_key  # noqa: PLC0415

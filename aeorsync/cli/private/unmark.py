@@ -14,7 +14,7 @@ from aeorsync.config.xdg import app_directory
 from aeorsync.folder.disk import identity
 from aeorsync.folder.local_checks.last_synced import remove_last_synced
 from aeorsync.folder.local_checks.private_folders import PrivateFolders
-from aeorsync.runtime import private_marker
+from aeorsync.runtime import presence, private_marker
 from aeorsync.runtime.command_lines import forget_command
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.service.mounts import MountPoint, folders_and_mounts
@@ -23,7 +23,7 @@ from aeorsync.service.mounts import MountPoint, folders_and_mounts
 def unmark(folder: Path, *, assume_yes: bool, as_json: bool) -> None:
     """Make a local directory an ordinary one; nothing changes on a node."""
     name = escape_unprintable(str(folder))
-    if not folder.is_dir():
+    if not presence.is_dir(folder):
         raise CommandError(f"{name} is not a folder on this machine", Exit.NOT_FOUND)
     private_folders = PrivateFolders(app_directory("XDG_STATE_HOME"))
     private = [*filter(private_folders.find_enclosing, (folder, *_kept_mount_folders(folder)))]

@@ -31,6 +31,7 @@ from aeorsync.config.folders import SyncFolder, SyncSettings
 from aeorsync.config.values import RawValue, config_error, parse_consistency
 from aeorsync.core.suggestions import closest_name
 from aeorsync.folder.model.events import Side
+from aeorsync.runtime import presence
 
 _STATUS: Final = "status"
 _FORGET: Final = "forget"
@@ -343,10 +344,12 @@ def folder_from_arguments(local: str, remote: str, flags: FolderFlags) -> SyncFo
 def _load_configured_folders(config: str | None) -> SyncSettings:
     """Return the folders of ``aeorsync.toml``; at least one."""
     file = table.find_config_file(config)
-    found = table.load_settings(file) if file.exists() else SyncSettings(())
+    found = table.load_settings(file) if presence.exists(file) else SyncSettings(())
     if not found.folders:
         text = (
-            "lists no folder" if file.exists() else "does not exist; it lists the folders to sync"
+            "lists no folder"
+            if presence.exists(file)
+            else "does not exist; it lists the folders to sync"
         )
         raise config_error(f"{file} {text}: write a [[sync]] table for each")
     return found

@@ -16,7 +16,7 @@ from typing import Any, Final, Self
 
 from aeorsync.errors import AeorError, CorruptError, UnavailableError
 from aeorsync.folder.ledger import content_index, permissions
-from aeorsync.runtime import clock, databases
+from aeorsync.runtime import clock, databases, presence
 from aeorsync.runtime.system import files
 
 _BUSY_TIMEOUT_S: Final = 10.0
@@ -184,7 +184,7 @@ class LedgerFile:
             if not read_only:
                 content_index.migrate(self._db)
             self._data_version = self.select("PRAGMA data_version")
-            self._inode = _file_id(path) if path.exists() else 0  # it may be in memory
+            self._inode = _file_id(path) if presence.exists(path) else 0  # it may be in memory
         except sqlite3.OperationalError as error:
             raise UnavailableError(f"{path} cannot be opened: {error}") from error
         except sqlite3.DatabaseError as error:

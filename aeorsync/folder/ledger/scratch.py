@@ -9,7 +9,7 @@ from typing import Final
 
 from aeorsync.errors import StartupError
 from aeorsync.folder.ledger.database import LedgerFile
-from aeorsync.runtime import databases
+from aeorsync.runtime import databases, presence
 
 _EXIT_DATA_UNUSABLE: Final = 5
 
@@ -23,7 +23,7 @@ def scratch_copy(ledger: Path) -> Iterator[Path]:
     with TemporaryDirectory(prefix="aeorsync-plan-") as scratch:
         copy = Path(scratch, ledger.name)
         try:
-            if ledger.exists():
+            if presence.exists(ledger):
                 with (
                     closing(databases.connect(ledger)) as old,
                     closing(sqlite3.connect(copy)) as new,

@@ -20,6 +20,7 @@ from aeorsync.folder.model.local import (
     LocalChanges,
 )
 from aeorsync.folder.model.remote import LosingVersion, RemoteStates
+from aeorsync.runtime import presence
 
 _ANY_INODE: Final = -1
 """A wildcard that matches any inode."""
@@ -86,7 +87,7 @@ def _copies_of_other_pairs(context: PassContext) -> set[tuple[str, int]]:
     it.
     """
     ours, found = context.ledger.path, set[tuple[str, int]]()
-    for ledger in ours.parent.parent.glob(f"*/{ours.name}"):
+    for ledger in presence.glob(ours.parent.parent, f"*/{ours.name}"):
         if ledger == ours:
             continue
         # Skip ledgers that are damaged or have another format version.

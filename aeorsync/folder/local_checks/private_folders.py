@@ -18,7 +18,7 @@ from aeorsync.folder.disk import identity
 from aeorsync.folder.ledger import private_key
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.ledger.registry import FolderRecord
-from aeorsync.runtime import command_lines, private_marker
+from aeorsync.runtime import command_lines, presence, private_marker
 from aeorsync.runtime.redact import escape_unprintable
 from aeorsync.runtime.system import files
 from aeorsync.runtime.system.interface.files import FileDescriptor
@@ -62,7 +62,9 @@ class PrivateFolders:
     def refresh(self) -> None:
         """Notice private folders that were set up or forgotten since the last call."""
         found = dict(self._listed)
-        for key in self._state.glob(f"folders/*/{private_key.FILE}") if self._state else ():
+        for key in (
+            presence.glob(self._state, f"folders/*/{private_key.FILE}") if self._state else ()
+        ):
             known = self._recorded.get(key.parent)
             if (
                 one := known

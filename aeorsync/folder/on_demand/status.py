@@ -6,12 +6,13 @@ from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.ledger import Ledger
 from aeorsync.folder.scan.ignore import Ignore
 from aeorsync.folder.scan.scan import Scan
+from aeorsync.runtime import presence
 from aeorsync.runtime.clock import SystemClock
 
 
 def is_listed(ledger: Path) -> bool:
     """Whether a pass has stored the whole tree, so that the mount can show it."""
-    if not ledger.exists():
+    if not presence.exists(ledger):
         return False
     with Ledger(ledger) as opened:
         return bool(opened.journal.is_listed)
@@ -19,7 +20,7 @@ def is_listed(ledger: Path) -> bool:
 
 def find_unsent(backing: Path, ledger: Path) -> list[str]:
     """Return the paths whose local changes the server lacks. The folder client must be closed."""
-    if not (ledger.exists() and backing.exists()):
+    if not (presence.exists(ledger) and presence.exists(backing)):
         return []
     with Ledger(ledger) as opened, SafeRoot(backing, opened.journal.tag or "") as root:
         if not opened.is_mount:

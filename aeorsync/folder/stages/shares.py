@@ -20,7 +20,7 @@ from aeorsync.folder.model.options import RestorePass, RestoreStep
 from aeorsync.folder.model.remote import SharingServer, is_folder
 from aeorsync.folder.pair import SyncPair
 from aeorsync.folder.plan import holds, restoring, share_deletions
-from aeorsync.runtime import blocking
+from aeorsync.runtime import blocking, presence
 from aeorsync.runtime.command_lines import command_line
 
 _RESTORED_MESSAGE: Final = (
@@ -69,7 +69,7 @@ def convert_to_home(folder: Path, ledger: Ledger, *, is_new_here: bool) -> None:
             "files. Nothing was changed. Keep `home = true` for it in aeorsync.toml, and run "
             "`aeorsync sync --all`"
         )
-    has_shared_directory = (folder / SHARED_NAME).exists()
+    has_shared_directory = presence.exists(folder / SHARED_NAME)
     if ledger.synced_state(SHARED_NAME) or (has_shared_directory and not ledger.is_empty()):
         raise ConflictError(
             f'this folder cannot become a home, because it has its own "{SHARED_NAME}". Nothing '

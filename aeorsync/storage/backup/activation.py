@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.errors import AeorError
-from aeorsync.runtime import state_files
+from aeorsync.runtime import presence, state_files
 from aeorsync.runtime.durable import sync_folder, write_atomically
 from aeorsync.runtime.state_files import StateFileError
 from aeorsync.runtime.system import files
@@ -43,7 +43,7 @@ def prepare_target(source: Path, target: Path, *, owned_like: Path | None = None
     is_private = mark_backup(source, target, owned_like=owned_like)
     if DataFolder(target).is_new:
         write_atomically(target / _UNFINISHED_MARKER, b"")
-    if not (target / _UNFINISHED_MARKER).exists():
+    if not presence.exists(target / _UNFINISHED_MARKER):
         raise refusal(f"{target} is a backup", "Choose another folder")
     return is_private
 

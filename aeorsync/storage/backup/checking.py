@@ -13,7 +13,7 @@ from typing import Final
 from aeorsync.core.hashing import node_id
 from aeorsync.core.times import DAY_MS
 from aeorsync.errors import CorruptError
-from aeorsync.runtime import databases
+from aeorsync.runtime import databases, presence
 from aeorsync.runtime.progress import Progress
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.destination import START_OF_PACKS, CheckRound, Origin
@@ -138,7 +138,7 @@ def check_new_chunks(
 
 def drop_cached_packs(destination: Path) -> None:
     """Make the next reads of the packs come from the disk."""
-    for pack in destination.glob("packs/*.pack"):
+    for pack in presence.glob(destination, "packs/*.pack"):
         with files.open_reader(pack) as file:
             files.drop_cache(file.fileno())
 

@@ -11,7 +11,7 @@ from typing import Final
 import msgspec
 
 from aeorsync.errors import AeorError, CorruptError, StartupError
-from aeorsync.runtime import command_lines
+from aeorsync.runtime import command_lines, presence
 from aeorsync.runtime.durable import write_atomically
 from aeorsync.runtime.progress import Progress, ignore_progress
 from aeorsync.runtime.system import files
@@ -232,7 +232,7 @@ def _no_backup_error(folder: Path) -> StartupError:
 def open_backup(folder: Path, progress: Progress = ignore_progress) -> EmbeddedStore:
     """Lock a marked folder and open its store for writing."""
     repair_marker(folder)
-    if DataFolder(folder).is_new and any(folder.glob("packs/*")):
+    if DataFolder(folder).is_new and any(presence.glob(folder, "packs/*")):
         raise refusal(f"the database of {folder} is gone", "Make a backup in a new folder")
     with name_damaged_database(folder, "Make a backup in a new folder"):
         return EmbeddedStore(folder, first_head(new_node_id()), progress=progress)

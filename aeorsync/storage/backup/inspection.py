@@ -25,7 +25,7 @@ from typing import Final
 
 from aeorsync.core.tree.check import TreePosition
 from aeorsync.errors import AeorError, CorruptError, StartupError
-from aeorsync.runtime import databases
+from aeorsync.runtime import databases, presence
 from aeorsync.runtime.clock import SystemClock
 from aeorsync.storage.backup.database_copies import copy_database, stat_database
 from aeorsync.storage.backup.destination import (
@@ -69,7 +69,7 @@ class OpenedBackup:
         self.scratch = scratch
         self._repository: Repository | None = None
         # As in an update, the peer states come first, so that they are not newer than the store.
-        has_peer_file = (folder / PEER_STATES).exists()
+        has_peer_file = presence.exists(folder / PEER_STATES)
         are_peer_states_intact = copy_peer_states(folder, scratch)
         self._file_stats = copy_database(folder / _DATABASE, scratch)
         if _DATABASE not in self._file_stats:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.core.encoders import encode_msgpack
-from aeorsync.runtime import databases
+from aeorsync.runtime import databases, presence
 from aeorsync.runtime.log import get_logger
 from aeorsync.storage.backup.database_copies import copy_database, remove_database
 from aeorsync.storage.backup.reader import connect_read_only, is_corruption, is_sound
@@ -27,7 +27,7 @@ def read_peer_states(folder: Path, states: sqlite3.Connection) -> bool:
     Damaged states count as none, so that the backup keeps its older ones and gets the new files.
     """
     path = folder / PEER_STATES
-    if not path.exists():
+    if not presence.exists(path):
         return False
     try:
         with closing(connect_read_only(path)) as original:
@@ -44,7 +44,7 @@ def read_peer_states(folder: Path, states: sqlite3.Connection) -> bool:
 def write_peer_states(states: sqlite3.Connection, destination: Path) -> None:
     """Replace the peer states in a backup, even if they are damaged."""
     path = destination / PEER_STATES
-    if path.exists() and not _is_intact(path):
+    if presence.exists(path) and not _is_intact(path):
         remove_database(path)
     with closing(databases.connect(path)) as copy:
         states.backup(copy)
@@ -64,7 +64,7 @@ def copy_peer_states(backup: Path, scratch: Path) -> bool:
 
 def clear_checksum(folder: Path) -> None:
     """Remove the checksum before a node changes the rows."""
-    if (folder / PEER_STATES).exists():
+    if presence.exists(folder / PEER_STATES):
         with closing(databases.connect(folder / PEER_STATES)) as states:
             states.execute("PRAGMA application_id = 0")
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 from aeorsync.core.hashing import node_id
 from aeorsync.core.tree.nodes import decode_node
 from aeorsync.errors import CorruptError
-from aeorsync.runtime import databases
+from aeorsync.runtime import databases, presence
 from aeorsync.runtime.sqlite_uri import sqlite_uri
 from aeorsync.runtime.system import files
 from aeorsync.storage.data_folder import DataFolder
@@ -51,7 +51,7 @@ CREATE INDEX temp.old_chunk_ids ON old_chunks (id);
 
 def connect_read_only(path: Path) -> sqlite3.Connection:
     """Open an existing database, which may be on read-only media."""
-    if not os.access(path.parent, os.W_OK) and not Path(f"{path}-wal").exists():
+    if not os.access(path.parent, os.W_OK) and not presence.exists(Path(f"{path}-wal")):
         return connect_immutable(path)
     return databases.connect(path, "ro", isolation_level=None)
 

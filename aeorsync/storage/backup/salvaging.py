@@ -20,7 +20,7 @@ from typing import Any, Final, NamedTuple
 
 from aeorsync.core.hashing import node_id
 from aeorsync.errors import StartupError
-from aeorsync.runtime import databases
+from aeorsync.runtime import databases, presence
 from aeorsync.runtime.system import files
 from aeorsync.storage.backup.conflict_list import repair_conflict_list
 from aeorsync.storage.backup.database_copies import remove_database
@@ -228,7 +228,9 @@ def _save_chunks(original: sqlite3.Connection, saved: sqlite3.Connection) -> Non
 
 def _index_packs(scratch: Path, backup: Path, saved: sqlite3.Connection) -> None:
     """Index the chunks by their headers in the packs, which then overrule the damaged rows."""
-    numbers = [int(pack.stem) for pack in backup.glob("packs/*.pack") if pack.stem.isdecimal()]
+    numbers = [
+        int(pack.stem) for pack in presence.glob(backup, "packs/*.pack") if pack.stem.isdecimal()
+    ]
     with closing(BorrowedPacks(scratch / "packs", backup / "packs", 0, 0)) as packs:
         # The newest copy of a chunk comes first, because it may have replaced a damaged one.
         for number in sorted(numbers, reverse=True):

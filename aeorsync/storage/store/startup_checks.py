@@ -30,7 +30,7 @@ import msgspec
 
 from aeorsync.core.internal_files import SQLITE_HEADER
 from aeorsync.errors import CorruptError, UnavailableError
-from aeorsync.runtime import randomness
+from aeorsync.runtime import presence, randomness
 from aeorsync.runtime.durable import sync_folder
 from aeorsync.runtime.log import get_logger
 from aeorsync.runtime.system import files, processes
@@ -130,7 +130,7 @@ def require_own_log(path: Path) -> None:
     Raises `CorruptError`, with nothing changed, if the log belongs to another database.
     """
     log, markers = path.with_name(f"{path.name}-wal"), _list_run_marker_files(path)
-    if not (markers and path.exists() and log.exists() and log.stat().st_size):
+    if not (markers and presence.exists(path) and presence.exists(log) and log.stat().st_size):
         return
     with path.open("rb") as file:
         header = file.read(_NUMBER.stop)
@@ -171,7 +171,7 @@ def _set_application_id(database: Database, path: Path, number: int) -> None:
 
 
 def _list_run_marker_files(path: Path) -> list[Path]:
-    return list(path.parent.glob(f"{path.name}-run-*"))
+    return presence.glob(path.parent, f"{path.name}-run-*")
 
 
 def _run_marker_path(path: Path, number: int) -> Path:

@@ -27,7 +27,7 @@ from aeorsync.errors import (
     ConflictError,
     UnavailableError,
 )
-from aeorsync.runtime import randomness
+from aeorsync.runtime import presence, randomness
 from aeorsync.runtime.durable import rename_into_place
 from aeorsync.runtime.system import files
 from aeorsync.storage.store.base import StoredChunk
@@ -128,7 +128,7 @@ class ArchiveWriter:
             self._require_path_unused()
             rename_into_place(self._staged, self._path)
         except OSError as error:
-            if self._staged.exists():
+            if presence.exists(self._staged):
                 raise self._write_error(error) from error
             # The rename succeeded but may not survive a crash, so the file is removed.
             try:
@@ -151,7 +151,7 @@ class ArchiveWriter:
             self._staged.unlink(missing_ok=True)
 
     def _require_path_unused(self) -> None:
-        if self._path.exists():
+        if presence.exists(self._path):
             raise ConflictError(f"{self._path} exists already; choose another name")
 
     def _write_error(self, error: OSError) -> UnavailableError:

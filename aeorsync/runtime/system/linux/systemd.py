@@ -8,6 +8,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Final
 
+from aeorsync.runtime import presence
 from aeorsync.runtime.system.interface.services import (
     ManagerKind,
     ServiceDefinition,
@@ -43,7 +44,7 @@ class Systemd(ServiceManager):
         return all(service_commands.command_succeeds(*_SYSTEMCTL, *words) for words in steps)
 
     def is_installed(self, service: ServiceDefinition) -> bool:
-        return _unit_file(service).exists()
+        return presence.exists(_unit_file(service))
 
     def is_running(self, service: ServiceDefinition) -> bool | None:
         state = _query(service, "is-active")
@@ -74,7 +75,7 @@ class Systemd(ServiceManager):
 
     def update_restart_rules(self, service: ServiceDefinition) -> None:
         file = _unit_file(service)
-        if file.exists():
+        if presence.exists(file):
             old = os.fsdecode(file.read_bytes())
             if (new := _upgrade_restart_rules(old, _template_name(service))) != old:
                 service_commands.write_keeping_mode(file, os.fsencode(new))
@@ -124,7 +125,7 @@ def _write_unit(file: Path, command: str, template: str) -> bool:
 
     The rest of the file is preserved, and so is its mode, since it may contain a passphrase.
     """
-    is_new = not file.exists()
+    is_new = not presence.exists(file)
     unit = _read_unit_template(template) if is_new else os.fsdecode(file.read_bytes())
     found = re.search(r"^ExecStart=([^\r\n]*)", unit, re.MULTILINE)
     if found is None or not (

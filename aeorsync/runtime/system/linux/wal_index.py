@@ -29,6 +29,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from aeorsync.runtime import presence
 from aeorsync.runtime.system.interface.files import FileDescriptor
 
 _SUFFIX: Final = "-shm"
@@ -193,6 +194,8 @@ def _find_blocked_index(info: _SignalInfo) -> str | None:
 
 def _may_become_writable(part: _IndexMap, address: int) -> bool:
     path = Path(part.path)
-    is_truncated = path.exists() and path.stat().st_size <= part.offset + address - part.start
+    is_truncated = (
+        presence.exists(path) and path.stat().st_size <= part.offset + address - part.start
+    )
     is_read_only = os.statvfs(path.parent).f_flag & os.ST_RDONLY
     return not (is_truncated or is_read_only)

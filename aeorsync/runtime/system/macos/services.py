@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final
 from xml.parsers.expat import ExpatError
 
+from aeorsync.runtime import presence
 from aeorsync.runtime.service_log import ManagerWithLogFile
 from aeorsync.runtime.system.interface.services import (
     ManagerKind,
@@ -47,7 +48,7 @@ class Launchd(ManagerWithLogFile):
             "RunAtLoad": True,
             "KeepAlive": {"SuccessfulExit": False},
         }
-        if not file.exists():
+        if not presence.exists(file):
             service_commands.write_keeping_mode(file, plistlib.dumps(agent))
         elif not _set_launch_agent_command(file, command) and start:
             warn(service_commands.describe_edited_file(file, shlex.join(command)))
@@ -59,7 +60,7 @@ class Launchd(ManagerWithLogFile):
         return True
 
     def is_installed(self, service: ServiceDefinition) -> bool:
-        return _agent_file(service).exists()
+        return presence.exists(_agent_file(service))
 
     def is_running(self, service: ServiceDefinition) -> bool | None:
         done = service_commands.run_program("launchctl", "print", _target(service))

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from aeorsync.core.text import on_one_line
-from aeorsync.runtime import durable
+from aeorsync.runtime import durable, presence
 from aeorsync.runtime.system.interface.services import ServiceDefinition, ServiceError
 
 _COMMAND_TIMEOUT_S: Final = 60
@@ -65,7 +65,7 @@ def delete_definition(file: Path) -> None:
 
 def write_keeping_mode(file: Path, data: bytes) -> None:
     """Replace a file, which keeps its mode and the symlinks that lead to it."""
-    mode = file.stat().st_mode & 0o777 if file.exists() else 0o644
+    mode = file.stat().st_mode & 0o777 if presence.exists(file) else 0o644
     durable.make_private_parent(file)
     durable.write_atomically(file.resolve(), data, mode=mode)
 
