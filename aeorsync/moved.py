@@ -9,7 +9,7 @@ from collections.abc import Callable
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, ParamSpec, TypeVar
 
 _MOVED: Final = {
     "aeorsync.client.calling": "aeorsync.client.call",
@@ -52,6 +52,13 @@ _MOVED: Final = {
     "aeorsync.wire.terms": "aeorsync.wire.peers",
 }
 """Maps the former path of a module to its current path."""
+_TYPE_VARIABLES: Final = {
+    "aeorsync.client.batched_iterator": ("T",),
+    "aeorsync.client.blocking": ("P", "T"),
+    "aeorsync.client.call": ("C", "T"),
+    "aeorsync.client.private.store": ("A", "T"),
+}
+"""The type variables that a module defined before it used type parameters."""
 _RENAMED: Final = {
     "aeorsync.adapters.dnsplane.messages": {
         "Answer": "ServerMessage",
@@ -384,6 +391,8 @@ def add_released_names(module_name: str) -> None:
     The type checker does not see these aliases, so our own code cannot use them.
     """
     names = vars(sys.modules[module_name])
+    for variable in _TYPE_VARIABLES.get(module_name, ()):
+        names[variable] = ParamSpec(variable) if variable == "P" else TypeVar(variable)
     for old, new in _RENAMED[module_name].items():
         class_name, _, member = old.rpartition(".")
         if class_name:

@@ -13,7 +13,7 @@ from random import Random
 
 import pytest
 import structlog
-from hypothesis import settings
+from hypothesis import Phase, settings
 
 from aeorsync.runtime import log, resources
 from tests.support import loops, processes, seeded, slices
@@ -35,7 +35,13 @@ pytest.register_assert_rewrite(
 
 # How long one example takes says more about what else the machine does than about the code.
 # Examples are the same in each run; only a longer one draws others.
-settings.register_profile("aeorsync", deadline=None, derandomize="TEST_LONGER" not in os.environ)
+# The explain phase starts Git, which a quick test must not do, and that error would hide the failure.
+settings.register_profile(
+    "aeorsync",
+    deadline=None,
+    derandomize="TEST_LONGER" not in os.environ,
+    phases=set(Phase) - {Phase.explain},
+)
 settings.load_profile("aeorsync")
 
 # Tracebacks with colours and local variables take a second each.

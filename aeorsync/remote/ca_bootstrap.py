@@ -12,7 +12,7 @@ from typing import Final
 from aeorsync.errors import DECODE_ERRORS, AeorError, NotFoundError, UntrustedError
 from aeorsync.remote.authority_file import AuthorityFile, load_client_trust
 from aeorsync.remote.connection import Connection
-from aeorsync.remote.trust import trust_any_certificate, trust_cluster
+from aeorsync.remote.trust import first_certificate, trust_any_certificate, trust_cluster
 
 CA_CERTIFICATE_PATH: Final = "/system/authority.pem"
 _DEADLINE_S: Final = 10.0
@@ -25,9 +25,7 @@ async def fetch_untrusted_ca(address: str) -> str | None:
     """
     try:
         body = await _get(address, CA_CERTIFICATE_PATH, trust_any_certificate())
-        # Re-encode the certificate, so that only the fingerprinted bytes are trusted. Decoding
-        # stops at the padding, but OpenSSL would also trust a certificate appended after it.
-        ca_certificate = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(body.decode("ascii")))
+        ca_certificate = first_certificate(body.decode("ascii"))
         await _get(address, "/system/health", trust_cluster(ca_certificate))
     except (NotFoundError, UntrustedError, ssl.SSLError, *DECODE_ERRORS):
         return None

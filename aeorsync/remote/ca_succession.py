@@ -33,6 +33,7 @@ from aeorsync.remote.http1 import Http1Connection
 from aeorsync.remote.messages import DEFAULT_HEADERS
 from aeorsync.remote.trust import (
     OutdatedAuthorityError,
+    first_certificate,
     load_trust,
     pinned_authority,
     trust_cluster,
@@ -103,8 +104,7 @@ def newest_authority(trusted: str, successions: Sequence[Succession]) -> str:
 def _normalize(certificate: str) -> str | None:
     """Return a cluster's CA without any appended certificate, or None if it is something else."""
     try:
-        first = ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(certificate))
-        return pinned_authority(trust_cluster(first))
+        return pinned_authority(trust_cluster(first_certificate(certificate)))
     except (ssl.SSLError, *DECODE_ERRORS):
         return None
 

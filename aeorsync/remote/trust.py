@@ -76,8 +76,17 @@ def pinned_authority(trust: ssl.SSLContext) -> str | None:
     return ssl.DER_cert_to_PEM_cert(trust.get_ca_certs(binary_form=True)[0])
 
 
+def first_certificate(text: str) -> str:
+    """Return the first certificate of a PEM text, encoded anew. Raises `ValueError` without one.
+
+    A fingerprint identifies one certificate, but OpenSSL would also trust any that follow it.
+    """
+    first, footer, _ = text.partition(ssl.PEM_FOOTER)
+    return ssl.DER_cert_to_PEM_cert(ssl.PEM_cert_to_DER_cert(first + footer))
+
+
 def _relax_x509_checks(trust: ssl.SSLContext) -> ssl.SSLContext:
-    """Accept CAs without a key usage extension, as Python did before 3.13.
+    """Accept CAs without a key usage extension, which Python rejects by default.
 
     Many private CAs lack it, and someone explicitly chose to trust them on this node or machine.
     """

@@ -120,13 +120,13 @@ def _detect_utf_16(sample: bytes) -> str | None:
 
 def _declared_codec(declared: str | None) -> str | None:
     """Return the codec for a declared encoding, or None if it is not a text encoding."""
+    if declared is None or not declared.isascii():
+        return None
     try:
-        name = None if declared is None else codecs.lookup(declared).name
+        name = codecs.lookup(declared).name
     except LookupError, ValueError:
         return None
-    return (
-        _SUPERSETS.get(name, name) if name is not None and _DECLARABLE_CODECS.match(name) else None
-    )
+    return _SUPERSETS.get(name, name) if _DECLARABLE_CODECS.match(name) else None
 
 
 def _detect_code_page(data: bytes) -> str:

@@ -77,7 +77,7 @@ def _extract_spreadsheet(data: bytes) -> Iterator[str]:
     book = CalamineWorkbook.from_filelike(BytesIO(data))
     for name in book.sheet_names:
         yield f"{name}\n"
-        for row in book.get_sheet_by_name(name).iter_rows():
+        for row in book.get_sheet_by_name(name, load_merged_cells=False).iter_rows():
             yield " ".join(_format_cell(value) for value in row if value != "") + "\n"
 
 

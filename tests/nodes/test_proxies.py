@@ -16,6 +16,7 @@ import pytest
 
 from aeorsync import Client
 from aeorsync.config.settings import Exit
+from aeorsync.remote.trust import load_trust
 from tests.support.certificates import CertificateAuthority
 from tests.support.commands.processes import aeorsync
 from tests.support.forward_proxy import ForwardProxy
@@ -65,7 +66,7 @@ class Place:
 
     @property
     def trust(self) -> ssl.SSLContext:
-        return ssl.create_default_context(cafile=self.authority.file)
+        return load_trust(self.authority.file)
 
     def client(self, source: str | None = None) -> httpx.Client:
         way = httpx.HTTPTransport(verify=self.trust, local_address=source)

@@ -13,6 +13,7 @@ from aeorsync.errors import UnavailableError
 from aeorsync.remote import connection, pool
 from aeorsync.remote.connection import Connection
 from aeorsync.remote.messages import Request
+from aeorsync.remote.trust import load_trust
 from aeorsync.runtime.system import processes
 from tests.remote.servers import OK, Server, listening, serving
 from tests.support.certificates import CertificateAuthority
@@ -87,7 +88,7 @@ def test_cancelling_a_tls_handshake_at_any_moment_breaks_no_later_request(tmp_pa
     _, certificate, _, key = authority.issue("127.0.0.1")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate, key)
-    trust = ssl.create_default_context(cafile=authority.file)
+    trust = load_trust(authority.file)
 
     async def cancel_and_call(iterations: int) -> bytes:
         has_begun = asyncio.Event()

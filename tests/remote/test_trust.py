@@ -22,7 +22,7 @@ OURS, FOREIGN = (CertificateAuthority(SigningKey(letter * 32)) for letter in (b"
 
 
 def strict_context(cafile: Path | None = None) -> ssl.SSLContext:
-    """Return a strict client context, the default since Python 3.13."""
+    """Return a strict client context, as Python makes by default."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     made.load_verify_locations(cafile)
     made.verify_flags |= ssl.VERIFY_X509_STRICT
@@ -147,7 +147,7 @@ async def test_second_ca_cannot_hide_behind_the_fingerprint_of_the_first(
         async with listening(server, member_context(tmp_path, shown)) as port:
             return await fetch_untrusted_ca(f"https://127.0.0.1:{port}")
 
-    # Decoding stops at the padding, which two of three certificates have.
+    # A decoder may stop at the padding, which two of three certificates have.
     all_ = (CertificateAuthority(SigningKey(bytes([number]) * 32)) for number in range(256))
     first = next(one for one in all_ if "=" in one.certificate)
     assert await ask(first, first.certificate) == first.certificate

@@ -337,8 +337,7 @@ def _member_header_and_data(
     info.file_size = version.content.size
     pieces = reader.read(version.content)
     head = next(pieces, b"")
-    # This private name exists in all Python versions. A public name was added in 3.13.
-    info._compresslevel = _compression_level(version, head)  # type: ignore[attr-defined]  # noqa: SLF001
+    info.compress_level = _compression_level(version, head)
     return info, chain((head,), pieces)
 
 

@@ -1,8 +1,7 @@
 """Runs several coroutines concurrently and stops them together.
 
-Before Python 3.13, ``asyncio.TaskGroup`` loses a cancellation that arrives while the group is
-failing, and leaves its caller marked as cancelled after a failure. A peer connection that is
-stopped just as its peer fails would then never stop.
+Unlike ``asyncio.TaskGroup``, `task_group` raises one error instead of a group, and never cancels its
+caller. A cancellation that arrives while the group is failing takes precedence over the failure.
 """
 
 import asyncio

@@ -46,7 +46,6 @@ def capabilities(descriptor: int) -> Capabilities:
 
 
 def space(target: StrPath | int) -> Space:
-    # Before Python 3.13, the counters of `os.statvfs` overflow on large volumes.
     mount = mounts.find_mount(target)
     return mount.space if mount else posix.space(target)
 
