@@ -35,7 +35,7 @@ pytest.register_assert_rewrite(
 
 # How long one example takes says more about what else the machine does than about the code.
 # Examples are the same in each run; only a longer one draws others.
-# The explain phase starts Git, which a quick test must not do, and that error would hide the failure.
+# The explain phase starts Git, which a quick test must not do. That would hide the failure.
 settings.register_profile(
     "aeorsync",
     deadline=None,

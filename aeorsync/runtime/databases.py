@@ -36,7 +36,9 @@ def connect(
     """Open a database, with the options of `sqlite3.connect`. With a ``mode``, it must exist."""
     target = path if mode is None else sqlite_uri(Path(path), mode)
     options["uri"] = mode is not None
-    index = None if str(path) in _WITHOUT_FILE else volumes.wal_index(path)
+    if str(path) in _WITHOUT_FILE:
+        return sqlite3.connect(target, factory=_TemporaryConnection, **options)
+    index = volumes.wal_index(path)
     if index is None:
         plain: sqlite3.Connection = sqlite3.connect(target, **options)
         return plain
@@ -47,6 +49,13 @@ def connect(
         connection.is_read_only = mode == "ro"
         index.protect(_wait_for_space)
     return connection
+
+
+class _TemporaryConnection(sqlite3.Connection):
+    """A connection that need not be closed, because its database ends with it."""
+
+    def __del__(self) -> None:
+        """Replace the finalizer of `sqlite3`, which warns. SQLite is closed afterwards anyway."""
 
 
 class _CheckingConnection(sqlite3.Connection):

@@ -1,7 +1,7 @@
 """Runs several coroutines concurrently and stops them together.
 
-Unlike ``asyncio.TaskGroup``, `task_group` raises one error instead of a group, and never cancels its
-caller. A cancellation that arrives while the group is failing takes precedence over the failure.
+Unlike ``asyncio.TaskGroup``, `task_group` raises one error instead of a group, and never cancels
+its caller. A cancellation that arrives while the group is failing takes precedence.
 """
 
 import asyncio
