@@ -67,7 +67,7 @@ class AsyncClient(BaseClient, metaclass=ABCMeta):
         connection.ask_for(consistency_headers(consistency, read))
         super().__init__(connection, patience_s)
 
-    async def private(self, path: str, *, passphrase: str) -> AsyncPrivateFolder:
+    async def private(self, path: str, *, passphrase: str) -> "AsyncPrivateFolder":  # noqa: UP037  # `inspect.signature` must work before the import
         """Unlock a private folder.
 
         Unlocking takes about a second and uses 256 MiB of memory during that time.

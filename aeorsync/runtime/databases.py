@@ -37,6 +37,7 @@ def connect(
     target = path if mode is None else sqlite_uri(Path(path), mode)
     options["uri"] = mode is not None
     if str(path) in _WITHOUT_FILE:
+        options["check_same_thread"] = False  # any thread may finalize it
         return sqlite3.connect(target, factory=_TemporaryConnection, **options)
     index = volumes.wal_index(path)
     if index is None:
@@ -55,7 +56,7 @@ class _TemporaryConnection(sqlite3.Connection):
     """A connection that need not be closed, because its database ends with it."""
 
     def __del__(self) -> None:
-        """Replace the finalizer of `sqlite3`, which warns. SQLite is closed afterwards anyway."""
+        self.close()  # unlike the finalizer of `sqlite3`, without a warning
 
 
 class _CheckingConnection(sqlite3.Connection):

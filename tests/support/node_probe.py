@@ -80,7 +80,7 @@ _WAITING_PLACES: Final = {
     "StreamWatcher.next_wakeup",
     "TaskQueue.serve",
     "TombstoneCollector.run",
-    "_shutdown_watcher",
+    "_poll_for_shutdown",
     "_wait_for_stop_or_restart",
     "backup_loop",
     "exchange_with_peers",
