@@ -44,7 +44,12 @@ def test_a_run_in_another_locale_changes_nothing(
     person: FolderProcess, western: dict[str, str]
 ) -> None:
     before, usual = look(person.root).tree, person.environment
-    for other in (western, {"LC_ALL": "C"}, {"LC_ALL": "POSIX", "PYTHONCOERCECLOCALE": "0"}):
+    for other in (
+        western,
+        western | {"PYTHONUTF8": ""},
+        {"LC_ALL": "C"},
+        {"LC_ALL": "POSIX", "PYTHONCOERCECLOCALE": "0", "PYTHONUTF8": "0"},
+    ):
         person.environment = usual | other
         done = person.once()
         assert (done.returncode, done.stderr) == (0, "")

@@ -174,7 +174,7 @@ def _run_like_subprocess(
 
 def _decode(output: bytes) -> str:
     """Decode output as `subprocess` does, which also translates line endings."""
-    return io.TextIOWrapper(io.BytesIO(output), "locale").read()
+    return io.TextIOWrapper(io.BytesIO(output)).read()
 
 
 def _serve() -> None:

@@ -9,6 +9,8 @@ import pytest
 def locale(folder: Path, language: str, charmap: str) -> dict[str, str]:
     """Compile a locale and return the environment that selects it.
 
+    The environment turns off UTF-8 mode, in which Python would ignore the locale's encoding.
+
     Raises:
         Skipped: The locale sources are not installed.
     """
@@ -20,4 +22,4 @@ def locale(folder: Path, language: str, charmap: str) -> dict[str, str]:
         pytest.skip("needs localedef")
     if done.returncode:
         pytest.skip(f"needs the sources of the locale {name}")
-    return {"LOCPATH": str(folder), "LANG": name, "LC_ALL": "", "PYTHONUTF8": ""}
+    return {"LOCPATH": str(folder), "LANG": name, "LC_ALL": "", "PYTHONUTF8": "0"}
