@@ -1,9 +1,9 @@
 """The standard streams on Unix.
 
-File names are bytes on disk and UTF-8 on a server. Python decodes names using the locale. A run
-under ``LANG=en_US`` (ISO-8859-1), for example from cron, would therefore see different names and
-treat files as renamed or deleted. Python's UTF-8 mode must be enabled at interpreter startup, so
-the process re-executes itself if necessary.
+File names are bytes on disk and UTF-8 on a server. If UTF-8 mode is off, as with
+``PYTHONUTF8=0``, Python decodes names using the locale. A run under ``LANG=en_US`` (ISO-8859-1)
+would then see different names and treat files as renamed or deleted. The mode can be enabled only
+at interpreter startup, so the process re-executes itself if necessary.
 """
 
 import io

@@ -1,8 +1,8 @@
 """The standard streams on Windows.
 
-Python's defaults differ from Unix in four ways, which `prepare_process` removes. Pipes use the
-local code page, and CR LF. The null device claims to be a terminal. Writing to a closed pipe fails
-with EINVAL. A program without a console has no streams at all.
+Python's defaults differ from Unix in four ways, which `prepare_process` removes. Pipes use CR LF,
+and the local code page if UTF-8 mode is off. The null device claims to be a terminal. Writing to a
+closed pipe fails with EINVAL. A program without a console has no streams at all.
 """
 
 import ctypes
