@@ -34,6 +34,15 @@ def connect(
     **options: Any,  # noqa: ANN401
 ) -> sqlite3.Connection:
     """Open a database, with the options of `sqlite3.connect`. With a ``mode``, it must exist."""
+    connection = _open(path, mode, options)
+    # Overwrite deleted data, which only some SQLite builds do by default. Purging depends on this.
+    connection.execute("PRAGMA secure_delete=ON")
+    return connection
+
+
+def _open(
+    path: Path | str, mode: Literal["ro", "rw"] | None, options: dict[str, Any]
+) -> sqlite3.Connection:
     target = path if mode is None else sqlite_uri(Path(path), mode)
     options["uri"] = mode is not None
     if str(path) in _WITHOUT_FILE:

@@ -253,6 +253,5 @@ def _describe_failure(error: Exception) -> str:
 def _erase_secrets(copy: Path) -> None:
     """Erase the node's keys from the copy, because a killed command leaves the copy behind."""
     with closing(databases.connect(copy, isolation_level=None)) as database:
-        database.execute("PRAGMA secure_delete = ON")
         database.execute("DELETE FROM notes WHERE space = ?", (SECRET_FILES.space,))
         database.execute("PRAGMA wal_checkpoint(TRUNCATE)")

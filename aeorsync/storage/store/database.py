@@ -303,8 +303,6 @@ class Database:
         if self.writer.execute(known).fetchone() is None:
             self._migrate(_ADDED_TABLES, SCHEMA_VERSION)
         self.writer.execute("PRAGMA wal_autocheckpoint=2000")
-        # Overwrite deleted data, as Debian's SQLite does by default. Purging depends on this.
-        self.writer.execute("PRAGMA secure_delete=ON")
 
     def _migrate(self, steps: str, to: int) -> None:
         self.writer.executescript(f"BEGIN IMMEDIATE; {steps} PRAGMA user_version={to}; COMMIT;")

@@ -13,8 +13,11 @@ import pytest
 
 from aeorsync.core.auth.tokens import SigningKey
 from aeorsync.core.hashing import chunk_id
+from aeorsync.core.paths import TreePath
 from aeorsync.errors import StartupError
+from aeorsync.runtime.clock import SystemClock
 from aeorsync.runtime.command_lines import command_line
+from aeorsync.storage.backup import checking
 from aeorsync.storage.backup.activation import activate
 from aeorsync.storage.backup.copying import copy_folder
 from aeorsync.storage.backup.reader import FolderReader
@@ -22,6 +25,8 @@ from aeorsync.storage.data_folder import DataFolder
 from aeorsync.storage.signing_key import approve_key, load_or_create_key
 from tests.storage.stores import flip_bit, full_disk, pack_files
 from tests.support.backups import back_up, collect, opened, read_files, write_files
+from tests.support.clock import FakeClock
+from tests.support.maintenance import purge, run_purge_worker
 from tests.support.repositories import put
 from tests.support.small_disk import fill_disk, tmpfs
 
@@ -193,6 +198,21 @@ def test_a_purge_erases_even_a_small_file(data: Path, backup: Path) -> None:
         node.store.set_record("purges", "id", b"version")
     copy_folder(data, backup)
     assert not any(NEW["/new"] in pack.read_bytes() for pack in pack_files(backup))
+
+
+def test_a_purge_leaves_no_trace_in_a_backup_whose_tables_were_rebuilt(
+    data: Path, backup: Path
+) -> None:
+    secrets = {f"/secret/{number}": Random(number).randbytes(100) for number in range(10, 310)}
+    copy_folder(write_files(data, secrets), backup)
+    with patch.object(checking, "is_sound", side_effect=[False, True]):
+        copy_folder(data, backup)
+    with opened(data) as node:
+        purge(node, TreePath("/secret"))
+        assert run_purge_worker(node, FakeClock(SystemClock().now_ms()))
+    copy_folder(data, backup)
+    stored = b"".join(path.read_bytes() for path in backup.glob("meta.sqlite3*"))
+    assert [path for path, content in secrets.items() if chunk_id(content) in stored] == []
 
 
 def test_the_next_run_erases_a_purged_file_that_an_interrupted_run_has_left(
