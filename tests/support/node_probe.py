@@ -51,7 +51,6 @@ _WAITING_PLACES: Final = {
     "Departure.run",
     "DeviceReports.persist",
     "EventSourceResponse.__call__",
-    "EventSourceResponse._listen_for_exit_signal",
     "LeaderElection.follow_other_processes",
     "LeaderElection.run",
     "MissedDeletionGuard.run",
@@ -80,6 +79,7 @@ _WAITING_PLACES: Final = {
     "StreamWatcher.next_wakeup",
     "TaskQueue.serve",
     "TombstoneCollector.run",
+    "_Watcher.wait",
     "_poll_for_shutdown",
     "_wait_for_stop_or_restart",
     "backup_loop",
@@ -166,7 +166,8 @@ def _suspended_frames(awaitable: object) -> Iterator[FrameType]:
                 awaitable = getattr(awaitable, f"{prefix}_await")
                 break
         else:  # a built-in wrapper, such as that of `anext`, has no attribute for its target
-            awaitable = next(iter(gc.get_referents(awaitable)), None)
+            targets = (one for one in gc.get_referents(awaitable) if not isinstance(one, type))
+            awaitable = next(targets, None)
 
 
 def _is_primitive(frame: FrameType) -> bool:
