@@ -24,8 +24,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
-      # .ci/run needs root and Debian 12, whose Python 3.11 is the one in requirements.lock.
-      image: debian:12
+      # .ci/run needs root and Debian 12.
+      image: python:3.15-slim-bookworm
       # --privileged allows network namespaces, FUSE and strace. --init reaps the services that tests
       # detach. Chromium needs more shared memory than the default. The volume puts the tests' files
       # on an ordinary file system instead of overlayfs.
@@ -45,6 +45,9 @@ jobs:
       # Git refuses to work in a directory that another user owns.
       - name: Make root the owner of the checkout
         run: chown -R root:root .
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       # Without an environment, this only puts micromamba on PATH.
       - uses: mamba-org/setup-micromamba@v3
         with:
@@ -60,7 +63,7 @@ jobs:
     timeout-minutes: 120
     container:
       # The same container as above, so that a failure points to a dependency.
-      image: debian:12
+      image: python:3.15-slim-bookworm
       options: --privileged --init --shm-size 2g --volume /tmp
     env:
       LANG: C.UTF-8
@@ -72,7 +75,7 @@ jobs:
           apt-get update -qq
           apt-get install -qq -y --no-install-recommends \
             ca-certificates curl fuse3 git iproute2 libglib2.0-bin netbase openssl postgresql procps \
-            python3-venv rsync systemd tzdata vim xz-utils
+            rsync systemd tzdata vim xz-utils
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
@@ -109,7 +112,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       # requirements.lock is for Linux, so this installs the newest versions, as a user does.
       - name: Install aeorsync and the test tools
         id: install

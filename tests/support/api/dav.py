@@ -29,7 +29,7 @@ def properties_by_path(reply: httpx.Response, status: str = "200") -> Rows:
         of_path = found.setdefault(path, {})
         for part in one.iter(f"{DAV}propstat"):
             if f" {status} " in (part.findtext(f"{DAV}status") or ""):
-                of_path |= {prop.tag: prop for prop in part.find(f"{DAV}prop") or ()}
+                of_path |= {prop.tag: prop for prop in part.iterfind(f"{DAV}prop/*")}
     return found
 
 
