@@ -154,6 +154,23 @@ def test_join_can_be_repeated_after_the_joining_node_was_killed_at_each_step(
         assert_sound_cluster(first, new)
 
 
+def test_a_slowly_starting_node_is_not_complete_before_its_first_sync(
+    tmp_path: Path, first: NodeProcess
+) -> None:
+    # A node checks its vote in the background when it starts. Here, it knows no member by then.
+    late_check = patched(
+        "import asyncio; from aeorsync.cluster.member import Member",
+        "async def connect(member, *arguments, connect=Member.admit_and_connect):",
+        "    check = asyncio.create_task(member.guarantees.vote.start_voting_if_ready())",
+        "    await asyncio.wait([check], timeout=1)",
+        "    return await connect(member, *arguments)",
+        "Member.admit_and_connect = connect",
+    )
+    first.put("/plan.txt")
+    with first.start_peer(tmp_path / "new", "--auto-sync", "off", **late_check) as new:
+        assert new.get("/sync/status")["is_joining"]
+
+
 def test_running_node_can_repeat_a_merge_whose_response_was_lost(
     tmp_path: Path, first: NodeProcess
 ) -> None:

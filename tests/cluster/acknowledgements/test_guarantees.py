@@ -15,6 +15,7 @@ from aeorsync.core.replication.consistency import Level
 from aeorsync.core.replication.cursors import Cursor, format_cursor
 from aeorsync.core.replication.topology import Topology
 from aeorsync.errors import QuorumError, UnconfirmedError
+from aeorsync.runtime import blocking
 from aeorsync.storage.commit.intent import Intent
 from aeorsync.storage.records.members import Members
 from aeorsync.storage.records.node_metadata import NodeMetadata, NodeMetadataStore
@@ -104,6 +105,22 @@ class Cluster:
 @pytest.fixture
 def cluster(ours: Repository) -> Cluster:
     return Cluster(ours)
+
+
+async def test_a_slow_read_of_the_earlier_state_does_not_undo_a_join(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def run_and_join(function, *arguments):
+        monkeypatch.undo()
+        result = await blocking.run(function, *arguments)
+        await vote.begin_joining()
+        return result
+
+    await cluster.begin(2, 2)
+    positions, roster = cluster.guarantees.positions, Roster(cluster.repository)
+    vote = OwnVote(cluster.repository, roster, positions, set, lambda: None)
+    monkeypatch.setattr(blocking, "run", run_and_join)
+    assert not await vote.is_voting()
 
 
 async def test_quorum_is_a_majority_of_all_members_including_offline_ones(
