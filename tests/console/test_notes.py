@@ -141,13 +141,13 @@ def test_ticking_a_task_changes_only_its_box(
     expect(task(page, "milk")).to_be_checked()
 
 
-def test_second_task_on_a_line_cannot_change_the_first(
+def test_a_second_box_on_the_line_of_a_task_is_text(
     page: Page, client: httpx.Client, folder: str
 ) -> None:
     path = open_note(page, client, folder, b"- [ ] - [ ] milk\n")
-    outer, inner = page.locator(".markdown").get_by_role("checkbox").all()
-    assert inner.is_disabled()
-    outer.click()
+    expect(page.locator(".markdown").get_by_role("listitem")).to_have_text("- [ ] milk")
+    [box] = page.locator(".markdown").get_by_role("checkbox").all()
+    box.click()
     wait_until(lambda: read(client, path) == b"- [x] - [ ] milk\n")
 
 

@@ -11,6 +11,17 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 
 DAY = timedelta(days=1)
+_SIGNS_CERTIFICATES = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=False,
+    encipher_only=False,
+    decipher_only=False,
+)
 
 
 def _name(text: str) -> x509.Name:
@@ -18,9 +29,13 @@ def _name(text: str) -> x509.Name:
 
 
 class CertificateAuthority:
-    """A certificate authority. ``file`` is its PEM certificate, for clients to trust."""
+    """A certificate authority. ``file`` is its PEM certificate, for clients to trust.
 
-    def __init__(self, folder: Path, name: str) -> None:
+    Like many private CAs, it omits the extensions that strict clients require, unless ``is_strict``.
+    """
+
+    def __init__(self, folder: Path, name: str, *, is_strict: bool = False) -> None:
+        self._is_strict = is_strict
         self._folder = folder
         self._name = _name(name)
         self._key = generate_private_key(SECP256R1())
@@ -31,6 +46,10 @@ class CertificateAuthority:
             .public_key(self._key.public_key())
             .issuer_name(self._name)
         ).add_extension(constraint, critical=True)
+        if is_strict:
+            identifier = x509.SubjectKeyIdentifier.from_public_key(self._key.public_key())
+            certificate = certificate.add_extension(identifier, critical=False)
+            certificate = certificate.add_extension(_SIGNS_CERTIFICATES, critical=True)
         signed = certificate.sign(self._key, hashes.SHA256())
         self.file.write_bytes(signed.public_bytes(Encoding.PEM))
 
@@ -46,6 +65,9 @@ class CertificateAuthority:
             .public_key(key.public_key())
             .issuer_name(self._name)
         ).add_extension(x509.SubjectAlternativeName([name]), critical=False)
+        if self._is_strict:
+            issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+            certificate = certificate.add_extension(issuer, critical=False)
         signed = certificate.sign(self._key, hashes.SHA256())
         stem = f"{self.file.stem}-{signed.serial_number:x}"
         cert, private = self._folder / f"{stem}.crt", self._folder / f"{stem}.key"

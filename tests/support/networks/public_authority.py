@@ -46,7 +46,7 @@ class PublicAuthority:
         programs.require("pebble")
         self._machine = machine = internet.add_machine("acme", "provider", "11.0.0.8")
         internet.set_dns_name(_HOST, "11.0.0.8")
-        self.server_ca = CertificateAuthority(machine.home, "server-ca")
+        self.server_ca = CertificateAuthority(machine.home, "server-ca", is_strict=True)
         _, certificate, _, key = self.server_ca.issue(_HOST)
         config = {
             "listenAddress": ":443",

@@ -126,8 +126,6 @@ export class MarkdownView {
     const ownText = [...content.childNodes].map((node) => (/^[OU]L$/.test(node.nodeName) ? "" : node.textContent)).join("");
     const box = checkboxInput({ checked, disabled: !(changeTask && line), "aria-label": ownText.trim() || t`Done`, "data-key": `task-${line}` });
     if (!changeTask) return box;
-    // Only the first box of a line can be changed.
-    content.querySelector(`[data-key="task-${line}"]`)?.setAttribute("disabled", "");
     box.onchange = () => {
       const change = { shownText: this.#text, line, isChecked: box.checked };
       const save = async () => {
