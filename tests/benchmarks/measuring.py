@@ -5,7 +5,6 @@ import http.client
 import os
 import random
 import re
-import select
 import sys
 import time
 from contextlib import suppress
@@ -152,10 +151,10 @@ def peak_mib_until_exit(pid: int) -> float:
     The ``ru_maxrss`` of a child is never below the peak of the process that started it.
     """
     peak = 0.0
-    with os.fdopen(os.pidfd_open(pid), "rb") as exited:
-        while not select.select([exited], [], [], 0.02)[0]:
-            with suppress(StopIteration):  # it has just released its memory
-                peak = process_peak_mib(pid)
+    while os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT | os.WNOHANG) is None:
+        with suppress(StopIteration):  # it has just released its memory
+            peak = process_peak_mib(pid)
+        time.sleep(0.005)
     return peak
 
 

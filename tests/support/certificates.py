@@ -31,7 +31,7 @@ def _name(text: str) -> x509.Name:
 class CertificateAuthority:
     """A certificate authority. ``file`` is its PEM certificate, for clients to trust.
 
-    Like many private CAs, it omits the extensions that strict clients require, unless ``is_strict``.
+    Like many private CAs, it omits extensions that strict clients require, unless ``is_strict``.
     """
 
     def __init__(self, folder: Path, name: str, *, is_strict: bool = False) -> None:

@@ -191,7 +191,8 @@ async def test_unsupported_calls_are_refused_or_use_the_fallback_of_the_kernel(p
         assert libc.renameat2(-100, b"f", -100, b"g", 2) and ctypes.get_errno() == errno.EINVAL
         source, target = os.open("f", os.O_RDWR), os.open("g", os.O_RDWR)
         assert os.lseek(source, 0, os.SEEK_HOLE) == 7
-        assert os.copy_file_range(source, target, 7, 0, 0) == 7
+        assert os.lseek(source, 0, os.SEEK_SET) == 0
+        assert libc.copy_file_range(source, None, target, None, ctypes.c_size_t(7), 0) == 7
         assert Path("g").read_bytes() == b"content"
         assert not os.isatty(source)
     """

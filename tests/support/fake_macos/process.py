@@ -62,10 +62,11 @@ def pretend_to_be_macos() -> None:
     """Change this process, before it imports aeorsync."""
     import shutil  # noqa: F401, PLC0415 - it inspects the functions that are wrapped below
 
+    os.process_cpu_count = os.cpu_count
     socket.TCP_KEEPALIVE = socket.TCP_KEEPIDLE
     for module, names in _LINUX_ONLY.items():
         for name in names.split():
-            delattr(module, name)
+            vars(module).pop(name, None)  # some builds of Python lack it on Linux too
     sys.modules["shutil"]._copyxattr = lambda *_, **__: None
     for name in ("stat", "lstat", "readlink", "access"):
         setattr(os, name, _without_proc(getattr(os, name)))

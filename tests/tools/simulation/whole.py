@@ -85,7 +85,7 @@ class Whole(Small):
         self.frozen: set[int] = set()
         self._tasks: dict[Place | None, list[asyncio.Task[Any]]] = {}
         loop.may_run = self._may_run
-        loop.set_task_factory(self._make_task)  # type: ignore[arg-type]  # made by 3.11 with a context
+        loop.set_task_factory(self._make_task)
         super().__init__(schedule, LoopWorld(loop))
         self.links: dict[tuple[int, int], PeerSettings] = {}
         self.said_of: set[str] = set()
@@ -109,8 +109,9 @@ class Whole(Small):
         loop: asyncio.AbstractEventLoop,
         work: Coroutine[Any, Any, Any],
         context: contextvars.Context | None = None,
+        **options: Any,
     ) -> asyncio.Task[Any]:
-        task = asyncio.Task(work, loop=loop, context=context)
+        task = asyncio.Task(work, loop=loop, context=context, **options)
         place = HERE.get() if context is None else context.get(HERE)
         # Held, so that the tasks of the dead are not ended by somebody who cleans up.
         self._tasks.setdefault(place, []).append(task)
