@@ -242,7 +242,7 @@ def test_error_pages_and_redirects_from_a_proxy_are_explained_in_plain_text(
     with running_proxy("nginx", AS_IT_COMES, folder / "bare", node.port, authority) as url:
         place = Place(node, url, authority)
         refused = place.run("put", str(tmp_path / "large"), "/large", code=Exit.FAILED)
-        assert "413: Request Entity Too Large (a web page)" in " ".join(refused.stderr.split())
+        assert "413: Content Too Large (a web page)" in " ".join(refused.stderr.split())
         moved = Place(node, f"{url}/old", authority).run("ls", "/", code=Exit.NODE_UNREACHABLE)
         assert "it redirects to https://localhost" in " ".join(moved.stderr.split())
         paged = Place(node, f"{url}/page", authority).run("ls", "/", code=Exit.NODE_UNREACHABLE)

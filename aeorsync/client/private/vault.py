@@ -5,7 +5,7 @@ marker file (`core.private.layout`).
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Final, NamedTuple
 
 import msgspec
@@ -371,13 +371,14 @@ async def read_chunks(calls: SyncCalls, ids: Iterable[bytes]) -> dict[bytes, byt
     wanted = set(ids)
     for is_checked in (False, True):  # the second time, the node replaces damaged ones
         if missing := sorted(wanted - found.keys()):
-            async for chunk in calls.chunks(missing, checked=is_checked):
-                with suppress(CorruptError):
-                    if (
-                        isinstance(chunk, Chunk)
-                        and chunk_id(data := uncompressed_bytes(chunk)) == chunk.id
-                    ):
-                        found[chunk.id] = data
+            async with aclosing(calls.chunks(missing, checked=is_checked)) as chunks:
+                async for chunk in chunks:
+                    with suppress(CorruptError):
+                        if (
+                            isinstance(chunk, Chunk)
+                            and chunk_id(data := uncompressed_bytes(chunk)) == chunk.id
+                        ):
+                            found[chunk.id] = data
     return found
 
 

@@ -12,7 +12,7 @@ folders, other synced folders and everything that an ignore file matches are nev
 """
 
 from collections.abc import Callable, Container, Iterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Final
 
 import msgspec
@@ -235,8 +235,9 @@ class SpaceFreer:
         # A node that does not store everything fetches the others from its peers.
         unsure = sorted(missing)
         for batch in batched(unsure, _FETCH_BATCH):
-            async for chunk in self._server.chunks(batch, checked=True):
-                missing.discard(chunk.id)
+            async with aclosing(self._server.chunks(batch, checked=True)) as chunks:
+                async for chunk in chunks:
+                    missing.discard(chunk.id)
         return missing
 
     def _remove_files(self, states: RemoteStates, missing: set[bytes]) -> None:

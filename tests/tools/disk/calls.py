@@ -15,8 +15,7 @@ from tests.tools.disk.notes import Notes
 
 _EXCHANGE = 2
 NEVER = (
-    *("writev", "truncate", "sendfile", "splice"),
-    *(["copy_file_range"] if hasattr(os, "copy_file_range") else []),  # it depends on the build
+    *("writev", "truncate", "copy_file_range", "sendfile", "splice"),
     *("mknod", "mkfifo", "lchown", "chown", "fchown"),
 )
 """Calls that nobody makes; somebody who begins to will be told."""

@@ -311,12 +311,14 @@ class Placed(Small):
     def aside(self, work: Coroutine[Any, Any, object]) -> None:
         """Do something to its end in the middle of something else."""
         outer, loop = asyncio._get_running_loop(), Loop()
+        task = asyncio.tasks._swap_current_task(outer, None)  # a thread has one current task
         asyncio._set_running_loop(None)
         try:
             loop.run_until_complete(work)
         finally:
             loop.close()
             asyncio._set_running_loop(outer)
+            asyncio.tasks._swap_current_task(outer, task)
 
     # The run
 
