@@ -45,10 +45,7 @@ def _open(
 ) -> sqlite3.Connection:
     target = path if mode is None else sqlite_uri(Path(path), mode)
     options["uri"] = mode is not None
-    if str(path) in _WITHOUT_FILE:
-        options["check_same_thread"] = False  # any thread may finalize it
-        return sqlite3.connect(target, factory=_TemporaryConnection, **options)
-    index = volumes.wal_index(path)
+    index = None if str(path) in _WITHOUT_FILE else volumes.wal_index(path)
     if index is None:
         plain: sqlite3.Connection = sqlite3.connect(target, **options)
         return plain
@@ -59,13 +56,6 @@ def _open(
         connection.is_read_only = mode == "ro"
         index.protect(_wait_for_space)
     return connection
-
-
-class _TemporaryConnection(sqlite3.Connection):
-    """A connection that need not be closed, because its database ends with it."""
-
-    def __del__(self) -> None:
-        self.close()  # unlike the finalizer of `sqlite3`, without a warning
 
 
 class _CheckingConnection(sqlite3.Connection):
