@@ -3,7 +3,7 @@
  * stops all work when `signal` aborts. Each page belongs to a section of the navigation.
  *
  * @typedef {object} Page
- * @property {keyof SECTIONS} section the first page of a section is the one that the navigation opens
+ * @property {keyof typeof SECTIONS} section the first page of a section is the one that the navigation opens
  * @property {string} [tab] its name among the tabs of its section; without one, other pages link to it
  * @property {() => boolean} [isAllowed] whether the signed-in user may open it
  * @property {() => Promise<import("./page-types.js").PageModule>} load

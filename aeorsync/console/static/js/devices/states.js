@@ -25,14 +25,13 @@ const STATES = {
 /**
  * Causes of `stopped` that are part of normal use, such as closing a laptop or syncing once.
  *
- * @type {Map<string, StateSummary>}
  */
-const ORDINARY_STOPS = new Map([
+const ORDINARY_STOPS = new Map(/** @type {[string, StateSummary][]} */ ([
   ["silent", { ...STATES.stopped, severity: "waiting", describe: (name) => t`${name} is offline` }],
   ["server", { ...STATES.stopped, severity: "waiting" }],
   ["exited", { ...STATES.stopped, severity: "waiting" }],
   ["finished", { ...STATES.stopped, severity: "off", describe: (name) => t`${name} is not syncing now` }],
-]);
+]));
 
 /** @type {Severity[]} */
 const MOST_URGENT_FIRST = ["bad", "waiting", "off", "good"];
