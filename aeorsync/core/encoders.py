@@ -16,4 +16,6 @@ def to_base64url(raw: bytes) -> str:
 
 def from_base64url(text: str) -> bytes:
     """Reverse `to_base64url`. The caller checks the alphabet and the length."""
+    if "+" in text or "/" in text:  # `base64` would print a warning, and accept them
+        raise ValueError("not URL-safe base64")
     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))

@@ -9,7 +9,6 @@ encrypt different data under the same nonce. Equal data yields equal pieces, so 
 upload can resume and a moved file is not uploaded again.
 """
 
-import base64
 from collections.abc import Iterator
 from functools import cached_property, lru_cache
 from typing import TYPE_CHECKING, Final, Literal, get_args
@@ -25,7 +24,7 @@ from nacl.bindings import (
 from nacl.exceptions import CryptoError
 
 from aeorsync.core.chunks.chunking import AVERAGE_CHUNK, MIN_CHUNK, Chunking
-from aeorsync.core.encoders import to_base64url
+from aeorsync.core.encoders import from_base64url, to_base64url
 from aeorsync.core.hashing import Buffer
 from aeorsync.core.paths import MAX_NAME
 from aeorsync.errors import ForgedError
@@ -160,7 +159,7 @@ class FolderKey(Chunking):
             hidden.replace(f"{NAME_CONTINUATION}/", NAME_CONTINUATION).split("/") if hidden else ()
         ):
             try:
-                box = base64.urlsafe_b64decode(text.replace(NAME_CONTINUATION, "") + "==")
+                box = from_base64url(text.replace(NAME_CONTINUATION, ""))
                 names.append(self._siv.decrypt(box, [above.encode()]).rstrip(b"\0").decode())
             except (InvalidTag, ValueError) as error:
                 raise ForgedError("it was named or moved without the key") from error

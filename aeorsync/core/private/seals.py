@@ -20,6 +20,7 @@ from typing import Annotated, Final, Literal, NamedTuple
 
 import msgspec
 
+from aeorsync.core.encoders import from_base64url
 from aeorsync.core.hashing import content_hash
 from aeorsync.core.private.keys import MAX_PLAINTEXT, FolderKey
 from aeorsync.errors import DECODE_ERRORS, ForgedError
@@ -196,7 +197,7 @@ class MarkedId(NamedTuple):
             return cls(text, {}, invalid_reason=rest[1:])
         shape = tuple[int, list[tuple[int, int]]]
         try:
-            mode, edits = msgspec.msgpack.decode(base64.urlsafe_b64decode(rest), type=shape)
+            mode, edits = msgspec.msgpack.decode(from_base64url(rest), type=shape)
         except DECODE_ERRORS:
             return cls(marked, {})
         return cls(text, dict(edits), mode)

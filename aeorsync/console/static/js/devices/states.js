@@ -24,7 +24,6 @@ const STATES = {
 
 /**
  * Causes of `stopped` that are part of normal use, such as closing a laptop or syncing once.
- *
  */
 const ORDINARY_STOPS = new Map(/** @type {[string, StateSummary][]} */ ([
   ["silent", { ...STATES.stopped, severity: "waiting", describe: (name) => t`${name} is offline` }],
