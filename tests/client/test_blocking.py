@@ -41,6 +41,7 @@ def test_client_is_imported_lazily_and_need_not_be_closed(
         _ = aeorsync.Nobody
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
 def test_forked_process_can_keep_using_the_client(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", b"before")
     with client.open(f"{folder}/a") as file:
@@ -136,6 +137,7 @@ def test_patch_changes_parts_of_a_json_document(client: Client, folder: str) -> 
         client.patch(path, {"theme": "light"}, if_match=first.etag)
 
 
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")
 def test_client_can_be_passed_to_a_process_pool(client: Client, folder: str) -> None:
     client.put(f"{folder}/a", b"a")
     for method in ("fork", "spawn"):

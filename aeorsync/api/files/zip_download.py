@@ -89,7 +89,7 @@ _COMPRESSED_TYPES: Final = frozenset(
 ) | {"application/x-7z-compressed", "application/vnd.rar", "application/java-archive"}
 
 
-_DRIVE_LETTER = re.compile(r"\A([A-Za-z]):")
+_DRIVE_LETTER = re.compile(r"\A([^/]):")  # Windows takes any character for one
 
 routes = Routes()
 

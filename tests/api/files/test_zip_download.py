@@ -211,6 +211,7 @@ def test_names_at_the_top_do_not_clash() -> None:
 def test_backslashes_and_drive_colons_are_replaced_in_names() -> None:
     assert safe_name("..\\..\\evil") == ".._.._evil"
     assert (safe_name("C:evil"), safe_name("a:b/c:d")) == ("C_evil", "a_b/c:d")
+    assert safe_name("1:evil") == "1_evil"
 
 
 @settings(max_examples=30)
