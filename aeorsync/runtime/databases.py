@@ -40,6 +40,12 @@ def connect(
     return connection
 
 
+def enable_write_ahead_log(connection: sqlite3.Connection) -> None:
+    """Switch a database to a write-ahead log, or raise `sqlite3.Error`."""
+    # The change is committed after the result row, so a failure appears only in the fetch.
+    connection.execute("PRAGMA journal_mode=WAL").fetchall()
+
+
 def _open(
     path: Path | str, mode: Literal["ro", "rw"] | None, options: dict[str, Any]
 ) -> sqlite3.Connection:

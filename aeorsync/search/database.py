@@ -109,7 +109,7 @@ def _connect(path: Path) -> sqlite3.Connection:
         path, timeout=_BUSY_S, isolation_level=None, check_same_thread=False
     )
     try:
-        database.execute("PRAGMA journal_mode=WAL").fetchall()
+        databases.enable_write_ahead_log(database)
         # Only checkpoints are synced. A power failure may lose recent steps, which are redone.
         database.execute("PRAGMA synchronous=NORMAL")
         database.execute("PRAGMA fullfsync=ON")

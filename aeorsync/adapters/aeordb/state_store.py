@@ -325,7 +325,7 @@ class AeordbStateStore:
         version = self._database.execute("PRAGMA user_version").fetchone()[0]
         if version > SCHEMA_VERSION:
             raise CorruptError(f"{path} was written by a newer aeorsync; upgrade this one")
-        self._database.execute("PRAGMA journal_mode=WAL").fetchall()
+        databases.enable_write_ahead_log(self._database)
         self._database.execute("PRAGMA synchronous=NORMAL")
         if version == 0:
             self._database.executescript(

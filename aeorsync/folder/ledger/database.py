@@ -401,9 +401,7 @@ def _create_if_new(db: sqlite3.Connection) -> None:
     deadline = now() + _BUSY_TIMEOUT_S
     while _read_version(db) == 0:
         try:
-            db.execute(
-                "PRAGMA journal_mode=WAL"
-            ).fetchall()  # fails without waiting if the file is in use
+            databases.enable_write_ahead_log(db)  # fails without waiting if the file is in use
             db.executescript(
                 f"BEGIN IMMEDIATE; {SCHEMA} {content_index.SCHEMA}"
                 f" PRAGMA user_version={SCHEMA_VERSION}; COMMIT;"

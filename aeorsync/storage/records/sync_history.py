@@ -300,7 +300,7 @@ def _connect(path: Path | str) -> sqlite3.Connection:
 
 
 def _initialize_database(db: sqlite3.Connection) -> None:
-    db.execute("PRAGMA journal_mode=WAL").fetchall()
+    databases.enable_write_ahead_log(db)
     # Only checkpoints are synced, so that a thousand small cycles do not cost a thousand fsyncs.
     db.execute("PRAGMA synchronous=NORMAL")
     db.execute("PRAGMA fullfsync=ON")

@@ -292,7 +292,7 @@ class Database:
         version = self.writer.execute("PRAGMA user_version").fetchone()[0]
         if version == 0:
             self.writer.execute(f"PRAGMA page_size={_PAGE_SIZE}")
-            self.writer.execute("PRAGMA journal_mode=WAL").fetchall()
+            databases.enable_write_ahead_log(self.writer)
             self._migrate(_SCHEMA + _ADDED_TABLES, SCHEMA_VERSION)
         elif version > CLONES_VERSION:
             raise CorruptError(f"{self._path} was written by a newer aeorsync; upgrade this one")
