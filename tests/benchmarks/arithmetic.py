@@ -11,7 +11,7 @@ from dataclasses import dataclass
 ALONE = 0.25
 """How far a figure that was measured once may be off, as a share of it."""
 HIGHER_IS_BETTER = frozenset({"MB/s", "1/s", "files/s"})
-"""Units of rates; of everything else less is better."""
+"""Units of rates. For other figures, less is better unless their target is a minimum."""
 
 Samples = Mapping[int, float]
 """Seconds by the number of the round they were measured in."""
@@ -107,10 +107,10 @@ def _change(old: Mapping[str, object], new: Mapping[str, object]) -> Change:
     low, high = _range(new)
     grew = now > was_high and was < low
     shrank = now < was_low and was > high
-    is_rate = new["unit"] in HIGHER_IS_BETTER
+    should_grow = new["unit"] in HIGHER_IS_BETTER or str(new["target"]).startswith(">")
     verdict = ""
     if grew or shrank:
-        verdict = "better" if grew == is_rate else "worse"
+        verdict = "better" if grew == should_grow else "worse"
     percent = (now - was) / was * 100 if was else 0.0
     return Change(str(new["name"]), was, now, percent, verdict)
 

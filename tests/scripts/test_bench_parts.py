@@ -84,6 +84,14 @@ def test_lower_rate_is_worse() -> None:
     assert verdict(old, figure(200, "1/s", (190, 210))) == "better"
 
 
+def test_lower_ratio_is_worse_if_its_target_is_a_minimum() -> None:
+    def ratio(value):
+        return figure(value, "x") | {"target": ">= 0.85"}
+
+    assert verdict(ratio(0.8), ratio(0.4)) == "worse"
+    assert verdict(ratio(0.4), ratio(0.8)) == "better"
+
+
 def test_single_measurement_is_compared_with_a_tolerance() -> None:
     assert verdict(figure(1.0), figure(1.2)) == ""
     assert verdict(figure(1.0), figure(2.0)) == "worse"
