@@ -11,7 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import httpx
 import msgspec
@@ -35,7 +35,8 @@ from tests.tools.crashes.stories import Moment
 from tests.tools.disk.disk import RecordedDisk
 
 _CLUSTER = SigningKey(bytes(range(32)))
-MEMBER = "http://member:6830"
+MEMBER = "http://127.0.0.1:1"
+"""Nothing is sent there. A joining node would look up a host name, to find its own address."""
 
 
 @dataclass(frozen=True)
@@ -156,7 +157,11 @@ class StartStory:
         settings = make_settings(base, has_file=self.has_file, joins=self.joins)
         folder = DataFolder(settings.data)
         folder.check_usable()
-        with patch.object(opening, "dial", partial(_dial, record_admission)):
+        with (
+            patch.object(opening, "dial", partial(_dial, record_admission)),
+            # The member is down when a node that has already joined asks for the cluster's name.
+            patch.object(opening, "fetch_cluster_name", AsyncMock(return_value=None)),
+        ):
             return run(opening.open_data(settings, folder, StartupGate(SystemClock()), 1))
 
     def _finish(self, data: OpenedData, base: Path) -> None:
