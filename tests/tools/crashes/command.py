@@ -21,6 +21,8 @@ import sys
 import time
 from collections.abc import Sequence
 
+import structlog
+
 from tests.tools.crashes import folder, rotation, start, store
 from tests.tools.crashes.backup import BackupStory
 from tests.tools.crashes.folder import FolderStory
@@ -116,6 +118,8 @@ def main() -> int:
     parser.add_argument("--no-refusals", action="store_true", help="skip the I/O errors")
     parser.add_argument("--json", action="store_true", help="print a summary as JSON")
     options = parser.parse_args()
+    # Each injected fault is logged, which would bury the results and spoil the JSON.
+    structlog.configure(logger_factory=structlog.ReturnLoggerFactory())
     teller = Teller(as_json=options.json)
     if not options.json:
         print(f"{'story':<34} {'k':>5} {'states':>6} {'wrong':>5} {'time':>8}")
