@@ -61,6 +61,15 @@ def test_files_in_a_renamed_directory_are_expected_under_the_new_name() -> None:
     assert model.wrong(seen(("f/x", A))) == [f"foreign path: {A} at f/x"]
 
 
+def test_a_directory_may_take_the_name_of_its_former_parent() -> None:
+    model = Model()
+    model.born(A, "d/e/x")
+    model.moved("d/e", "f")
+    model.moved("f", "d")
+    assert model.wrong(seen(("d/x", A))) == []
+    assert model.wrong(seen(("d/y", A))) == [f"foreign path: {A} at d/y"]
+
+
 def test_the_history_of_an_error_lists_only_actions_on_that_content() -> None:
     model = Model()
     model.note("f0", f"write x {A}")

@@ -181,11 +181,19 @@ class Model:
         )
 
     def _earlier_paths(self, path: str) -> list[str]:
-        """Return a path, and those from which renames lead to it."""
+        """Return a path, and those from which renames lead to it.
+
+        A route uses each rename once. Otherwise a directory that has taken the name of its former
+        parent would have ever longer earlier paths.
+        """
+        routes: dict[str, frozenset[int]] = {path: frozenset()}  # the indexes of the renames
         paths = [path]
         for later in paths:  # the list grows
-            for source, target in self.moves:
+            for index, (source, target) in enumerate(self.moves):
+                if index in routes[later] or not f"{later}/".startswith(f"{target}/"):
+                    continue
                 before = source + later[len(target) :]
-                if f"{later}/".startswith(f"{target}/") and before not in paths:
+                if before not in routes:
+                    routes[before] = routes[later] | {index}
                     paths.append(before)
         return paths
