@@ -183,17 +183,17 @@ class Model:
     def _earlier_paths(self, path: str) -> list[str]:
         """Return a path, and those from which renames lead to it.
 
-        A route uses each rename once. Otherwise a directory that has taken the name of its former
-        parent would have ever longer earlier paths.
+        A chain undoes each rename at most once. Otherwise, after `d/e` became `f` and then `d`,
+        `d/x` would lead to `d/e/x`, `d/e/e/x` and so on. Only the shortest chain to a path counts.
         """
-        routes: dict[str, frozenset[int]] = {path: frozenset()}  # the indexes of the renames
+        undone: dict[str, frozenset[int]] = {path: frozenset()}  # indexes of moves, by path
         paths = [path]
         for later in paths:  # the list grows
             for index, (source, target) in enumerate(self.moves):
-                if index in routes[later] or not f"{later}/".startswith(f"{target}/"):
+                if index in undone[later] or not f"{later}/".startswith(f"{target}/"):
                     continue
                 before = source + later[len(target) :]
-                if before not in routes:
-                    routes[before] = routes[later] | {index}
+                if before not in undone:
+                    undone[before] = undone[later] | {index}
                     paths.append(before)
         return paths
