@@ -97,12 +97,20 @@ def test_a_conflict_copy_that_became_a_file_may_have_its_own_copies() -> None:
 
 def test_an_edit_may_follow_another_rename_of_its_folder_only_in_the_same_round() -> None:
     model = Model()
-    model.moved_folder("old", "mine")
+    model.moved("old", "mine")
     model.born(A, "mine/x")
-    model.moved_folder("old", "theirs")
+    model.moved("old", "theirs")
     assert model.wrong(seen(("theirs/x", A))) == []
-    model.moved_folder("old", "later")
+    model.moved("old", "later")
     assert model.wrong(seen(("later/x", A))) == [f"foreign path: {A} at later/x"]
+
+
+def test_an_edit_may_follow_another_rename_of_its_file() -> None:
+    model = Model()
+    model.moved("old", "mine")
+    model.born(A, "mine")
+    model.moved("old", "theirs")
+    assert model.wrong(seen(("theirs", A))) == []
 
 
 def test_an_edit_in_a_renamed_folder_may_follow_another_rename_of_its_subfolder() -> None:
@@ -112,7 +120,7 @@ def test_an_edit_in_a_renamed_folder_may_follow_another_rename_of_its_subfolder(
         ("src", "mine", "mine/lib/x"),
         ("src/lib", "theirs", "theirs/x"),
     ):
-        model.moved_folder(source, target)
+        model.moved(source, target)
         model.ended(A, "src/lib/x")
         model.born(A, new_path)
         model.carried(A, "src/lib/x", new_path)

@@ -150,7 +150,7 @@ class Editor:
             return
         target = f"{self._top}/moved{next(_numbers)}"
         if move_new(self._root / source, self._root / target):
-            self._model.moved_folder(source, target)
+            self._model.moved(source, target)
             self._note(f"rename folder {source} -> {target}")
             for path, leaf in walk(self._root / target).items():
                 if leaf.content and TEMP_PREFIX not in path:

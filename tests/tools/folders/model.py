@@ -35,7 +35,7 @@ class Model:
     touched: set[Instance] = field(default_factory=set)
     known: set[str] = field(default_factory=lambda: {EMPTY})
     moves: list[tuple[str, str]] = field(default_factory=list)
-    new_names: dict[str, list[str]] = field(default_factory=dict)  # by folder, in this round
+    new_names: dict[str, list[str]] = field(default_factory=dict)  # by old path, in this round
     removals: Counter[Instance] = field(default_factory=Counter)  # the ends that were no moves
     sources: dict[Instance, str] = field(default_factory=dict)
     log: deque[str] = field(default_factory=lambda: deque(maxlen=20_000))
@@ -102,14 +102,13 @@ class Model:
         self.touched.add((content, path))
 
     def moved(self, source: str, target: str) -> None:
-        """A file or folder got another name; what arrives in it meanwhile arrives under that."""
+        """A file or folder got another name; what arrives in it meanwhile arrives under that.
+
+        If others rename the same item in the same round, any one of the names wins.
+        """
         self.moves.append((source, target))
         self.moves.append((target, f"{target} (2)"))  # an entry that is in its way gets a number
-
-    def moved_folder(self, source: str, target: str) -> None:
-        """Like `moved`. If others rename that folder in the same round, any one name wins."""
-        self.moved(source, target)
-        # Work in a renamed folder follows someone else's rename of one of its subfolders.
+        # Work in a renamed folder follows someone else's rename of an item inside it.
         for other, new_names in self.new_names.items():
             for new_name in new_names:
                 if source.startswith(f"{other}/"):
