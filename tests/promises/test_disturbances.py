@@ -52,6 +52,15 @@ def test_the_record_that_sync_forget_keeps_is_not_uploaded_with_the_state_direct
     assert not verdict.wrong, "\n".join(verdict.log)
 
 
+def test_a_link_in_place_of_a_directory_that_was_never_uploaded_loses_nothing(
+    addresses: Addresses, base: Path
+) -> None:
+    # With this seed, Ada only pulls while she makes the directory and moves it to another disk.
+    verdict = judge(addresses, base / "world", draw(712669))
+    assert any("uploaded series" in line for line in verdict.log)
+    assert not verdict.wrong, "\n".join(verdict.log)
+
+
 # Tests of the checker
 
 PLAN = ("1", "plan.txt")

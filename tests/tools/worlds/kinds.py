@@ -24,6 +24,7 @@ from tests.tools.worlds import disks
 from tests.tools.worlds.disks import copy_into
 from tests.tools.worlds.people import TOP, Person
 from tests.tools.worlds.servers import CLUSTER
+from tests.tools.worlds.truth import link_text
 from tests.tools.worlds.world import World
 
 type Happening = Callable[[World, Person], Iterator[None]]
@@ -497,6 +498,12 @@ def moved_behind_a_link(world: World, me: Person) -> Iterator[None]:
     world.share(me, "series/one.mkv")
     at, to = me.at("series"), world.base / "larger disk"
     world.log.append(f"{me.name} moves series to a larger disk, and leaves a link")
+    inside = [one for one in world.truth.versions if one.place[1].startswith("series/")]
+    if not any(one.is_sent for one in inside):
+        # The server never had the folder, so its files leave, and the link syncs like any other.
+        for one in inside:
+            world.truth.vanished(one.place)
+        world.truth.strange.add(link_text(str(to)))
     shutil.move(at, to)
     at.symlink_to(to)
     me.hidden += ("series",)
