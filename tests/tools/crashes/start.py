@@ -36,7 +36,7 @@ from tests.tools.disk.disk import RecordedDisk
 
 _CLUSTER = SigningKey(bytes(range(32)))
 MEMBER = "http://127.0.0.1:1"
-"""Nothing is sent there. A joining node would look up a host name, to find its own address."""
+"""No request reaches it. It is an IP address, because a joining node would look up a host name."""
 
 
 @dataclass(frozen=True)
