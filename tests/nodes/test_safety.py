@@ -3,10 +3,12 @@
 import shutil
 import subprocess
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from tests.support.idle import await_idle
 from tests.support.nodes import NodeProcess, have_same_tree, mesh, pause, wait_until
 from tests.support.patches import patched
 from tests.support.ports import free_port
@@ -48,6 +50,15 @@ def behind_nat():
     return "--advertise-url", f"http://127.0.0.1:{free_port()}"
 
 
+@contextmanager
+def joined_attic(nas, tmp_path, *flags, **environment):
+    """Yield a second node once the first one knows its name, which arrives after its reports."""
+    with nas.start_peer(tmp_path / "attic", "--name", "attic", *flags, **environment) as attic:
+        wait_until(lambda: "attic" in states(nas))
+        await_idle(nas, attic)
+        yield attic
+
+
 @pytest.fixture
 def nas(tmp_path: Path):
     with NodeProcess(tmp_path / "nas", "--name", "nas", **SETTLES_SOON) as node:
@@ -57,7 +68,7 @@ def nas(tmp_path: Path):
 def test_the_answer_follows_a_second_server_that_joins_fails_and_returns(nas, tmp_path):
     nas.put("/a", b"1" * 1000)
     assert answer(nas) == "This is the only server." + NO_BACKUP
-    with nas.start_peer(tmp_path / "attic", "--name", "attic", **SETTLES_SOON) as attic:
+    with joined_attic(nas, tmp_path, **SETTLES_SOON) as attic:
         await_answer("Every file is on 2 servers." + NO_BACKUP, nas, attic)
         assert (at_risk(nas), attention_ids(nas)) == ({}, [])
         attic.kill()
@@ -111,8 +122,7 @@ def test_nodes_behind_nat_learn_of_each_other_through_their_common_peer(nas, tmp
 def test_a_file_that_a_filter_keeps_from_the_peer_counts_once_and_needs_no_attention(
     nas, tmp_path
 ):
-    with nas.start_peer(tmp_path / "attic", "--name", "attic", **SETTLES_SOON) as attic:
-        wait_until(lambda: attic.peers() and nas.peers())
+    with joined_attic(nas, tmp_path, **SETTLES_SOON) as attic:
         attic.change(nas, excludes=["/films"])
         wait_until(lambda: nas.link(attic)["state"] == "active")
         nas.put("/films/one", b"1" * 2000)
@@ -139,7 +149,7 @@ def test_dropped_copies_no_longer_count(tmp_path):
 
 
 def test_both_versions_of_a_conflict_need_their_copies(nas, tmp_path):
-    with nas.start_peer(tmp_path / "attic", "--name", "attic") as attic:
+    with joined_attic(nas, tmp_path) as attic:
         await_answer("There are no files yet." + NO_BACKUP, nas, attic)
         pause(nas, attic, is_paused=True)
         nas.put("/plan", b"mine")
@@ -208,7 +218,7 @@ def test_the_copies_of_a_full_node_go_to_a_node_with_room(tmp_path):
 
 
 def test_files_that_only_a_lost_node_knew_are_named_before_it_is_removed(nas, tmp_path):
-    with nas.start_peer(tmp_path / "attic", "--name", "attic", "--replica-only", "on") as attic:
+    with joined_attic(nas, tmp_path, "--replica-only", "on") as attic:
         await_answer("There are no files yet." + NO_BACKUP, nas, attic)
         attic.put("/video", b"1" * 4000)
         reason = "because attic is a read-only copy, which sends no files."
@@ -222,9 +232,8 @@ def test_files_that_only_a_lost_node_knew_are_named_before_it_is_removed(nas, tm
 
 
 def test_a_removal_is_called_harmless_only_while_the_node_reports(nas, tmp_path):
-    with nas.start_peer(tmp_path / "attic", "--name", "attic") as attic:
+    with joined_attic(nas, tmp_path) as attic:
         await_answer("There are no files yet." + NO_BACKUP, nas, attic)
-        wait_until(lambda: "attic" in states(nas))
         route = f"/sync/members/{nas.link(attic)['node_id']}/orphans"
         assert nas.get(route)["lines"] == []
         attic.kill()
@@ -234,7 +243,7 @@ def test_a_removal_is_called_harmless_only_while_the_node_reports(nas, tmp_path)
 
 
 def test_a_folder_for_a_zone_of_one_node_needs_one_copy(nas, tmp_path):
-    with nas.start_peer(tmp_path / "attic", "--name", "attic", "--zone", "roof") as attic:
+    with joined_attic(nas, tmp_path, "--zone", "roof") as attic:
         wait_until(lambda: have_same_tree(nas, attic))
         nas.request_json("PUT", "/sync/policies", json={"path": "/films", "zones": ["roof"]})
         wait_until(lambda: have_same_tree(nas, attic))
@@ -245,7 +254,7 @@ def test_a_folder_for_a_zone_of_one_node_needs_one_copy(nas, tmp_path):
 
 
 def test_files_that_went_with_a_removed_node_still_need_attention(nas, tmp_path):
-    with nas.start_peer(tmp_path / "attic", "--name", "attic", "--zone", "roof") as attic:
+    with joined_attic(nas, tmp_path, "--zone", "roof") as attic:
         wait_until(lambda: have_same_tree(nas, attic))
         nas.request_json("PUT", "/sync/policies", json={"path": "/films", "zones": ["roof"]})
         wait_until(lambda: have_same_tree(nas, attic))
@@ -293,7 +302,7 @@ def test_spare_copies_do_not_hide_a_policy_of_one_copy(nas, tmp_path):
     for number in range(8):
         nas.put(f"/films/{number}", seeded_bytes(1000))
     nas.request_json("PUT", "/sync/policies", json={"path": "/films", "copies": 1})
-    with nas.start_peer(tmp_path / "attic", "--name", "attic") as attic:
+    with joined_attic(nas, tmp_path) as attic:
         wait_until(lambda: have_same_tree(nas, attic))
         wait_until(lambda: nas.get("/sync/safety")["state"] == "safe")
         assert "only 1 " in answer(nas)
