@@ -55,8 +55,8 @@ def test_a_file_arriving_in_a_just_deleted_directory_may_or_may_not_return(
 def test_files_in_a_renamed_directory_are_expected_under_the_new_name() -> None:
     model = Model()
     model.born(A, "d/x")
-    model.moved("d", "e")
-    model.moved("e", "f/g")
+    model.moved("ada", "d", "e")
+    model.moved("ada", "e", "f/g")
     assert model.wrong(seen(("f/g/x", A))) == []
     assert model.wrong(seen(("f/x", A))) == [f"foreign path: {A} at f/x"]
 
@@ -64,8 +64,8 @@ def test_files_in_a_renamed_directory_are_expected_under_the_new_name() -> None:
 def test_a_directory_may_take_the_name_of_its_former_parent() -> None:
     model = Model()
     model.born(A, "d/e/x")
-    model.moved("d/e", "f")
-    model.moved("f", "d")
+    model.moved("ada", "d/e", "f")
+    model.moved("ada", "f", "d")
     assert model.wrong(seen(("d/x", A))) == []
     assert model.wrong(seen(("d/y", A))) == [f"foreign path: {A} at d/y"]
 
@@ -97,30 +97,38 @@ def test_a_conflict_copy_that_became_a_file_may_have_its_own_copies() -> None:
 
 def test_an_edit_may_follow_another_rename_of_its_folder_only_in_the_same_round() -> None:
     model = Model()
-    model.moved("old", "mine")
+    model.moved("ada", "old", "mine")
     model.born(A, "mine/x")
-    model.moved("old", "theirs")
+    model.moved("bob", "old", "theirs")
     assert model.wrong(seen(("theirs/x", A))) == []
-    model.moved("old", "later")
+    model.moved("bob", "old", "later")
     assert model.wrong(seen(("later/x", A))) == [f"foreign path: {A} at later/x"]
 
 
 def test_an_edit_may_follow_another_rename_of_its_file() -> None:
     model = Model()
-    model.moved("old", "mine")
+    model.moved("ada", "old", "mine")
     model.born(A, "mine")
-    model.moved("old", "theirs")
+    model.moved("bob", "old", "theirs")
     assert model.wrong(seen(("theirs", A))) == []
+
+
+def test_content_does_not_follow_the_next_file_that_has_its_old_name() -> None:
+    model = Model()
+    model.moved("ada", "old", "first")
+    model.born(A, "first")
+    model.moved("ada", "old", "second")
+    assert model.wrong(seen(("second", A))) == [f"foreign path: {A} at second"]
 
 
 def test_an_edit_in_a_renamed_folder_may_follow_another_rename_of_its_subfolder() -> None:
     model = Model()
     model.born(A, "src/lib/x")
-    for source, target, new_path in (
-        ("src", "mine", "mine/lib/x"),
-        ("src/lib", "theirs", "theirs/x"),
+    for folder, source, target, new_path in (
+        ("ada", "src", "mine", "mine/lib/x"),
+        ("bob", "src/lib", "theirs", "theirs/x"),
     ):
-        model.moved(source, target)
+        model.moved(folder, source, target)
         model.ended(A, "src/lib/x")
         model.born(A, new_path)
         model.carried(A, "src/lib/x", new_path)
@@ -135,5 +143,5 @@ def test_only_an_entry_in_the_way_of_a_rename_may_get_a_number() -> None:
     model = Model()
     model.born(A, "x")
     assert model.wrong(seen(("x (2)", A))) == [f"foreign path: {A} at x (2)"]
-    model.moved("y", "x")
+    model.moved("ada", "y", "x")
     assert model.wrong(seen(("x (2)", A))) == []

@@ -140,7 +140,7 @@ class Editor:
             return
         (self._root / target).parent.mkdir(parents=True, exist_ok=True)
         if move_new(self._root / source, self._root / target):
-            self._model.moved(source, target)
+            self._model.moved(self._root.name, source, target)
             self._arrived(target, came_from=source)
 
     def rename_folder(self) -> None:
@@ -150,7 +150,7 @@ class Editor:
             return
         target = f"{self._top}/moved{next(_numbers)}"
         if move_new(self._root / source, self._root / target):
-            self._model.moved(source, target)
+            self._model.moved(self._root.name, source, target)
             self._note(f"rename folder {source} -> {target}")
             for path, leaf in walk(self._root / target).items():
                 if leaf.content and TEMP_PREFIX not in path:
@@ -211,7 +211,7 @@ class Editor:
         aside = f"{path}.aside{next(_numbers)}"
         if move_new(self._root / path, self._root / aside):
             self._note(f"clash: {path} -> {aside}")
-            self._model.moved(path, aside)
+            self._model.moved(self._root.name, path, aside)
             if (leaf := leaf_at(self._root / aside)) is not None and leaf.content:
                 self._arrived(aside, came_from=path)
             for inner, leaf in walk(self._root / aside).items():

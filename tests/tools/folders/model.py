@@ -35,7 +35,7 @@ class Model:
     touched: set[Instance] = field(default_factory=set)
     known: set[str] = field(default_factory=lambda: {EMPTY})
     moves: list[tuple[str, str]] = field(default_factory=list)
-    new_names: dict[str, list[str]] = field(default_factory=dict)  # by old path, in this round
+    round_moves: list[tuple[str, str, str]] = field(default_factory=list)  # folder, old, new path
     removals: Counter[Instance] = field(default_factory=Counter)  # the ends that were no moves
     sources: dict[Instance, str] = field(default_factory=dict)
     log: deque[str] = field(default_factory=lambda: deque(maxlen=20_000))
@@ -101,28 +101,29 @@ class Model:
         self.note("  ", f"touched: {content} at {path}")
         self.touched.add((content, path))
 
-    def moved(self, source: str, target: str) -> None:
+    def moved(self, folder: str, source: str, target: str) -> None:
         """A file or folder got another name; what arrives in it meanwhile arrives under that.
 
-        If others rename the same item in the same round, any one of the names wins.
+        If the same path is renamed in another synced folder in the same round, that may be the
+        same item, and either name wins. In the same synced folder, it is a new item.
         """
         self.moves.append((source, target))
         self.moves.append((target, f"{target} (2)"))  # an entry that is in its way gets a number
-        # Work in a renamed folder follows someone else's rename of an item inside it.
-        for other, new_names in self.new_names.items():
-            for new_name in new_names:
-                if source.startswith(f"{other}/"):
-                    self.moves.append((new_name + source.removeprefix(other), target))
-                elif other.startswith(f"{source}/"):
-                    self.moves.append((target + other.removeprefix(source), new_name))
-        rivals = self.new_names.setdefault(source, [])
-        for rival in rivals:
-            self.moves += [(rival, target), (target, rival)]
-        rivals.append(target)
+        for other_folder, old, new in self.round_moves:
+            if other_folder == folder:
+                continue
+            if old == source:
+                self.moves += [(new, target), (target, new)]
+            # Work in a renamed folder follows someone else's rename of an item inside it.
+            elif source.startswith(f"{old}/"):
+                self.moves.append((new + source.removeprefix(old), target))
+            elif old.startswith(f"{source}/"):
+                self.moves.append((target + old.removeprefix(source), new))
+        self.round_moves.append((folder, source, target))
 
     def wrong(self, seen: Seen) -> list[str]:
         """What must not be as it is, or is not and must be; in words."""
-        self.new_names.clear()
+        self.round_moves.clear()
         places = [
             (leaf.content, original_of(path)) for path, leaf in seen.tree.items() if leaf.content
         ]

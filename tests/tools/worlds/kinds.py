@@ -503,12 +503,16 @@ def moved_behind_a_link(world: World, me: Person) -> Iterator[None]:
         # The server never had the folder, so its files leave, and the link syncs like any other.
         for one in inside:
             world.truth.vanished(one.place)
-        world.truth.strange.add(link_text(str(to)))
+        world.truth.made(me.name, (link_text(str(to)), "series"))
     shutil.move(at, to)
     at.symlink_to(to)
     me.hidden += ("series",)
+    moved = tree(to)
     world.sync(me)
     yield
+    world.sync(me)
+    if tree(to) != moved:
+        world.wrong.append(f"changed on the larger disk: {moved} became {tree(to)}")
 
 
 # What the disk says
