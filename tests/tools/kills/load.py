@@ -5,6 +5,7 @@ against the oracle (`tests.tools.kills.oracle`). It makes no assumption about a 
 response.
 """
 
+import itertools
 import json
 import random
 import threading
@@ -133,6 +134,8 @@ class OwnWriter(Worker):
         ]
         self.paths |= {path: OwnPath() for group in self.groups for path in group}
         self._start = 0
+        self._commit_numbers = itertools.count(1)
+        self._commit_of: dict[Content, int] = {}  # the number of the commit that wrote it
 
     def work(self) -> None:
         start = self.stage.start_of(self.home)
@@ -185,8 +188,7 @@ class OwnWriter(Worker):
             if not self.is_done(sent, 200, 201):
                 return
             files.append({"path": path, "chunks": [name], "content_hash": digest(body)})
-        for path, body in zip(group, bodies, strict=True):
-            self.paths[path].begin(digest(body))
+        self.begin_commit(dict(zip(group, map(digest, bodies), strict=True)))
         answer = self.client(self.home).post("/blobs/commit", json={"files": files})
         is_done = self.is_done(answer, 200)
         for at, path in enumerate(group):
@@ -197,19 +199,25 @@ class OwnWriter(Worker):
             else:
                 self.paths[path].refused()
 
+    def begin_commit(self, contents: dict[str, str]) -> None:
+        """Record the contents, by path, of a commit that is about to be sent."""
+        number = next(self._commit_numbers)
+        for path, content in contents.items():
+            self.paths[path].begin(content)
+            self._commit_of[content] = number
+
     def look(self, number: int) -> None:
         """Read all that one wrote, at any node; nobody writes meanwhile."""
-        whole = {}
+        commits = {}
         for path, own in self.paths.items():
-            before = own.maybe
             answer, content = self.read(number, path)
             problem = own.seen(content, answer.headers.get("ETag"))
             if problem:
                 self.wrong(f"{path} at node {number}: {problem}")
-            whole[path] = before.index(content) if content in before else -1
+            commits[path] = self._commit_of.get(content)
         for group in self.groups:
-            if len({whole[path] for path in group}) > 1:
-                self.wrong(f"half of a commit is there: {[whole[path] for path in group]}")
+            if len({commits[path] for path in group}) > 1:
+                self.wrong(f"half of a commit is there: {[commits[path] for path in group]}")
 
 
 class SharedWriter(Worker):
