@@ -141,7 +141,7 @@ def advised_commands(output: str) -> set[str]:
     return set(re.findall(r"(?m)\baeorsync [a-z].*?(?=[.,] |[;)`]|\.?$|  )", output))
 
 
-@pytest.mark.timeout(540)  # each of the four outages waits for real timeouts
+@pytest.mark.timeout(1200)  # four minutes on an idle machine, and over nine on a busy one
 def test_servers_are_added_rebooted_lost_replaced_and_removed(internet: Internet) -> None:
     home = Home(internet)
     page = Recipe(internet, None, "servers.md", home["laptop"], {"NAME": "nas"})
