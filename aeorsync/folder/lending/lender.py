@@ -154,31 +154,32 @@ class Lender:
             return False
         return True
 
-    async def wait_for_space(self, size: int) -> None:
+    async def wait_for_space(self, size: int) -> bool:
         """Wait while a download of this size would leave little space, and lending can free some.
 
-        The caller must still check that it fits.
+        Return whether it fits with a margin. If not, the caller must check whether it fits at all.
         """
         size += _SPACE_MARGIN_BYTES
         while space := await blocking.run(find_low_space, self._root, size):
             reply = await self.send([])
             if reply is None:
-                return
+                return False
             is_under_way = self._reclaiming.is_under_way(reply.reclaimable_bytes)
             if is_under_way and space.is_worth_waiting_for(reply.reclaimable_bytes):
                 await asyncio.sleep(_SPACE_POLL_S)
                 continue
             if await blocking.run(fits_by_now, self._root, size):
-                return
+                return True
             # The disk may be full of files that were downloaded, but not lent before a crash.
             try:
                 if await self._lend_newest():
                     continue
             except DiskFullError:
-                return
+                return False
             if not self._reclaiming.may_still_free_space():
-                return
+                return False
             await asyncio.sleep(_SPACE_POLL_S)
+        return True
 
     # The ledger's list
 

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from aeorsync.client.calls.sync import SyncCalls
 from aeorsync.errors import ConflictError, RateLimitedError, UnavailableError
+from aeorsync.folder.disk.root import SafeRoot
 from aeorsync.folder.ledger.registry import FolderRecord
 from aeorsync.folder.lending import measure as measuring
 from aeorsync.folder.lending import space
@@ -440,6 +441,34 @@ def test_more_than_the_free_space_can_arrive(
     for name, size in sizes.items():
         assert (server.path / name).read_bytes() == data(name, size)
     assert shared_files(server) == sorted(sizes)
+
+
+def test_a_download_that_has_waited_for_space_survives_a_brief_shortage(
+    server: Person, laptop: Person
+) -> None:
+    """XFS sets aside tens of MB for a growing file, also while the next piece begins."""
+    write_files(laptop, {"film": 60 * MB})
+    laptop.sync()
+    request_lending(record(server))
+    wait_for_space, has_free_space = Lender.wait_for_space, SafeRoot.has_free_space
+    shortage_has_begun, answers = False, iter([False])
+
+    async def wait_then_run_short(lender: Lender, size: int) -> bool:
+        nonlocal shortage_has_begun
+        fits = await wait_for_space(lender, size)
+        shortage_has_begun |= any(path.stat().st_size >= MB for path in server.path.iterdir())
+        return fits
+
+    def lacks_space_once(root: SafeRoot, size: int) -> bool:
+        return (not shortage_has_begun or next(answers, True)) and has_free_space(root, size)
+
+    with (
+        patch.object(Lender, "wait_for_space", wait_then_run_short),
+        patch.object(SafeRoot, "has_free_space", lacks_space_once),
+    ):
+        assert not server.sync().problems
+    assert shortage_has_begun
+    assert (server.path / "film").read_bytes() == data("film", 60 * MB)
 
 
 @pytest.mark.parametrize("rights", ["crudl---", "-r--l---"])
