@@ -89,6 +89,11 @@ def _moved_intact(world: World, files: set[Placed], server: Seen) -> set[Placed]
     }
 
 
+def _former_copies(seen: Seen) -> set[Placed]:
+    """Return the conflict copies that became files when WebDAV deleted their originals."""
+    return {(content, path) for content, path in versions_in(seen) if path not in seen.tree}
+
+
 def require_kept(message: str, sides: dict[str, tuple[Seen, Seen]]) -> None:
     """Require that a side still has as many files as the guard counted there.
 
@@ -103,6 +108,7 @@ def require_kept(message: str, sides: dict[str, tuple[Seen, Seen]]) -> None:
         files = {path: leaf.kind for path, leaf in held.tree.items() if leaf.kind != "folder"}
         kept = [path for path, kind in files.items() if kind_at(without, path) != kind]
         kept += [path for path, some in held.copies.items() if path in kept for _ in some]
+        kept += [path for _, path in _former_copies(held) - _former_copies(without)]
         if len(kept) < int(count):
             detail = f"only {sorted(kept)}: {message}"
             raise InvariantError("truth", "the guard did not keep the files it counted", detail)

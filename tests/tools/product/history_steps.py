@@ -16,7 +16,7 @@ from tests.tools.product.model import (
     versions_in,
 )
 from tests.tools.product.routes import Route
-from tests.tools.product.scripts import TOP, VAULT, is_within
+from tests.tools.product.scripts import TOP, VAULT, is_denied, is_within
 from tests.tools.product.site import PASSPHRASE
 from tests.tools.product.world import RestorePoint, World
 
@@ -52,11 +52,17 @@ def restore(world: World, route: Route, path: str, age: str = "0") -> None:
     world.cover(route.name, (), "restore")
     left_out = [one.removeprefix(f"{TOP}/") for one in reported]
     old, new, due = (visible_to(route, versions_in(seen, path)) for seen in (before, after, then))
+    # A denial also covers the earlier paths of a file that was moved into it.
+    denied_since = {
+        one
+        for one in due
+        if route.is_limited and any(map(is_denied, world.model.later_paths(one[1])))
+    }
     require_versions(
         world,
         "a restored directory is not as it was",
         recoverable(world, new, left_out),
-        recoverable(world, due, left_out),
+        recoverable(world, due - (denied_since - new), left_out),
     )
     record_restore(world, path, old, new)
 
