@@ -61,3 +61,21 @@ def test_a_new_file_in_a_deselected_folder_that_was_removed_replaces_nothing(
     a.write("d/film", "another film")
     sync(a, b)
     assert a.all_contents == b.all_contents == ["another film", "d/film", "other"]
+
+
+@pytest.mark.parametrize("how", ["synced", "paused"])
+def test_a_file_that_was_deleted_twice_does_not_return_when_its_folder_is_selected_again(
+    a: Person, b: Person, how: str
+) -> None:
+    create_and_sync(a, b, "d/notes", "d/other")
+    b.delete("d/notes")
+    sync(b, a)
+    b.write("d/notes", "new notes")
+    sync(b, a)
+    if how == "paused":
+        record_patterns(a.ledger, (), DESELECTED.exclude)
+    else:
+        a.sync(DESELECTED)
+    b.delete("d/notes")
+    sync(b, a, b)
+    assert a.all_contents == b.all_contents == ["d/other"]

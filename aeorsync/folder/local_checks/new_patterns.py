@@ -89,27 +89,22 @@ def forget_left_out(ledger: Ledger, include: Sequence[str], exclude: Sequence[st
         ]
         if not (paths or commits or copies):
             return
-        _remember_deselected(ledger, rules)
+        adopt_patterns(ledger, rules)  # first, because it reads the synced states
         ledger.forget(paths)
         for at in copies:
             ledger.drop_copy(at)
         journal.unconfirmed_commits.remove(commits)
         journal.conflicts.remove(journal.conflicts.all().keys() & paths)
-        _begin_with_patterns(ledger, rules)
 
 
 def adopt_patterns(ledger: Ledger, rules: Ignore) -> None:
-    """Record that other patterns apply than in the last pass. Its scan drops the synced state."""
+    """Record that other patterns apply than in the last pass. The synced state is not dropped."""
     with ledger.transaction():
         _remember_deselected(ledger, rules)
-        _begin_with_patterns(ledger, rules)
-
-
-def _begin_with_patterns(ledger: Ledger, rules: Ignore) -> None:
-    """With different patterns other paths are synced, so the server must list everything."""
-    ledger.journal.request_listing()
-    ledger.journal.patterns_digest = rules.salt.hex()
-    state_reset.begin_fresh_start(ledger)
+        # With different patterns other paths are synced, so the server must list everything.
+        ledger.journal.request_listing()
+        ledger.journal.patterns_digest = rules.salt.hex()
+        state_reset.begin_fresh_start(ledger)
 
 
 def record_patterns(file: Path, include: Sequence[str], exclude: Sequence[str]) -> None:
