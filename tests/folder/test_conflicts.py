@@ -11,6 +11,7 @@ from unittest.mock import patch
 import pytest
 
 from aeorsync import Client
+from aeorsync.folder.conflicts import _ConflictCopyUpdater
 from aeorsync.folder.context import PassContext
 from aeorsync.folder.disk.directory import Directory
 from aeorsync.folder.download.pull import _Pull
@@ -234,6 +235,26 @@ def test_a_folder_with_a_conflict_that_is_renamed_again_during_its_upload_leaves
         sync(b)
     sync(b)
     assert_conflict_has_left_d(a, b, c)
+
+
+def test_a_conflict_copy_is_removed_if_its_directory_moves_after_an_interrupted_deletion(
+    a: Person, b: Person
+) -> None:
+    create_and_sync(a, b, "d/plan", "d/other")
+    a.write("d/plan", "by a")
+    b.write("d/plan", "by b")
+    sync(a, b, a)
+    [copy] = b.copies
+    b.delete("d/plan")
+    b.delete(copy)
+    b.sync()
+    sync_with_failure(a, _ConflictCopyUpdater, "run")
+    assert not (a.path / "d/plan").exists()
+    b.move("d", "e")
+    sync(b, a)
+    assert a.copies == []
+    assert a.sync().conflicts == 0
+    assert are_equal(a, b)
 
 
 def test_moving_one_of_several_conflict_copies_over_the_main_file_keeps_it(
