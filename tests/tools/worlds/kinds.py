@@ -235,13 +235,13 @@ def renamed_around_a_secret(world: World, me: Person) -> Iterator[None]:
 @kind
 def disk_not_mounted(world: World, me: Person) -> Iterator[None]:
     """A subfolder gets a disk of its own, which is not mounted once."""
-    yield from _on_its_own(world, me, is_other=True)
+    yield from _on_its_own(world, me, "photos", is_other=True)
 
 
 @kind
 def bind_mount_missing(world: World, me: Person) -> Iterator[None]:
     """A subfolder is another folder of the same disk, by a bind mount that is missing once."""
-    yield from _on_its_own(world, me, is_other=False)
+    yield from _on_its_own(world, me, "drawings", is_other=False)
 
 
 def _share_on_first_node(world: World, me: Person, path: str) -> None:
@@ -251,21 +251,19 @@ def _share_on_first_node(world: World, me: Person, path: str) -> None:
     me.node = node
 
 
-def _on_its_own(world: World, me: Person, *, is_other: bool) -> Iterator[None]:
-    _share_on_first_node(world, me, "photos/may.jpg")
-    disk = world.until_the_end(
-        disks.Mounted(lambda: me.at("photos"), world.base, is_other=is_other)
-    )
-    me.hidden += ("photos/",)
-    world.log.append(f"{me.name}'s photos are on a disk of their own")
+def _on_its_own(world: World, me: Person, name: str, *, is_other: bool) -> Iterator[None]:
+    _share_on_first_node(world, me, f"{name}/may.jpg")
+    disk = world.until_the_end(disks.Mounted(lambda: me.at(name), world.base, is_other=is_other))
+    me.hidden += (f"{name}/",)
+    world.log.append(f"{me.name}'s {name} are on a disk of their own")
     world.sync(me)
     yield
     disk.unmount()
-    world.log.append(f"{me.name}'s disk with the photos is not mounted")
+    world.log.append(f"{me.name}'s disk with the {name} is not mounted")
     world.sync(me)
     yield
     disk.mount()
-    world.log.append(f"{me.name}'s disk with the photos is mounted again")
+    world.log.append(f"{me.name}'s disk with the {name} is mounted again")
     world.sync(me)
 
 
